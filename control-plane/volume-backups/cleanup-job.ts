@@ -18,8 +18,8 @@ const DAY_MS = 86_400_000;
 const forgetOld = async (tx: ReadTx, series: BackupSeries, signal: AbortSignal): Promise<boolean> => {
   const keep = series.id === STATE_SERIES ? STATE_RETENTION : policyOf(tx, policiesIn(tx), series)?.policy.keep;
   const rules = retentionRules(keep).map(([key, count]) => `--keep-${key}=${count}`);
-  if (rules.length === 0) return false;
-  const args = ["forget", "--json", "--group-by=", `--tag=${seriesTags(tx.cluster()!.id, series.id)}`, ...rules];
+  if (rules.length === 0 || series.last === undefined) return false;
+  const args = ["forget", "--json", "--group-by=", `--tag=${seriesTags(series.last)}`, ...rules];
   const groups: { remove?: unknown[] | null }[] | null = JSON.parse(
     (await restic(repositoryOf(tx), args, { signal })) || "[]",
   );

@@ -119,6 +119,7 @@ describe("the series of backups", () => {
       node: "n1",
       at: 1_000,
       bytes: 7,
+      createdAt: 5,
       clusterId: "c",
     };
     const tags = snapshotFlags(snapshot)[1].replace("--tag=", "").split(",");

@@ -11,7 +11,7 @@ import type { RestoreVolumeRequest } from "#proto/gen/control.ts";
 import { type BackupSnapshot, type Node, RestorePhase, VolumeRestore } from "#proto/gen/types.ts";
 import { isUnfinished, seriesOf, seriesText } from "#proto/model/backup.ts";
 import { isReady } from "#proto/model/node.ts";
-import { nodeName } from "#proto/model/object-names.ts";
+import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { isGlobal } from "#proto/model/service.ts";
 import { isVolumeName } from "#specs/container/mount-text.ts";
 import { failed, refuseUsers } from "./phases.ts";
@@ -36,7 +36,11 @@ const latestOf = (tx: ReadTx, name: string, all: readonly BackupSnapshot[], here
     ...new Map((own.length > 0 ? own : named).map((each) => [each.clusterId + each.series, each])).values(),
   ];
   const ofNode = latest.filter(({ series }) => series === here?.series);
-  const [found, other] = ofNode.length > 0 ? ofNode : latest;
+  const isOfService = (snapshot: BackupSnapshot): boolean =>
+    servicesWith(tx, { volume: name, owners: snapshot.owners }).some((service) =>
+      snapshot.owners.some((owner) => owner.service === objectName(service)),
+    );
+  const [found, other] = [ofNode, latest.filter(isOfService), latest].find(({ length }) => length > 0) ?? [];
   if (found === undefined)
     throw fieldError("not_found", "snapshot", `the repository has none of volume ${name}`, "See `tsctl backup ls`");
   if (other === undefined) return found;
@@ -94,16 +98,29 @@ export const beginRestore = (
     throw fieldError("conflict", "volume", `${name} is being moved`, "Wait until that has ended, or cancel it");
   const named = request.node === "" ? undefined : resolveNode(tx, request.node);
   const copies = currentCopies(tx, (each) => each === name);
-  const ofVolumes = snapshots.filter(({ volume }) => volume !== "");
   const snapshot =
     request.snapshot === "latest"
       ? latestOf(
           tx,
           name,
-          ofVolumes,
+          snapshots,
           copies.find((copy) => copy.node.id === named?.id),
         )
-      : snapshotById(ofVolumes, request.snapshot, "Choose one of a volume from `tsctl backup ls`");
+      : snapshotById(snapshots, request.snapshot, "See `tsctl backup ls`");
+  if (snapshot.volume === "")
+    throw fieldError(
+      "invalid",
+      "snapshot",
+      "it has the state of a cluster",
+      "Choose one of a volume from `tsctl backup ls`",
+    );
+  if (snapshot.volume !== name && copies.length > 0 && !request.force)
+    throw fieldError(
+      "conflict",
+      "snapshot",
+      `it is one of volume ${snapshot.volume}`,
+      `To replace ${name} by it, add --force`,
+    );
   const isOfGlobal = servicesWith(tx, { volume: name, owners: [] }).some(({ spec }) => isGlobal(spec));
   const node = named ?? (isOfGlobal ? nodeOfGlobal(tx, name, snapshot) : undefined);
   const target = isOfGlobal

@@ -13,7 +13,7 @@ import { isLost, isReady, isSilent, isTakenForDead } from "#proto/model/node.ts"
 import { nodeName } from "#proto/model/object-names.ts";
 import { isJob } from "#proto/model/service.ts";
 import { isLive, isRevocable, isStandalone } from "#proto/model/task.ts";
-import { chooseNode, priorityOf, requireNode } from "./placement.ts";
+import { chooseNode, isPresent, priorityOf, requireNode } from "./placement.ts";
 
 /** So that a client that has lost its connection still learns the result. */
 const KEEP_MS = 3_600_000;
@@ -128,7 +128,7 @@ const afterWaiting = (tx: ReadTx, restore: VolumeRestore): VolumeRestore => {
   if (restore.snapshot === "")
     return waits(`it has no backup. To begin with an empty one: tsctl volume restore --cancel ${volume}`, true);
   const chosen = chooseNode(tx, restore);
-  if ("reason" in chosen) return waits(`${chosen.reason}. ${chosen.remedy}`, [...tx.all("node")].some(isReady));
+  if ("reason" in chosen) return waits(`${chosen.reason}. ${chosen.remedy}`, [...tx.all("node")].some(isPresent));
   return { ...waits("", false), phase: RestorePhase.RESTORE_FETCHING, nodeId: chosen.id };
 };
 

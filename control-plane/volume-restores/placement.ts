@@ -19,6 +19,9 @@ import { matchesPlacement } from "#specs/constraint.ts";
 /** A message names the obstacles of at most this many nodes. */
 const MOST_NAMED = 3;
 
+/** The former nodes of a restored cluster look ready until they have missed their heartbeats. */
+export const isPresent = (node: Node): boolean => isReady(node) && node.missingSince === undefined;
+
 export const tenantsOf = (tx: ReadTx, owned: Owned): Task[] =>
   servicesWith(tx, owned).map((service) => taskFor(service, owned));
 
@@ -63,7 +66,7 @@ const companionsOf = (tx: ReadTx, restore: VolumeRestore, tenants: readonly Task
       return slots.length > 0 && !slots.includes(slot);
     });
   const present = [...tx.all("node")]
-    .filter(isReady)
+    .filter(isPresent)
     .flatMap((node) => copiesOn(node, (name) => names.has(name)).map((copy) => ({ ...copy, nodeId: node.id })));
   return [...present, ...others.filter(({ volume }) => names.has(volume))].filter((place) => !isOfOtherReplica(place));
 };
@@ -78,7 +81,7 @@ const obstaclesFor = (tx: ReadTx, restore: VolumeRestore): ((node: Node) => stri
   const home = homeOf(tx, restore);
   return (node) => {
     const name = nodeName(node);
-    if (!isReady(node)) return `${name} is not ready`;
+    if (!isPresent(node)) return `${name} is not ready`;
     if (!isActive(node) && tenants.length > 0) return `${name} is paused or drained`;
     // The tasks are no worse off afterwards.
     if (node.id === home) return undefined;
@@ -103,7 +106,7 @@ const obstaclesFor = (tx: ReadTx, restore: VolumeRestore): ((node: Node) => stri
 
 /** Prefers the node with the volume or its name, then those with room for the tasks, and then those with the fewest tasks. */
 export const chooseNode = (tx: ReadTx, restore: VolumeRestore, wanted?: Node): Node | Problem => {
-  const nodes = wanted ? [wanted] : [...tx.all("node")].filter(isReady);
+  const nodes = wanted ? [wanted] : [...tx.all("node")].filter(isPresent);
   const obstacleOn = obstaclesFor(tx, restore);
   const judged = nodes.map((node) => ({ node, obstacle: obstacleOn(node) }));
   const [tenants, home] = [tenantsOf(tx, restore), homeOf(tx, restore)];

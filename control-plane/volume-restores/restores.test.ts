@@ -92,6 +92,19 @@ describe("the restore of a volume", () => {
     expect(c.nodesOf("db")).to.deep.equal([nodeId]).and.not.include("n1");
   });
 
+  it("takes the latest snapshot of the service, and that of another volume only by force", () => {
+    const stray = BackupSnapshot.fromPartial({
+      id: "cccc",
+      volume: "data",
+      series: "data/@n2",
+      clusterId: c.state.cluster().id,
+    });
+    const snapshots = [snapshot("aaaa", "data", "db"), snapshot("bbbb", "logs", "web"), stray];
+    expect(begin({}, snapshots).snapshot).to.equal("aaaa");
+    expect(() => begin({ snapshot: "bbbb" }, snapshots)).to.throw("it is one of volume logs");
+    expect(begin({ snapshot: "bbbb", force: true }, snapshots).series).to.equal(SERIES);
+  });
+
   it("is refused while the task may run on a silent node", () => {
     setStatus("n1", NodeState.NODE_DOWN, silent(true));
     expect(() => begin({})).to.throw("may still run");
@@ -245,6 +258,15 @@ describe("the volumes of a restored cluster", () => {
     lose("n1", "n2");
     expect(restoreOf("data/kv.1")).to.deep.include({ nodeId: "n3", replacedNodeIds: ["n3"] });
     expect([restoreOf("data/kv.2").nodeId, c.nodesOf("kv")]).to.deep.equal(["", []]);
+  });
+
+  it("go to no former node that only looks ready", () => {
+    c.report("n3", { data: "db.1" });
+    c.create("db", using(["data"]));
+    recover([snapshot("1", "data", "db")]);
+    c.run((tx) => tx.delete("node", "n3"));
+    pass();
+    expect(restoreOf("data/db.1").nodeId).to.equal("n4");
   });
 
   it("belong to a state that the user has to choose if there are several clusters", () => {

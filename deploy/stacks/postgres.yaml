@@ -66,7 +66,7 @@ volumes:
     # This needs a repository: tsctl cluster update --backup-repository
     x-backup:
       schedule: "0 3 * * *"
-      keep: { daily: 7, weekly: 4 }
+      keep: { last: 3, daily: 7, weekly: 4 }
       # The restored server then has less of its log to replay.
       before: psql -c CHECKPOINT
   replica:

@@ -80,6 +80,12 @@ const injected = (endsAt: number): Changes => {
   return { fault: { f: faultRecord({ ...spec, durationMs: endsAt - 1 }, 1, tasks) } };
 };
 
+const backup = (more: object) => {
+  const times = { failingSince: 1, dueAt: 1, lateAt: NOW + 1 };
+  const backups = [{ volume: "a", subject: "a", node: "", error: "", cleanupError: "", ...times, ...more }];
+  return { cluster: { cluster: sampleAbout({ backups }) } };
+};
+
 /** One fault of each kind. Programs rely on these codes. */
 const FAULTS: Readonly<Record<string, Changes>> = {
   managers_impaired: { cluster: { cluster: sampleAbout({ warnings: ["x"] }) } },
@@ -99,6 +105,12 @@ const FAULTS: Readonly<Record<string, Changes>> = {
     cluster: {
       cluster: sampleAbout({ floating: [{ address: "192.0.2.50", node: "a", problem: "", hookError: "x" }] }),
     },
+  },
+  backup_failed: backup({ error: "x" }),
+  backup_late: backup({ lateAt: 1 }),
+  backup_cleanup_failed: backup({ cleanupError: "x" }),
+  restore_waits: {
+    cluster: { cluster: sampleAbout({ restores: [{ volume: "a", subject: "a", reason: "x", since: 1 }] }) },
   },
   path_lost: drift({ path: { scope: "all", node: "", from: "a", to: "b" } }),
   containers_silent: drift({ path: { scope: "container", node: "", from: "a", to: "service-3.1" } }),

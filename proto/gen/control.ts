@@ -937,6 +937,8 @@ export interface RestoreVolumeRequest {
   node: string;
   /** end the restores of this name instead: that of `snapshot`, else those without one, else all */
   cancel: boolean;
+  /** the snapshot of another volume may replace this one */
+  force: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -11922,7 +11924,7 @@ export const ListSnapshotsResponse: MessageFns<ListSnapshotsResponse> = {
 };
 
 function createBaseRestoreVolumeRequest(): RestoreVolumeRequest {
-  return { name: "", snapshot: "", node: "", cancel: false };
+  return { name: "", snapshot: "", node: "", cancel: false, force: false };
 }
 
 export const RestoreVolumeRequest: MessageFns<RestoreVolumeRequest> = {
@@ -11938,6 +11940,9 @@ export const RestoreVolumeRequest: MessageFns<RestoreVolumeRequest> = {
     }
     if (message.cancel !== false) {
       writer.uint32(32).bool(message.cancel);
+    }
+    if (message.force !== false) {
+      writer.uint32(40).bool(message.force);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -11995,6 +12000,14 @@ export const RestoreVolumeRequest: MessageFns<RestoreVolumeRequest> = {
             message.cancel = reader.bool();
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.force = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -12028,6 +12041,7 @@ export const RestoreVolumeRequest: MessageFns<RestoreVolumeRequest> = {
     message.snapshot = object.snapshot ?? "";
     message.node = object.node ?? "";
     message.cancel = object.cancel ?? false;
+    message.force = object.force ?? false;
     return message;
   },
 };

@@ -1946,6 +1946,8 @@ export interface BackupSnapshot {
   /** on the node's disk */
   bytes: number;
   clusterId: string;
+  /** ms; of the volume. Moves and restores keep it, so another time means other data */
+  createdAt: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -17223,7 +17225,7 @@ export const Retention: MessageFns<Retention> = {
 };
 
 function createBaseBackupSnapshot(): BackupSnapshot {
-  return { id: "", series: "", volume: "", owners: [], node: "", at: 0, bytes: 0, clusterId: "" };
+  return { id: "", series: "", volume: "", owners: [], node: "", at: 0, bytes: 0, clusterId: "", createdAt: 0 };
 }
 
 export const BackupSnapshot: MessageFns<BackupSnapshot> = {
@@ -17251,6 +17253,9 @@ export const BackupSnapshot: MessageFns<BackupSnapshot> = {
     }
     if (message.clusterId !== "") {
       writer.uint32(66).string(message.clusterId);
+    }
+    if (message.createdAt !== 0) {
+      writer.uint32(72).uint64(message.createdAt);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -17340,6 +17345,14 @@ export const BackupSnapshot: MessageFns<BackupSnapshot> = {
             message.clusterId = reader.string();
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.createdAt = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -17377,6 +17390,7 @@ export const BackupSnapshot: MessageFns<BackupSnapshot> = {
     message.at = object.at ?? 0;
     message.bytes = object.bytes ?? 0;
     message.clusterId = object.clusterId ?? "";
+    message.createdAt = object.createdAt ?? 0;
     return message;
   },
 };

@@ -45,13 +45,18 @@ export const isUnfinished = ({ phase }: VolumeRestore): boolean => phase < Resto
 
 export const isRestoreOver = ({ phase }: VolumeRestore): boolean => phase >= RestorePhase.RESTORE_DONE;
 
-/** The value for restic's `--tag`, which selects the snapshots of one series. */
-export const seriesTags = (clusterId: string, series: string): string => `tswarm-cluster=${clusterId},series=${series}`;
+/**
+ * The value for restic's `--tag`, which selects the snapshots of the same data. So those of a new, empty volume never push out
+ * those of the one that was lost.
+ */
+export const seriesTags = ({ clusterId, series, createdAt }: BackupSnapshot): string =>
+  `tswarm-cluster=${clusterId},series=${series},created=${createdAt}`;
 
 /** The flags of `restic backup` that describe a snapshot. */
-export const snapshotFlags = ({ clusterId, series, volume, owners, node, bytes }: BackupSnapshot): string[] => {
+export const snapshotFlags = (snapshot: BackupSnapshot): string[] => {
+  const { volume, owners, node, bytes } = snapshot;
   const tags = [
-    seriesTags(clusterId, series),
+    seriesTags(snapshot),
     ...(volume === "" ? [] : [`volume=${volume}`]),
     ...owners.map((owner) => `owner=${ownerName(owner)}`),
     `bytes=${bytes}`,
@@ -66,17 +71,13 @@ export type ListedSnapshot = { id: string; time: string; hostname?: string; tags
 export const snapshotOf = ({ id, time, hostname = "", tags }: ListedSnapshot): BackupSnapshot | undefined => {
   const values = (name: string): string[] =>
     (tags ?? []).flatMap((tag) => (tag.startsWith(`${name}=`) ? tag.slice(name.length + 1) : []));
-  const [[clusterId], [series], [volume = ""], [bytes]] = [
-    values("tswarm-cluster"),
-    values("series"),
-    values("volume"),
-    values("bytes"),
-  ];
+  const [[clusterId], [series], [volume = ""]] = [values("tswarm-cluster"), values("series"), values("volume")];
+  const [bytes, createdAt] = [Number(values("bytes")[0]) || 0, Number(values("created")[0]) || 0];
   if (clusterId === undefined || series === undefined) return undefined;
   const owners = values("owner").flatMap((owner) => {
     const [, service, slot] = /^(.+)\.(\d{1,9})$/.exec(owner) ?? [];
     return service === undefined ? [] : { volume, service, slot: Number(slot) };
   });
   const at = Date.parse(time) || 0;
-  return { id: id.slice(0, 8), series, volume, owners, node: hostname, at, bytes: Number(bytes) || 0, clusterId };
+  return { id: id.slice(0, 8), series, volume, owners, node: hostname, at, bytes, clusterId, createdAt };
 };

@@ -163,6 +163,18 @@ describe("the backup of a volume", function () {
     deploy({ consistent: "none" });
   });
 
+  it("keeps the snapshots of a removed volume when its empty successor is saved", async () => {
+    const before = snapshots().map(({ ID }) => ID);
+    deploy({ keep: { last: 1 } });
+    at("service scale s_db=0");
+    at("volume rm data");
+    at("service scale s_db=1");
+    const [first] = ["first", "second"].map(() => /snapshot (\w+)/.exec(at("backup now data"))![1]);
+    await eventually("the first one is removed", 20_000, () => snapshots().every(({ ID }) => ID !== first));
+    expect(snapshots().map(({ ID }) => ID)).to.include.members(before);
+    deploy({});
+  });
+
   it("disturbs no task while the repository is away, and does not create another one", () => {
     const { ID } = task();
     deploy({ consistent: "stop" });

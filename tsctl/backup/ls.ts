@@ -1,6 +1,7 @@
 import type { BackupSnapshot } from "#proto/gen/types.ts";
 import { ownerName } from "#proto/model/backup.ts";
 import type { Verb } from "#tsctl/cli.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 import { humanSize } from "#tsctl/output/human.ts";
 import { type ListOptions, listOptions, printList, type Row } from "#tsctl/output/list.ts";
 
@@ -38,6 +39,8 @@ export const backupLs: Verb = (noun, cli) =>
     .action(async (volumes: string[], options: ListOptions) => {
       const { snapshots } = await (await cli.control()).listSnapshots({});
       const chosen = snapshots.filter(({ volume }) => volumes.length === 0 || volumes.includes(volume));
+      const unknown = volumes.filter((name) => !chosen.some(({ volume }) => volume === name));
+      warn(cli, ...unknown.map((name) => `the repository has no snapshot of volume ${name}`));
       const hasOthers = new Set(chosen.map(({ clusterId }) => clusterId)).size > 1;
       printList(
         cli,

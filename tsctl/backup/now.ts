@@ -2,7 +2,7 @@ import type { BackupSeries } from "#proto/gen/types.ts";
 import { isUnfinished, seriesText } from "#proto/model/backup.ts";
 import { followRecords } from "#tsctl/backup/records.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
-import { writeLine } from "#tsctl/output/control-characters.ts";
+import { warn, writeLine } from "#tsctl/output/control-characters.ts";
 import { humanSize } from "#tsctl/output/human.ts";
 import { startWaiting, type TimeoutOption, timeoutOption } from "#tsctl/waiting.ts";
 
@@ -50,6 +50,12 @@ Set the repository with: tsctl cluster update --backup-repository URL --backup-s
     )
     .action(async (volumes: string[], { detach, ...limit }: TimeoutOption & { detach?: true }) => {
       const { backups } = await (await cli.control()).startBackups({ volumes });
+      const { restores } = await (await cli.control()).listBackups({});
+      const awaited =
+        volumes.length > 0
+          ? []
+          : restores.filter((each) => isUnfinished(each) && !backups.some(({ id }) => id === each.series));
+      warn(cli, ...awaited.map(({ series }) => `${seriesText(series)} is not saved, because it waits for its restore`));
       if (detach) return;
       const waiting = startWaiting(cli, limit);
       if (!(await followBackups(cli, backups, waiting.signal).finally(waiting.stop)))

@@ -35,10 +35,15 @@ export const changedBackup = (before: BackupSettings | undefined, flags: BackupF
   return { repository, secret: backupSecret ?? before?.secret ?? "", schedule };
 };
 
-export const backupWarnings = (settings: BackupSettings | undefined, flags: BackupFlags): string[] => {
+export const backupWarnings = (
+  before: BackupSettings | undefined,
+  settings: BackupSettings | undefined,
+  flags: BackupFlags,
+): string[] => {
   if (settings === undefined || flags.backupRepository === undefined) return [];
   const { repository, schedule } = settings;
   return [
+    ...(before && before.repository !== repository ? [`the snapshots in ${before.repository} are no longer used`] : []),
     ...(isFolder(repository)
       ? [`${repository} must be the same folder on all nodes, such as an NFS mount, and must outlive them`]
       : []),

@@ -68,8 +68,11 @@ const fromRepository = async (cli: Cli, start: RestoreStart, flags: Flags, url: 
   const repository = { url, secret: await readTextOf(cli, "--secret-file", secretFile), snapshot };
   const withKey = async () => send(cli, { ...start, repository, unlockKey: await keyOfBackup(cli, keyFile) });
   // The state of a cluster with autolock is sealed with its unlock key.
-  const askForKey = (error: unknown) =>
-    TswarmError.from(error).code === "forbidden" ? withKey() : Promise.reject(error);
+  const askForKey = (error: unknown): Promise<RestoreResponse> => {
+    if (TswarmError.from(error).code !== "forbidden") throw error;
+    cli.err.write("The cluster had autolock. Give its unlock key here, or in a file with --key-file.\n");
+    return withKey();
+  };
   return outcomeOf(await (keyFile ? withKey() : send(cli, { ...start, repository }).catch(askForKey)), url);
 };
 
@@ -112,7 +115,10 @@ export const clusterRestore: Verb = (noun, cli) =>
       "--listen-addr <address>",
       "listen address of the manager: address[:port] (default: the advertised address; needed behind NAT)",
     )
-    .option("--key-file <file>", "file with the key of an encrypted backup or datastore (default: ask for the key)")
+    .option(
+      "--key-file <file>",
+      "file with the key of an encrypted backup or datastore, such as the unlock key (default: ask for the key)",
+    )
     .option("--repository <url>", "restic repository with the state and the volumes, see `tsctl backup`")
     .option(
       "--secret-file <file>",
@@ -151,6 +157,7 @@ export const clusterRestore: Verb = (noun, cli) =>
 This node (${answer.nodeId}) is now the only manager. Its advertised address is ${answer.advertiseAddr}.
 
 ${nextSteps(answer.advertiseAddr, inPlace)}`);
+      if (repository !== undefined) cli.out.write("\nFormer nodes whose hosts don't answer are removed in 30 s.\n");
       if (datastore && (path ?? repository) !== undefined) cli.out.write(`\n${datastoreHelp(datastore)}`);
       if (repository !== undefined) await awaitVolumes(cli);
     });

@@ -161,7 +161,7 @@ export const clusterUpdate: Verb = (noun, cli) =>
         cli.out.write(
           "Created a new repository. Keep its password outside of the cluster: no restore works without it.\n",
         );
-      warn(cli, ...backupWarnings(cluster?.spec?.backup, flags));
+      warn(cli, ...backupWarnings(before?.backup, cluster?.spec?.backup, flags));
       await warnOfAddressesOffLan(cli, flags);
       await warnOfTrust(cli, flags, before);
     });

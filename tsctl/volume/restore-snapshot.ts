@@ -10,14 +10,20 @@ import { writeLine } from "#tsctl/output/control-characters.ts";
 import { followServices } from "#tsctl/service/follow.ts";
 import { startWaiting, type TimeoutOption } from "#tsctl/waiting.ts";
 
-export type SnapshotOptions = TimeoutOption & { snapshot?: string; node?: string; cancel?: true; detach?: true };
+export type SnapshotOptions = TimeoutOption & {
+  snapshot?: string;
+  node?: string;
+  cancel?: true;
+  force?: true;
+  detach?: true;
+};
 
 /** Resolves when the services with the volume run again. */
 export const restoreSnapshot = async (cli: Cli, name: string, options: SnapshotOptions): Promise<void> => {
-  const { snapshot = "", cancel = false, detach, timeout } = options;
+  const { snapshot = "", cancel = false, force = false, detach, timeout } = options;
   const control = await cli.control();
   const node = await resolveSelf(cli, options.node ?? "");
-  const { restores } = await control.restoreVolume({ name, snapshot, node, cancel });
+  const { restores } = await control.restoreVolume({ name, snapshot, node, cancel, force });
   if (cancel) for (const { series } of restores) writeLine(cli.err, `cancelled the restore of ${seriesText(series)}`);
   if (cancel || detach) return writeLine(cli.out, name);
   const waiting = startWaiting(cli, { timeout });
@@ -26,8 +32,10 @@ export const restoreSnapshot = async (cli: Cli, name: string, options: SnapshotO
     return void waiting.reportEarlyEnd(`the restore of ${name}`, "tsctl events --filter type=restore");
   if (ended.phase === RestorePhase.RESTORE_FAILED || isUnfinished(ended))
     throw new TswarmError("conflict", `the restore of ${name} has failed: ${ended.message}`);
-  if (ended.keptAs !== "")
-    writeLine(cli.err, `The former files are kept as a volume. To delete them: tsctl volume rm ${ended.keptAs}`);
+  if (ended.keptAs !== "") {
+    writeLine(cli.err, `The former files are kept. To delete them: tsctl volume rm ${ended.keptAs}`);
+    writeLine(cli.err, `To go back: tsctl backup now ${ended.keptAs}, and restore that snapshot with --force`);
+  }
   const { services } = await control.listServices({ filters: [] });
   const users = services.flatMap(({ service }) => (service && ended.serviceIds.includes(service.id) ? service : []));
   if (users.length > 0) await followServices(cli, users, { timeout, quiet: true });

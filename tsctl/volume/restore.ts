@@ -15,10 +15,11 @@ export const volumeRestore: Verb = (noun, cli) =>
       "--node <node>",
       "the node for the volume (default: the connected node, or for a snapshot one that suits its tasks)",
     )
-    .option("-f, --force", "add the files to a volume that is not empty, and overwrite those with equal names")
-    .addOption(
-      new Option("--snapshot <id|latest>", "snapshot in the cluster's repository").conflicts(["input", "force"]),
+    .option(
+      "-f, --force",
+      "add the files to a volume that is not empty, and overwrite those with equal names. With --snapshot: accept that of another volume",
     )
+    .addOption(new Option("--snapshot <id|latest>", "snapshot in the cluster's repository").conflicts("input"))
     .addOption(
       new Option("--cancel", "end the restore of a snapshot. With --snapshot, only of that one").conflicts([
         "input",

@@ -317,8 +317,9 @@ const dataLost = declareKind({
   severity: "wrong",
   example: { service: "db", node: "node2", volumes: ["data"] as readonly string[] },
   title: ({ service, volumes }) => `${service} has lost the data of volume ${volumes.join(", ")}`,
-  text: ({ node, service }) =>
-    `It was on ${node}, which was removed. The service gets a new volume, or an old copy on another node. To restore a backup, scale it to 0, ` +
+  text: ({ node, service, volumes }) =>
+    `It was on ${node}, which was removed. The service gets a new volume, or an old copy on another node. ` +
+    `To restore a snapshot: ${commandLine`tsctl volume restore --snapshot latest ${volumes[0]!}`}. For an archive, scale it to 0, ` +
     `remove that volume, use tsctl volume restore, and scale it up. To accept the loss: ${runAgain(service)}`,
   remedy: ({ volumes }) => commandLine`tsctl volume ls --filter ${`name=${volumes[0]}`}`,
   find: (cluster) => losses(cluster, Number.NEGATIVE_INFINITY, HOUR_MS),

@@ -76,7 +76,7 @@ export const saveVolume = async (dir: string, saving: Saving): Promise<BackupSna
   }
   const view = cleanup.use(mountView(dir, volume, saved));
   writeSpec(view.path, spec);
-  const snapshot = { ...saving.snapshot, bytes, at: Date.now() };
+  const snapshot = { ...saving.snapshot, bytes, at: Date.now(), createdAt: spec.createdAt };
   /** A journal may have been created again meanwhile. */
   const hasVanished = (path: string): boolean => {
     const createdAt = attempt(
