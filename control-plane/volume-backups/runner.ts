@@ -48,7 +48,8 @@ const runUntil = (options: RunnerOptions, stopped: AbortSignal): void => {
   let timer = { at: Number.POSITIVE_INFINITY, cancel: (): void => {} };
   let isPassing = false;
 
-  const passAfter = (ms: number): void => {
+  const passAfter = (wantedMs: number): void => {
+    const ms = Math.min(wantedMs, LONGEST_WAIT_MS);
     const at = clock.monotonic() + ms;
     if (stopped.aborted || at >= timer.at) return;
     timer.cancel();

@@ -124,6 +124,7 @@ describe("the series of backups", () => {
     };
     const tags = snapshotFlags(snapshot)[1].replace("--tag=", "").split(",");
     const listed = { id: "0123abcdef", time: "1970-01-01T01:00:01.000000123+01:00", hostname: "n1" };
+    expect(() => snapshotOf({ ...listed, tags: ["format=2", ...tags] })).to.throw("a newer tswarm");
     expect([snapshotOf({ ...listed, tags }), snapshotOf({ ...listed, tags: null })]).to.deep.equal([
       snapshot,
       undefined,

@@ -1,4 +1,5 @@
 // Questions about backups and restores, and the tags by which snapshots describe themselves.
+import { fieldError } from "#base/errors.ts";
 import {
   type BackupSeries,
   type BackupSnapshot,
@@ -12,6 +13,9 @@ export const STATE_SERIES = "cluster";
 
 /** The only file in its snapshots. */
 export const STATE_FILE = "cluster.backup";
+
+/** Of the tags and the files of snapshots. */
+const FORMAT = 1;
 
 type Owner = Pick<VolumeOwner, "service" | "slot">;
 
@@ -60,6 +64,7 @@ export const snapshotFlags = (snapshot: BackupSnapshot): string[] => {
     ...(volume === "" ? [] : [`volume=${volume}`]),
     ...owners.map((owner) => `owner=${ownerName(owner)}`),
     `bytes=${bytes}`,
+    `format=${FORMAT}`,
   ];
   return [`--host=${node}`, `--tag=${tags.join(",")}`];
 };
@@ -67,13 +72,20 @@ export const snapshotFlags = (snapshot: BackupSnapshot): string[] => {
 /** An entry of `restic snapshots --json`. */
 export type ListedSnapshot = { id: string; time: string; hostname?: string; tags?: string[] | null };
 
-/** Undefined for the snapshots of other programs. */
+/** Undefined for the snapshots of other programs. Throws `unsupported` for a newer format, which may be the latest backup. */
 export const snapshotOf = ({ id, time, hostname = "", tags }: ListedSnapshot): BackupSnapshot | undefined => {
   const values = (name: string): string[] =>
     (tags ?? []).flatMap((tag) => (tag.startsWith(`${name}=`) ? tag.slice(name.length + 1) : []));
   const [[clusterId], [series], [volume = ""]] = [values("tswarm-cluster"), values("series"), values("volume")];
   const [bytes, createdAt] = [Number(values("bytes")[0]) || 0, Number(values("created")[0]) || 0];
   if (clusterId === undefined || series === undefined) return undefined;
+  if (Number(values("format")[0]) > FORMAT)
+    throw fieldError(
+      "unsupported",
+      "repository",
+      `a newer tswarm has made snapshot ${id.slice(0, 8)}`,
+      "Use that version",
+    );
   const owners = values("owner").flatMap((owner) => {
     const [, service, slot] = /^(.+)\.(\d{1,9})$/.exec(owner) ?? [];
     return service === undefined ? [] : { volume, service, slot: Number(slot) };

@@ -71,7 +71,7 @@ describe("the guide to databases", function () {
   };
 
   before(async () => {
-    cluster = await startCluster("databases", 171, 4, 1);
+    cluster = await startCluster("databases", 177, 4, 1);
     loadImages(
       cluster,
       testImages.filter(({ name }) => /postgres|etcd/.test(name)).map(({ archive }) => archive),

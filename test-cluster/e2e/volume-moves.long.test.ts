@@ -53,7 +53,7 @@ describe("the move of a volume", function () {
   };
 
   before(async () => {
-    cluster = await startCluster("moves", 172, 5, 3);
+    cluster = await startCluster("moves", 178, 5, 3);
     const flags =
       "--constraint node.role==worker --mount source=data,target=/data --update-monitor 2s --stop-grace-period 10s --stop-signal TERM";
     at(`service create --name db ${flags} localhost/tools:1 sh -c`, WRITER);
