@@ -35,9 +35,13 @@ export const giveUpVolumes = (tx: Tx, ctx: WriteContext, node: Node): string[] =
     restoresOf(tx, volumes).flatMap((restore) => (isUnfinished(restore) && restore.isRecovery ? restore.volume : [])),
   );
   const byService = Map.groupBy(tasks, ({ serviceId }) => serviceId);
+  const usersOf = ({ id }: Service): Task[] =>
+    (byService.get(id) ?? []).filter((task) => volumesOn(task).length > 0 && isLastOfSlot(task));
   const lostBy = (service: Service): string[] => {
-    const used = (byService.get(service.id) ?? []).filter((task) => volumesOn(task).length > 0 && isLastOfSlot(task));
-    const names = [...used.flatMap(volumesOn), ...volumesOfService(service).filter((name) => !elsewhere.has(name))];
+    const names = [
+      ...usersOf(service).flatMap(volumesOn),
+      ...volumesOfService(service).filter((name) => !elsewhere.has(name)),
+    ];
     return [...new Set(names)].filter((name) => volumes.has(name) && !awaited.has(name)).sort(naturalOrder);
   };
   const name = nodeName(node);
@@ -47,7 +51,8 @@ export const giveUpVolumes = (tx: Tx, ctx: WriteContext, node: Node): string[] =
   for (const service of [...tx.all("service")]) {
     const lost = service.pendingDelete || isGlobal(service.spec) ? [] : lostBy(service);
     if (lost.length === 0) continue;
-    tx.put("service", { ...service, lostData: { node: name, volumes: lost, at: ctx.now } });
+    const slots = [...new Set([...(service.lostData?.slots ?? []), ...usersOf(service).map(({ slot }) => slot)])];
+    tx.put("service", { ...service, lostData: { node: name, volumes: lost, at: ctx.now, slots } });
     const copies = [...tx.all("node")].filter(({ description }) =>
       lost.some((volume) => description?.volumes.includes(volume)),
     );

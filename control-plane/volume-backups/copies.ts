@@ -67,6 +67,12 @@ export const servicesWith = (tx: ReadTx, owned: Owned): Service[] =>
     (service) => !service.pendingDelete && volumesOfService(service).some((source) => means(source, service, owned)),
   );
 
+/** Whether this volume has taken the place of one that was on a removed node. */
+export const hasLost = (service: Service, owned: Owned): boolean => {
+  const { volumes = [], slots = [] } = service.lostData ?? {};
+  return volumes.includes(owned.volume) && (slots.length === 0 || slots.includes(taskFor(service, owned).slot));
+};
+
 export type ServicePolicy = { readonly service: Service; readonly policy: BackupPolicy };
 
 export type Policies = {

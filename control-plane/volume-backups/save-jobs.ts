@@ -13,7 +13,16 @@ import { isUnfinished, STATE_FILE, STATE_SERIES, snapshotFlags } from "#proto/mo
 import { isLost, isReady } from "#proto/model/node.ts";
 import { nodeName, nodeNameOr, objectName } from "#proto/model/object-names.ts";
 import { hasEnded, isLive, isRunning } from "#proto/model/task.ts";
-import { type Copy, copyOf, policiesIn, policyOf, type ServicePolicy, tasksWith } from "./copies.ts";
+import {
+  type Copy,
+  copyOf,
+  hasLost,
+  policiesIn,
+  policyOf,
+  type ServicePolicy,
+  servicesWith,
+  tasksWith,
+} from "./copies.ts";
 import { type Job, type JobContext, until, write } from "./job.ts";
 import { afterFailure, afterSuccess, changeSeries, nextAttempt } from "./series.ts";
 import { type Stopped, stopWriters } from "./stop-writers.ts";
@@ -37,10 +46,10 @@ const requestFor = (tx: ReadTx, series: BackupSeries): AgentBackupRequest => {
   const { volume, owners, node } = copy;
   if (isLost(node)) throw new TswarmError("conflict", `${nodeName(node)} is down`);
   const found = policiesIn(tx).of(copy);
-  const bereft = found.find(({ service }) => service.lostData?.volumes.includes(volume));
+  const bereft = servicesWith(tx, copy).find((service) => hasLost(service, copy));
   // An empty database would become the latest snapshot, and in time replace all others.
   if (bereft !== undefined) {
-    const name = objectName(bereft.service);
+    const name = objectName(bereft);
     const remedy = `Restore it, or accept the loss: tsctl service update --force ${name}`;
     throw new TswarmError("conflict", `${name} has lost the data of this volume. ${remedy}`);
   }

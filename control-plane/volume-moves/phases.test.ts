@@ -34,6 +34,12 @@ const nodesOf = (name) =>
     .map(({ nodeId }) => nodeId);
 
 describe("the phases of a move", () => {
+  it("go through the leader after three interruptions", () => {
+    const interrupt = (before) => afterFailure(before, "lost", true);
+    const twice = interrupt(interrupt(begin({ to: "n2" })));
+    expect([twice.isRelayed, interrupt(twice).isRelayed]).to.deep.equal([false, true]);
+  });
+
   beforeEach(() => {
     c = operatedCluster(3);
     report("n1", ["data", "wal"]);

@@ -13,6 +13,8 @@ import { followersOf, obstacleOf, usersOf } from "./users.ts";
 
 /** A move whose last pass is interrupted again and again must not keep restarting a database. */
 const MOST_STOPS = 3;
+/** A path may let two nodes connect, and then lose their large packets. */
+const MOST_DIRECT_ATTEMPTS = 3;
 
 /** A step of the phase has failed. A passing failure is tried again, while the tasks run on the source. */
 export const afterFailure = (move: VolumeMove, reason: string, isPassing: boolean): VolumeMove => {
@@ -20,10 +22,11 @@ export const afterFailure = (move: VolumeMove, reason: string, isPassing: boolea
   if (move.phase === MovePhase.MOVE_CANCELLING) return move;
   if (hasSwitched(move)) return { ...move, message: reason };
   const goesOn = isPassing && move.stops < MOST_STOPS;
-  // The nodes may not have been ready for each other.
+  const interruptions = move.interruptions + 1;
   return {
     ...move,
-    isRelayed: false,
+    interruptions,
+    isRelayed: interruptions >= MOST_DIRECT_ATTEMPTS,
     phase: goesOn ? MovePhase.MOVE_COPYING : MovePhase.MOVE_CANCELLING,
     message: reason,
   };

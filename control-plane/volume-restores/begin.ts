@@ -6,7 +6,7 @@ import { resolveNode } from "#control-plane/operations/references.ts";
 import { movesOf } from "#control-plane/scheduler/moving-volumes.ts";
 import { restoresOf } from "#control-plane/scheduler/saved-volumes.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
-import { allCopies, type Copy, currentCopies, servicesWith } from "#control-plane/volume-backups/copies.ts";
+import { allCopies, type Copy, currentCopies, servicesWith, taskFor } from "#control-plane/volume-backups/copies.ts";
 import type { RestoreVolumeRequest } from "#proto/gen/control.ts";
 import { type BackupSnapshot, type Node, RestorePhase, VolumeRestore } from "#proto/gen/types.ts";
 import { isUnfinished, seriesOf, seriesText } from "#proto/model/backup.ts";
@@ -154,7 +154,8 @@ const noteLoss = (tx: Tx, { now }: WriteContext, restore: VolumeRestore): void =
   if (!restore.isRecovery || restore.snapshot === "") return;
   for (const service of servicesWith(tx, restore)) {
     const volumes = [...new Set([...(service.lostData?.volumes ?? []), restore.volume])];
-    tx.put("service", { ...service, lostData: { node: "a lost node", volumes, at: now } });
+    const slots = [...new Set([...(service.lostData?.slots ?? []), taskFor(service, restore).slot])];
+    tx.put("service", { ...service, lostData: { node: "a lost node", volumes, at: now, slots } });
   }
 };
 
@@ -162,15 +163,24 @@ const noteLoss = (tx: Tx, { now }: WriteContext, restore: VolumeRestore): void =
 export const cancelRestores = (
   tx: Tx,
   ctx: WriteContext,
-  { name, snapshot }: Pick<RestoreVolumeRequest, "name" | "snapshot">,
+  { name, snapshot, force }: Pick<RestoreVolumeRequest, "name" | "snapshot" | "force">,
 ): VolumeRestore[] => {
   const all = restoresOf(tx, new Set([name])).filter(
     (restore) => isUnfinished(restore) && restore.snapshot.startsWith(snapshot.slice(0, 8)),
   );
   if (all.length === 0) throw fieldError("not_found", "volume", `${name} is not being restored`, "See `tsctl status`");
   const unsaved = all.filter((restore) => restore.snapshot === "");
+  if (unsaved.length === 0 && all.some(({ isRecovery }) => isRecovery) && !force)
+    throw fieldError(
+      "conflict",
+      "volume",
+      `${name} has a snapshot, and its tasks would begin empty`,
+      "To do that, add --force",
+    );
   return (unsaved.length > 0 ? unsaved : all).map((restore) => {
-    const cancelled = failed(restore, "it was cancelled");
+    const isLate = restore.phase === RestorePhase.RESTORE_SWITCHING;
+    const doubt = ", but its node may have switched to the restored files already. See tsctl volume ls";
+    const cancelled = failed(restore, `it was cancelled${isLate ? doubt : ""}`);
     tx.put("restore", cancelled);
     noteLoss(tx, ctx, restore);
     return cancelled;

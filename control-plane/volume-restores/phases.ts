@@ -4,9 +4,16 @@ import { fieldError, TswarmError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { replaceInPlace, settleRevocable } from "#control-plane/orchestrator/write-task.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
-import { allCopies, type Copy, servicesWith, tasksWith } from "#control-plane/volume-backups/copies.ts";
+import {
+  allCopies,
+  type Copy,
+  hasLost,
+  servicesWith,
+  taskFor,
+  tasksWith,
+} from "#control-plane/volume-backups/copies.ts";
 import { nextFailure } from "#control-plane/volume-backups/series.ts";
-import { RestorePhase, type Task, type VolumeRestore } from "#proto/gen/types.ts";
+import { RestorePhase, type Service, type Task, type VolumeRestore } from "#proto/gen/types.ts";
 import { isRestoreOver, isUnfinished } from "#proto/model/backup.ts";
 import { keepersOf } from "#proto/model/container-volumes.ts";
 import { isLost, isReady, isSilent, isTakenForDead } from "#proto/model/node.ts";
@@ -80,14 +87,21 @@ export const withoutReplaced = (restore: VolumeRestore, isDone: (nodeId: string)
   return { ...restore, replacedNodeIds, phase };
 };
 
+/** The record can't say that one of several replicas has got back one of several volumes. It then stays whole. */
+const remainingLoss = (service: Service, restore: VolumeRestore): Service["lostData"] => {
+  const before = service.lostData!;
+  const volumes = before.volumes.filter((name) => name !== restore.volume);
+  const slots = before.slots.filter((slot) => slot !== taskFor(service, restore).slot);
+  if (slots.length === 0) return volumes.length === 0 ? undefined : { ...before, volumes };
+  return volumes.length === 0 ? { ...before, slots } : before;
+};
+
 /** The one write after which tasks get the restored volume. */
 export const switchToRestored = (tx: Tx, restore: VolumeRestore): VolumeRestore => {
   if (!isOnItsNode(tx, restore)) throw new TswarmError("unavailable", "the node has not reported the volume");
   const services = servicesWith(tx, restore);
-  for (const service of services.filter(({ lostData }) => lostData?.volumes.includes(restore.volume))) {
-    const volumes = service.lostData!.volumes.filter((name) => name !== restore.volume);
-    tx.put("service", { ...service, lostData: volumes.length > 0 ? { ...service.lostData!, volumes } : undefined });
-  }
+  for (const service of services.filter((each) => hasLost(each, restore)))
+    tx.put("service", { ...service, lostData: remainingLoss(service, restore) });
   const done = { ...restore, message: "", failure: undefined, serviceIds: services.map(({ id }) => id) };
   return withoutReplaced(done, (id) => id === restore.nodeId);
 };

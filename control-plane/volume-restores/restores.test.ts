@@ -163,6 +163,11 @@ describe("the restore of a volume", () => {
     expect(begin({ node: "n2" }, snapshots).snapshot).to.equal("bbbb2222");
     stop("data/db.2");
     expect(c.nodesOf("db")).to.deep.equal(["n1"]);
+    c.run((tx) =>
+      tx.put("service", { ...c.service("db"), lostData: { node: "n9", volumes: ["data"], at: 1, slots: [1, 2] } }),
+    );
+    step("data/db.2", switchToRestored);
+    expect(c.service("db").lostData.slots).to.deep.equal([1]);
   });
 });
 
@@ -235,15 +240,16 @@ describe("the volumes of a restored cluster", () => {
     const older = snapshot("aaaa", "data", "kv");
     recover([snapshot("bbbb", "data", "kv")]);
     lose("n1", "n2", "n3");
-    const cancel = () =>
-      c.run((tx) => cancelRestores(tx, c.ctx, { name: "data", snapshot: "" })).map(({ series }) => series);
+    const cancel = (force = false) =>
+      c.run((tx) => cancelRestores(tx, c.ctx, { name: "data", snapshot: "", force })).map(({ series }) => series);
     expect([cancel(), c.service("kv").lostData]).to.deep.equal([["data/kv.2"], undefined]);
     c.run((tx) =>
       beginRestore(tx, c.ctx, RestoreVolumeRequest.fromPartial({ name: "data", snapshot: "aaaa" }), [older]),
     );
     step("data/kv.1", (_, now) => afterFailure(now, 1, "damaged", false));
     expect(c.nodesOf("kv")).to.deep.equal([]);
-    expect([cancel(), c.service("kv").lostData.volumes]).to.deep.equal([["data/kv.1"], ["data"]]);
+    expect(cancel).to.throw("add --force");
+    expect([cancel(true), c.service("kv").lostData.volumes]).to.deep.equal([["data/kv.1"], ["data"]]);
   });
 
   it("are restored although a node returns with an old copy, and before those that no task needs", () => {

@@ -16,6 +16,8 @@ const CONNECT_MS = 3_000;
 const MOST_CONNECTIONS = 16;
 /** The largest record of TLS. */
 const RECORD_BYTES = 16 << 10;
+/** rsync sends something every 30 s. Its own timeout also counts what it sends itself, so that never expires. */
+const SILENCE_MS = 90_000;
 const BUFFER_BYTES = 512 << 10;
 
 /** @param signal closes the connection */
@@ -60,6 +62,7 @@ const createCollector = () => {
   let buffer = Buffer.allocUnsafe(BUFFER_BYTES);
   let [written, filled] = [0, 0];
   let output: Writable | undefined;
+  let silence: NodeJS.Timeout | undefined;
   const flush = (): void => {
     if (output === undefined || written === filled) return;
     output.write(buffer.subarray(written, filled));
@@ -69,6 +72,7 @@ const createCollector = () => {
   const callback = (length: number): boolean => {
     if (written === filled) setImmediate(flush);
     filled += length;
+    silence?.refresh();
     if (output !== undefined && BUFFER_BYTES - filled < RECORD_BYTES) {
       flush();
       if (output.writableLength > 0) buffer = Buffer.allocUnsafe(BUFFER_BYTES);
@@ -78,7 +82,9 @@ const createCollector = () => {
   };
   const pipe = (socket: Socket, rsync: Writable): void => {
     output = rsync.on("drain", () => socket.resume());
+    silence = setTimeout(() => (rsync.writableNeedDrain ? silence!.refresh() : socket.destroy()), SILENCE_MS);
     const end = (): void => {
+      clearTimeout(silence);
       flush();
       rsync.end();
     };

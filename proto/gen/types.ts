@@ -1331,6 +1331,8 @@ export interface LostData {
   volumes: string[];
   /** ms */
   at: number;
+  /** the replicas that have lost them; empty: unknown */
+  slots: number[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1874,6 +1876,8 @@ export interface VolumeMove {
   sentBytes: number;
   /** the destination can't connect to the source, so the leader passes the data on */
   isRelayed: boolean;
+  /** of its passes */
+  interruptions: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1943,7 +1947,7 @@ export interface BackupSnapshot {
   node: string;
   /** ms */
   at: number;
-  /** on the node's disk */
+  /** that a restore needs */
   bytes: number;
   clusterId: string;
   /** ms; of the volume. Moves and restores keep it, so another time means other data */
@@ -11987,7 +11991,7 @@ export const Service: MessageFns<Service> = {
 };
 
 function createBaseLostData(): LostData {
-  return { node: "", volumes: [], at: 0 };
+  return { node: "", volumes: [], at: 0, slots: [] };
 }
 
 export const LostData: MessageFns<LostData> = {
@@ -12000,6 +12004,13 @@ export const LostData: MessageFns<LostData> = {
     }
     if (message.at !== 0) {
       writer.uint32(24).uint64(message.at);
+    }
+    if (message.slots.length !== 0) {
+      writer.uint32(34).fork();
+      for (const v of message.slots) {
+        writer.uint32(v);
+      }
+      writer.join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -12049,6 +12060,24 @@ export const LostData: MessageFns<LostData> = {
             message.at = longToNumber(reader.uint64());
             continue;
           }
+          case 4: {
+            if (tag === 32) {
+              message.slots.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 34) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.slots.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -12081,6 +12110,7 @@ export const LostData: MessageFns<LostData> = {
     message.node = object.node ?? "";
     message.volumes = object.volumes?.map((e) => e) || [];
     message.at = object.at ?? 0;
+    message.slots = object.slots?.map((e) => e) || [];
     return message;
   },
 };
@@ -16538,6 +16568,7 @@ function createBaseVolumeMove(): VolumeMove {
     stops: 0,
     sentBytes: 0,
     isRelayed: false,
+    interruptions: 0,
   };
 }
 
@@ -16575,6 +16606,9 @@ export const VolumeMove: MessageFns<VolumeMove> = {
     }
     if (message.isRelayed !== false) {
       writer.uint32(88).bool(message.isRelayed);
+    }
+    if (message.interruptions !== 0) {
+      writer.uint32(96).uint32(message.interruptions);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -16688,6 +16722,14 @@ export const VolumeMove: MessageFns<VolumeMove> = {
             message.isRelayed = reader.bool();
             continue;
           }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.interruptions = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -16728,6 +16770,7 @@ export const VolumeMove: MessageFns<VolumeMove> = {
     message.stops = object.stops ?? 0;
     message.sentBytes = object.sentBytes ?? 0;
     message.isRelayed = object.isRelayed ?? false;
+    message.interruptions = object.interruptions ?? 0;
     return message;
   },
 };

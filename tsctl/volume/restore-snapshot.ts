@@ -24,7 +24,8 @@ export const restoreSnapshot = async (cli: Cli, name: string, options: SnapshotO
   const control = await cli.control();
   const node = await resolveSelf(cli, options.node ?? "");
   const { restores } = await control.restoreVolume({ name, snapshot, node, cancel, force });
-  if (cancel) for (const { series } of restores) writeLine(cli.err, `cancelled the restore of ${seriesText(series)}`);
+  if (cancel)
+    for (const { series, message } of restores) writeLine(cli.err, `the restore of ${seriesText(series)}: ${message}`);
   if (cancel || detach) return writeLine(cli.out, name);
   const waiting = startWaiting(cli, { timeout });
   const [ended] = (await followRestores(cli, [restores[0]!.id], waiting.signal).finally(waiting.stop)) ?? [];

@@ -17,13 +17,12 @@ export const volumeRestore: Verb = (noun, cli) =>
     )
     .option(
       "-f, --force",
-      "add the files to a volume that is not empty, and overwrite those with equal names. With --snapshot: accept that of another volume",
+      "add the files to a volume that is not empty, and overwrite those with equal names. With --snapshot: accept that of another volume. With --cancel: let tasks begin empty",
     )
     .addOption(new Option("--snapshot <id|latest>", "snapshot in the cluster's repository").conflicts("input"))
     .addOption(
       new Option("--cancel", "end the restore of a snapshot. With --snapshot, only of that one").conflicts([
         "input",
-        "force",
         "node",
       ]),
     )

@@ -12,9 +12,12 @@ const MOST_PASSES = 3;
 /** A full disk would stop the programs that the backup should protect. */
 const SPARE = { share: 0.1, bytes: 256 << 20 };
 
-/** The disk space of a folder. */
-export const measure = async (folder: string, signal: AbortSignal): Promise<number> => {
-  const { stdout, stderr } = await captureProgram(["du", "--summarize", "--block-size=1", folder], { signal });
+/** The disk space of a folder, or the length of its files, which includes their holes. */
+export const measure = async (folder: string, what: "space" | "length", signal: AbortSignal): Promise<number> => {
+  const { stdout, stderr } = await captureProgram(
+    ["du", "--summarize", what === "space" ? "--block-size=1" : "--bytes", folder],
+    { signal },
+  );
   signal.throwIfAborted();
   const bytes = Number.parseInt(stdout.toString(), 10);
   if (Number.isNaN(bytes)) throw new TswarmError("internal", `failed to measure the volume: ${stderr}`);

@@ -60,11 +60,13 @@ export const saveVolume = async (dir: string, saving: Saving): Promise<BackupSna
   await openRepository(repository, OPEN_MS);
   await saving.prepare();
   const spec = readSpec(folder)!;
-  const bytes = await measure(files, signal);
+  const space = await measure(files, "space", signal);
+  // A restore fills the holes.
+  const bytes = Math.max(space, await measure(files, "length", signal));
   await using cleanup = new AsyncDisposableStack();
   let saved = files;
   if (writers !== undefined) {
-    requireRoom(dir, bytes, "Free some space, or use consistent: none, which needs no copy");
+    requireRoom(dir, space, "Free some space, or use consistent: none, which needs no copy");
     saved = cleanup.adopt(mkdtempSync(join(dir, REMOVED)), (copy) => removeFolders(copy));
     using view = mountView(dir, volume, files);
     const whileHeld: Source["whileHeld"] = async (work) => {
