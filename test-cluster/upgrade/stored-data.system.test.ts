@@ -37,6 +37,9 @@ const SAMPLES: Readonly<Record<string, string>> = {
   "format-3-released": "8ec9c6e1e3c03d0cc9dfed06f3856d2554f544f9e6856bb526ca294b72bd7533",
 };
 
+/** The same for `stored-repository.system.test.ts`. */
+const REPOSITORIES = { "repository-1": "87648f9af3eee06056b400a223b4e6603c974b06a1e9a1112b6674f4cebbefb0" };
+
 describe("samples of stored data", () => {
   it("exist for every format, and are as they were recorded", () => {
     const found = readdirSync(join(import.meta.dirname, "testdata")).map((file) => file.replace(".tar.gz", ""));
@@ -44,7 +47,10 @@ describe("samples of stored data", () => {
       createHash("sha256")
         .update(readFileSync(samplePath(name)))
         .digest("hex");
-    expect(Object.fromEntries(found.map((name) => [name, sha256(name)]))).to.deep.equal(SAMPLES);
+    expect(Object.fromEntries(found.map((name) => [name, sha256(name)]))).to.deep.equal({
+      ...SAMPLES,
+      ...REPOSITORIES,
+    });
     for (let format = 1; format <= STORED_FORMAT; format++) expect(found).to.include(`format-${format}`);
   });
 });
