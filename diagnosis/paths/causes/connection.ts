@@ -89,11 +89,11 @@ const problemOf = (evidence: Evidence, failure: Failure): Problem => {
 };
 
 /** The check under whose name a failure is reported. */
-const checkFor = ({ end, client }: Path, { trace }: Failure, problem: Problem): string => {
+const checkFor = ({ end, client, loopback }: Path, { trace }: Failure, problem: Problem): string => {
   if (trace?.rule !== undefined || hostFirewall.is(problem)) return "firewall";
   if (isBetweenNodes(problem)) return "nodes";
   const isInContainer = problem.code !== undefined && !subnetOverlap.is(problem) && problem.place?.task === client.name;
-  return end.kind === "outside" && !isInContainer ? "outside" : "connection";
+  return end.kind === "outside" && !loopback && !isInContainer ? "outside" : "connection";
 };
 
 /** The path's failure, if it belongs to the check with this name. */

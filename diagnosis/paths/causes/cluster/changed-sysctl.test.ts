@@ -6,19 +6,24 @@ const causeFor = async ({
   from = "node1",
   to = "localhost:8080",
   sysctl = "ipv4.conf.tse1.route_localnet",
+  symptom = "loss",
   ...seen
 }) => {
   const path = pathBetween(smallCluster, from, to);
   const drift = { kind: "sysctl", object: `net.${sysctl} on the host`, expected: "1", found: "0", outcome: "open" };
   const problem = { code: "kernel_drop", subject: "IP_INVALID_DEST", place: { node: "node1" }, ...seen };
   const loss = { to: { address: "127.0.0.1" }, sent: 10, lost: 1, trace: { problem } };
-  const evidence = { ...(await evidenceOf(path)), drift: [{ node: smallCluster.nodes[0], drift }], loss };
+  const evidence = { ...(await evidenceOf(path)), drift: [{ node: smallCluster.nodes[0], drift }], [symptom]: loss };
   return connection(evidence).code ?? problem.code;
 };
 
 describe("a sysctl that is repaired during the examination", () => {
   it("is named instead of the loss that it seems to be", async () => {
     expect(await causeFor({})).to.equal("changed_sysctl");
+  });
+
+  it("is named if the trace saw the drop before the repair", async () => {
+    expect(await causeFor({ symptom: "failure" })).to.equal("changed_sysctl");
   });
 
   it("does not replace a cause that was traced", async () => {
