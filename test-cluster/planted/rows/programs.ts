@@ -96,13 +96,17 @@ export const PROGRAM_ROWS: readonly Row[] = [
     "search_domain in app",
     /LOCALDOMAIN/,
   ),
-  row(
-    "a search domain at a dead server",
-    "app n_web:80",
-    [app(`${FRONT} --dns ${SILENT} --dns-search a.example --dns-option ndots:2`)],
-    "dns_unanswered in app",
-    /search domain/,
-    /113\.99/,
+  using(
+    // A probe that joins the resolver's wait for this request would get an early SERVFAIL, and find the name.
+    "(curl -fs -m 0.9 http://n_web/ || { sleep 4; false; })",
+    row(
+      "a search domain at a dead server",
+      "app n_web:80",
+      [app(`${FRONT} --dns ${SILENT} --dns-search a.example --dns-option ndots:2`)],
+      "dns_unanswered in app",
+      /search domain/,
+      /113\.99/,
+    ),
   ),
   row(
     "lost AAAA queries",
