@@ -12,6 +12,9 @@ describe("misplaced and misspelled keys", () => {
     ["x-policy: { x-allow_to: [] }", "", "allow_to in x-policy"],
     ["x-limit-egres: 1mbit", "", "x-limit-egress,"],
     ["deploy: { resources: { limits: { x-limit-ingress: 1mbit } } }", "", "x-limit-ingress,"],
+    ["deploy: { x-avoid: [db] }", "", "x-avoid, directly in a service"],
+    ["x-schedule: '@daily'", "", "x-schedule, in deploy"],
+    ["x-routes: []", "", "x-ports,"],
     ["x-userns: auto", "", "userns_mode,"],
   ] as const)
     it(`warn about ${service}${top}`, () => expect(warningsOf(service, top)).to.contain(`is ignored. Write ${key}`));

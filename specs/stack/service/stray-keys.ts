@@ -5,14 +5,15 @@ import { SERVICE_KEYS } from "#specs/stack/service/service-keys.ts";
 
 /** What to write, by the key without `x-`. */
 const REMEDIES: ReadonlyMap<string, string> = new Map([
+  ...Object.entries(SERVICE_KEYS).flatMap(([path, { supported }]) =>
+    Object.keys(supported)
+      .filter((key) => key.startsWith("x-"))
+      .map((key) => [key.slice(2), `${key}, ${path === "" ? "directly in a service" : `in ${path}`}`] as const),
+  ),
   ["policy", "x-policy, directly in a service or network"],
   ["allow-from", "allow_from in x-policy of a service"],
   ["allow-to", "allow_to in x-policy of a service"],
-  ["limit-ingress", "x-limit-ingress, directly in a service"],
-  ["limit-egress", "x-limit-egress, directly in a service"],
-  ["ports", "x-ports, directly in a service"],
-  ["load-balancing", "x-load-balancing, directly in a service"],
-  ["silent-node-timeout", "x-silent-node-timeout, directly in a service"],
+  ["routes", "x-ports, directly in a service"],
   // The extensions of Uncloud.
   ["caddy", "routes in x-ports: the proxy reads no Caddyfile"],
   ["machines", "deploy.placement.constraints, such as node.hostname==NAME"],
