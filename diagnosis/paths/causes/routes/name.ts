@@ -30,7 +30,7 @@ const isAlike = ({ answers }: RouteExchange, result: ProbeResult): boolean =>
 /** An address that no node has may be that of a NAT, a load balancer or a CDN. Says what shows that it leads to the proxies. */
 const whyItLeadsHere = (exchange: RouteExchange, address: string): string | false => {
   const [{ client, route }, result] = [exchange, exchange.elsewhere?.[address]];
-  if (result === undefined) return "not examined";
+  if (result === undefined || result.outcome === "failed") return "not examined";
   const { code = "", wrongName } = result.program?.tls ?? {};
   if (result.program?.tls && !hasOwnCertificate(exchange, result)) return "has the certificate of the proxies";
   if (result.outcome === "answered")
@@ -74,8 +74,12 @@ const differenceOf = ({ answers }: RouteExchange, result: ProbeResult): string =
 /** What a CDN or load balancer that ends TLS does with the request. */
 const inFront = (exchange: RouteExchange, address: string): Problem | undefined => {
   const [{ host, url }, result] = [exchange, exchange.elsewhere?.[address]];
-  if (!result?.program?.tls) return undefined;
   const points = `${host} points to ${address}, which`;
+  const warning = "the route works, but it can't be seen whether clients come to it";
+  const remedy = `If that is a former server and no CDN, let the name lead to the nodes (${addressesOfNodes(exchange)})`;
+  if (result?.outcome === "failed")
+    return { reason: `${points} no node has, and which ${outcomeText(result)}`, remedy, isNote: true, warning };
+  if (!result?.program?.tls) return undefined;
   if (result.httpStatus === 308 && result.page?.location === url.href && !isAlike(exchange, result)) {
     const reason = `${points} redirects ${url.pathname} to itself, as the proxies do for plain HTTP`;
     return redirectLoop.report({
@@ -88,8 +92,7 @@ const inFront = (exchange: RouteExchange, address: string): Problem | undefined 
   const isOwn = hasOwnCertificate(exchange, result);
   if (!whyItLeadsHere(exchange, address) || (!isOwn && isAlike(exchange, result))) return undefined;
   const reason = `${points} ${isOwn ? "has a certificate of its own, and answers like the proxies" : differenceOf(exchange, result)}`;
-  const remedy = `If that is a former server and no CDN, let the name lead to the nodes (${addressesOfNodes(exchange)})`;
-  return { reason, remedy, isNote: true, warning: "the route works, but it can't be seen whether clients come to it" };
+  return { reason, remedy, isNote: true, warning };
 };
 
 const namePointsElsewhere = declareCause({
