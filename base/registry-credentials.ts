@@ -1,4 +1,5 @@
 // Credentials for registries, in the format that Docker's config.json and containers-auth.json(5) share.
+import { attempt } from "#base/attempt.ts";
 
 /** `identityToken` is an OAuth refresh token, which replaces the password. */
 export type Credential = {
@@ -13,6 +14,8 @@ export type AuthFile = {
   readonly auths?: Readonly<Record<string, Entry | null>>;
   readonly credHelpers?: Readonly<Record<string, string>>;
   readonly credsStore?: string;
+  /** Our own addition, in the credentials of a request: those that the node has stored must not be tried. */
+  readonly isExclusive?: boolean;
 };
 
 const DOCKER_HUB = ["index.docker.io", "registry-1.docker.io"];
@@ -70,3 +73,9 @@ export const credentialsIn = ({ auths }: AuthFile, name: string): Credential[] =
 /** The name of the credential helper that a file selects for a registry. Empty: none. */
 export const helperIn = ({ credHelpers, credsStore }: AuthFile, registry: string): string =>
   Object.entries(credHelpers ?? {}).find(([key]) => registryAt(key) === registry)?.[1] ?? credsStore ?? "";
+
+/** The given credentials, if there are any and they can be read, with the mark `isExclusive`. */
+export const withoutStoredCredentials = (auth: Uint8Array | undefined): Buffer => {
+  const given = attempt(() => parseSecretJson<AuthFile>(new TextDecoder().decode(auth)));
+  return Buffer.from(JSON.stringify({ auths: given?.auths, isExclusive: true }));
+};

@@ -15,7 +15,7 @@ import { createSupervisor } from "#base/supervisor.ts";
 import { createTopic } from "#base/topic.ts";
 import { openFlowCounter } from "#net/flows/counter.ts";
 import { serveClients } from "#node-agent/api/serve-clients.ts";
-import { createBuilder } from "#node-agent/build/build-image.ts";
+import { createBuilders } from "#node-agent/build/builders.ts";
 import { type AgentConfig, parseAgentConfig } from "#node-agent/config.ts";
 import { describeNode } from "#node-agent/description/describe-node.ts";
 import { watchDescription } from "#node-agent/description/description-changes.ts";
@@ -114,7 +114,7 @@ const openImages = async ({ config: { dataDir, runDir, cgroupParent }, logger, m
   const images = await openImageStore({ dir: join(dataDir, "images"), logger });
   const registry = createRegistry({ images, credentials: join(dataDir, "registry-auth.json"), runDir, logger });
   const fetch: SupplyOptions["fetch"] = (request, signal) => dispatcherOf(membership).fetchImage(request, { signal });
-  const builder = createBuilder({
+  const builder = createBuilders({
     dir: join(dataDir, "build"),
     runDir: join(runDir, "build"),
     cgroupParent,

@@ -74,8 +74,11 @@ export type Cli = Connection & {
   asViewer(credential: string): Pick<Cli, "control" | "quorum" | "now" | "sleep">;
   /** Opens an SSH connection. `host` is written as ssh://[user@]host[:port]. The caller must close it. */
   remote(host: string): Promise<RemoteHost>;
-  /** Connects standard input and output with the host of the context, until one side closes the connection. */
-  dialStdio(): Promise<void>;
+  /**
+   * Connects standard input and output with the host of the context, until one side closes the connection.
+   * @param toManager with the port of its manager instead of its agent
+   */
+  dialStdio(toManager: boolean): Promise<void>;
   /**
    * After the first call, Ctrl-C and SIGTERM (sent by `timeout` and by cancelled CI jobs) abort the returned signal
    * instead of ending the process. The abort reason is the name of the received signal. A second one ends the process.

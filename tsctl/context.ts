@@ -1,8 +1,10 @@
 // Determines the host that tsctl connects to. The first of these that is set wins:
 //   --host, --context, TSWARM_HOST, TSWARM_CONTEXT, the current context of the configuration file,
 //   the test cluster of `make up`, the socket of the local agent.
+// TSWARM_TOKEN replaces the token and the certificate of a context.
 import { fieldError } from "#base/errors.ts";
 import { ownValue } from "#base/own-value.ts";
+import { isUserToken } from "#proto/model/user.ts";
 
 export type Context = {
   readonly description?: string;
@@ -10,6 +12,7 @@ export type Context = {
   readonly ca?: string;
   readonly cert?: string;
   readonly key?: string;
+  readonly token?: string;
 };
 export type Configuration = { readonly current?: string; readonly contexts: Readonly<Record<string, Context>> };
 
@@ -54,14 +57,26 @@ const savedContext = (files: ContextFiles, name: string, reason: string): Resolv
   return { ...context, name, reason };
 };
 
+/** Ignores surrounding whitespace. Throws `invalid`, without quoting the text. */
+export const readToken = (text: string, field: string): string => {
+  const token = text.trim();
+  if (isUserToken(token)) return token;
+  const reason = token === "" ? "it is empty" : "it is not the token of a user";
+  throw fieldError("invalid", field, reason, "Use what `tsctl user create` has printed. It begins with TSWUSR-");
+};
+
+type Variables = Readonly<Record<string, string | undefined>>;
+
 /**
- * `reason` of the result says where the host comes from. Throws `not_found` when the selected context does not exist.
+ * `reason` of the result says where the host comes from. Throws `not_found` when the selected context does not exist, and
+ * `invalid` for a wrong TSWARM_TOKEN. An empty one is wrong too: a pipeline that lacks its secret must not go on as root.
  */
-export const resolveContext = (
-  choice: ContextChoice,
-  env: Readonly<Record<string, string | undefined>>,
-  files: ContextFiles,
-): Resolved => {
+export const resolveContext = (choice: ContextChoice, env: Variables, files: ContextFiles): Resolved => {
+  const context = chosenContext(choice, env, files);
+  return env.TSWARM_TOKEN === undefined ? context : { ...context, token: readToken(env.TSWARM_TOKEN, "TSWARM_TOKEN") };
+};
+
+const chosenContext = (choice: ContextChoice, env: Variables, files: ContextFiles): Resolved => {
   if (choice.host) return { name: "", host: normalizeHost(choice.host), reason: "--host" };
   if (choice.context) return savedContext(files, choice.context, "--context");
   if (env.TSWARM_HOST)

@@ -20,7 +20,7 @@ const COLLECT_MS = 1_000;
 const MAX_SLEEP_MS = 2 ** 31 - 1;
 
 const FILTERS = [
-  "type (service, task, container, node, network, volume, secret, config, certificate)",
+  "type (service, task, container, node, network, volume, secret, config, certificate, user)",
   "event (start, die, update, …)",
   "service",
   "node",
@@ -31,12 +31,14 @@ const FILTERS = [
   "volume",
   "secret",
   "config",
+  "user (who has caused it)",
 ];
 
 /** An event with the field names of `docker events --format json`. */
 const toDocker = (event: Event) => {
-  const { at, type, action, id, name, reason, service, stack, node, image, exitCode, user } = event;
-  const attributes = { name, reason, service, stack, node, image, exitCode: String(exitCode ?? ""), user };
+  const { at, type, action, id, name, reason, service, stack, node, image, exitCode, user, author } = event;
+  const by = { user, account: author?.account ?? "", address: author?.address ?? "" };
+  const attributes = { name, reason, service, stack, node, image, exitCode: String(exitCode ?? ""), ...by };
   return {
     Type: type,
     Action: action,

@@ -26,8 +26,9 @@ export const info: Verb = (program, cli) =>
           ["Hostname", description?.hostname],
           ...hostFields(description),
           ["Unsupported", describeMissing(description)],
-          ["Containers running", answer.containersRunning],
-          ["Agent", `version ${answer.version}, pid ${answer.agentPid}`],
+          // Viewers and deployers get neither number.
+          ["Containers running", answer.agentPid ? answer.containersRunning : undefined],
+          ["Agent", `version ${answer.version}${answer.agentPid ? `, pid ${answer.agentPid}` : ""}`],
           ["Manager pid", answer.managerPid || undefined],
         ]),
       );

@@ -147,7 +147,11 @@ export const processCli = (root: string, choice: () => ContextChoice): Cli => {
       import("#proto/gen/control.ts"),
       import("#proto/gen/node.ts"),
     ]);
-    const connection = await reach((endpoint) => connect(endpoint, clock.set));
+    const connection = await reach(async (endpoint) =>
+      endpoint.token === undefined
+        ? connect(endpoint, clock.set)
+        : (await import("#tsctl/connection/with-token.ts")).connectWithToken(endpoint, clock.set),
+    );
     return {
       client: connection.client,
       control: connection.client(ControlDefinition),
@@ -190,8 +194,11 @@ export const processCli = (root: string, choice: () => ContextChoice): Cli => {
         (await connected()).client((await import("#proto/gen/quorum.ts")).QuorumDefinition, credential),
     }),
     remote: async (host) => (await import("#tsctl/connection/remote-host.ts")).openRemoteHost(host),
-    dialStdio: async () => {
-      const socket = await reach((await import("#tsctl/connection/client.ts")).dial);
+    dialStdio: async (toManager) => {
+      const socket = toManager
+        ? await reach(async ({ host }) => (await import("#tsctl/connection/with-token.ts")).dialManager(host))
+        : await reach((await import("#tsctl/connection/client.ts")).dial);
+      if (toManager) process.stdout.write((await import("#tsctl/connection/ssh.ts")).CONNECTED);
       process.stdin.pipe(socket).pipe(process.stdout);
       await new Promise<void>((resolve) => socket.once("close", resolve));
     },

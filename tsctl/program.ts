@@ -127,6 +127,8 @@ import { status } from "#tsctl/status.ts";
 import { builderPrune } from "#tsctl/system/builder-prune.ts";
 import { systemDf } from "#tsctl/system/df.ts";
 import { systemPrune } from "#tsctl/system/prune.ts";
+import { userCreate, userRm, userRotate, userUpdate } from "#tsctl/user/change.ts";
+import { userInspect, userLs, whoami } from "#tsctl/user/show.ts";
 import { version } from "#tsctl/version.ts";
 import { volumeBackup } from "#tsctl/volume/backup.ts";
 import { volumeClone } from "#tsctl/volume/clone.ts";
@@ -317,6 +319,12 @@ export const NOUNS: readonly Noun[] = [
     verbs: [nodeLs, nodeInspect, nodePs, nodeStats, nodeUpdate, nodePromote, nodeDemote, nodeRm],
   },
   {
+    name: "user",
+    text: "Manage users: people and pipelines with a role and a token",
+    group: "Cluster:",
+    verbs: [userCreate, userLs, userInspect, userUpdate, userRotate, userRm],
+  },
+  {
     name: "describe",
     text: "Describe the state of an object, what is wrong with it, and what to do",
     group: "Cluster:",
@@ -411,6 +419,7 @@ export const makeProgram = (cli: Cli, args: readonly string[]): Command => {
   login(program, cli);
   logout(program, cli);
   info(program, cli);
+  whoami(program, cli);
   version(program, cli);
   completion(program, cli);
   dialStdio(program, cli);

@@ -1,5 +1,6 @@
 import { type Command, CommanderError } from "commander";
 import { TswarmError } from "#base/errors.ts";
+import { withoutTokens } from "#proto/model/user.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { frequentProgram } from "#tsctl/frequent-commands.ts";
 import { escapingOutput } from "#tsctl/output/control-characters.ts";
@@ -30,7 +31,7 @@ const commandName = (verb: Command): string =>
 export const run = async (args: readonly string[], makeCli: (choice: () => object) => Cli): Promise<void> => {
   const program: { current?: Command } = {};
   const made = makeCli(() => program.current?.opts() ?? {});
-  const cli = { ...made, out: escapingOutput(made.out), err: escapingOutput(made.err) };
+  const cli = { ...made, out: escapingOutput(made.out), err: escapingOutput(made.err, withoutTokens) };
   let command = "";
   program.current = (await frequentProgram(cli, args)) ?? (await import("#tsctl/program.ts")).makeProgram(cli, args);
   program.current.hook("preAction", (_, verb) => {

@@ -3,21 +3,24 @@
 
 import type { Server } from "@grpc/grpc-js";
 import type { Clock } from "#base/clock.ts";
+import type { UserServices } from "#control-plane/access/user-services.ts";
 import type { Dispatcher } from "#control-plane/dispatcher/dispatcher.ts";
 import { encodeManagerMessage } from "#control-plane/dispatcher/encode-views.ts";
 import { presentPeer, renewingPeer } from "#control-plane/identity/present-peer.ts";
 import { createReadLimits } from "#control-plane/identity/read-limits.ts";
 import type { Refusals } from "#control-plane/identity/refusals.ts";
-import { admitViewers, controlForViewers, quorumForViewers } from "#control-plane/identity/viewers.ts";
 import { controlByRole, controlForWorkers } from "#control-plane/identity/workers.ts";
 import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { CaDefinition } from "#proto/gen/ca.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { DispatcherDefinition, type ManagerMessage } from "#proto/gen/dispatcher.ts";
 import { FloatingDefinition } from "#proto/gen/floating.ts";
+import { NodeLocalDefinition } from "#proto/gen/node.ts";
 import { QuorumDefinition } from "#proto/gen/quorum.ts";
-import { addService, type FindServer, type Handlers, type ServiceOptions } from "#proto/rpc/server.ts";
+import type { Servers } from "#proto/rpc/listener.ts";
+import { addOpenMethod, addService, type FindServer, type Handlers, type ServiceOptions } from "#proto/rpc/server.ts";
 import { managersOnly, nodesOnly } from "./guards.ts";
+import { callInProcess } from "./in-process.ts";
 
 const { session } = DispatcherDefinition.methods;
 const responseType = {
@@ -36,6 +39,7 @@ export type ClusterServices = {
   readonly ca: Handlers<CaDefinition>;
   readonly control: Handlers<ControlDefinition>;
   readonly quorum: Handlers<QuorumDefinition>;
+  readonly users: UserServices;
   readonly floating?: Handlers<FloatingDefinition>;
   readonly dispatcher: Pick<Dispatcher, "handlers" | "ready">;
   /** Finds the leader, to which calls of the CA and Control services are forwarded. */
@@ -44,16 +48,31 @@ export type ClusterServices = {
   readonly expired?: ServiceOptions["expired"];
 };
 
-/** Registers all services on `server`, with the checks for who may call them. */
-export const addClusterServices = (server: Server, services: ClusterServices): void => {
-  const { replicated, clusterId, clock, ca, control, quorum, dispatcher, toLeader, refusals, expired } = services;
-  const common: ServiceOptions = {
-    ...(expired && { expired }),
-    identify: presentPeer(replicated.state, clusterId),
-    readLimit: createReadLimits(clock),
-    onRefused: (peer, address, { issues: [issue], message }) =>
-      refusals.note(peer?.nodeId, address, issue?.reason ?? message),
-  };
+const commonOptions = ({ expired, clock, refusals }: ClusterServices): ServiceOptions => ({
+  ...(expired && { expired }),
+  readLimit: createReadLimits(clock),
+  onRefused: (peer, address, { issues: [issue], message }) =>
+    refusals.note(peer?.nodeId, address, issue?.reason ?? message),
+});
+
+/** Anybody can connect to this server, and it accepts large messages. So it reads nothing from a caller without a token. */
+const addForUsers = (server: Server, services: ClusterServices): void => {
+  const { ca, control, users, toLeader } = services;
+  const common = { ...commonOptions(services), needsToken: true, isForUsers: true };
+  addOpenMethod(server, CaDefinition, CaDefinition.methods.getTrustedCas, () => callInProcess(ca).getTrustedCas({}));
+  addService(server, ControlDefinition, control, {
+    ...common,
+    ...(toLeader && { forwardTo: toLeader }),
+    users: users.control,
+  });
+  addService(server, QuorumDefinition, undefined, { ...common, users: users.quorum });
+  addService(server, NodeLocalDefinition, undefined, { ...common, users: users.node });
+};
+
+/** Registers all services on a server for nodes, with the checks for who may call them. */
+const addForNodes = (server: Server, services: ClusterServices): void => {
+  const { replicated, clusterId, clock, ca, control, quorum, dispatcher, toLeader, users } = services;
+  const common: ServiceOptions = { ...commonOptions(services), identify: presentPeer(replicated.state, clusterId) };
   const forLeader: ServiceOptions = toLeader === undefined ? common : { ...common, forwardTo: toLeader };
   const guard = managersOnly(replicated.state);
   /**
@@ -68,20 +87,19 @@ export const addClusterServices = (server: Server, services: ClusterServices): v
     identify: renewingPeer(replicated.state, clusterId),
     refresh: barrierFor("issueCertificate"),
   });
-  const admit = admitViewers(replicated.state);
   const forWorkers = controlForWorkers(control, replicated, clock);
   const byRole = controlByRole(control, forWorkers);
   addService(server, ControlDefinition, byRole, {
     ...forLeader,
     guard: managersOnly(replicated.state, Object.keys(forWorkers)),
-    viewers: { admit, handlers: controlForViewers(byRole) },
+    users: users.control,
     isForUsers: true,
   });
   addService(server, QuorumDefinition, quorum, {
     ...common,
     refresh: barrierFor("backup"),
     guard,
-    viewers: { admit, handlers: quorumForViewers(quorum) },
+    users: users.quorum,
     isForUsers: true,
   });
   if (services.floating) addService(server, FloatingDefinition, services.floating, { ...common, guard: nodesOnly });
@@ -90,4 +108,9 @@ export const addClusterServices = (server: Server, services: ClusterServices): v
     refresh: dispatcher.ready,
     guard: nodesOnly,
   });
+};
+
+export const addClusterServices = ({ users, ...ofNodes }: Servers, services: ClusterServices): void => {
+  for (const server of Object.values(ofNodes)) addForNodes(server, services);
+  addForUsers(users, services);
 };

@@ -30,6 +30,7 @@ import { backupHandlers } from "./handlers/backups.ts";
 import { clusterHandlers, credentialHandlers } from "./handlers/cluster.ts";
 import { containerHandlers } from "./handlers/containers.ts";
 import { faultHandlers } from "./handlers/faults.ts";
+import { limitsOf } from "./handlers/limits.ts";
 import { networkHandlers } from "./handlers/networks.ts";
 import { nodeHandlers } from "./handlers/nodes.ts";
 import { routeHandlers } from "./handlers/routes.ts";
@@ -37,6 +38,7 @@ import { serviceHandlers } from "./handlers/services.ts";
 import { sharedFileHandlers } from "./handlers/shared-files.ts";
 import { stackHandlers } from "./handlers/stacks.ts";
 import { createStateAccess } from "./handlers/state-access.ts";
+import { userHandlers } from "./handlers/users.ts";
 import { streamCapture } from "./tools/capture.ts";
 import { debugContainer } from "./tools/debug.ts";
 import { streamTunnel } from "./tools/tunnel.ts";
@@ -55,9 +57,10 @@ export const createControlService = (options: ControlOptions): Handlers<ControlD
   const { state } = replicated;
   const { broker } = dispatcher;
   const access = createStateAccess(replicated, log);
-  const resolve: ImageResolver = ({ peer }, containers, how) => {
+  const resolve: ImageResolver = (call, containers, how) => {
     const nodeId = log.status().members.find((member) => member.leader)?.nodeId ?? "";
-    return resolveImages(state, broker, containers, { nodeId, userNodeId: peer?.nodeId, ...how });
+    const ofCall = { userNodeId: call.peer?.nodeId, limits: limitsOf(call)?.images };
+    return resolveImages(state, broker, containers, { nodeId, ...ofCall, ...how });
   };
   const containerCalls = containerHandlers(access, dispatcher, resolve);
 
@@ -73,6 +76,7 @@ export const createControlService = (options: ControlOptions): Handlers<ControlD
     ...stackHandlers(access, broker, clock, resolve),
     ...sharedFileHandlers(access),
     ...backupHandlers(access),
+    ...userHandlers(access, replicated),
     findImage: async (request, context) => access.read((tx) => findImage(tx, dispatcher.prefetch, request, context)),
     getRepeatWindow: async () => access.read(() => ({ windowMs: replicated.repeatWindowMs() })),
     listVolumes: (request) => listVolumes(state, broker, request),
@@ -94,7 +98,7 @@ export const createControlService = (options: ControlOptions): Handlers<ControlD
       yield* streamEvents(replicated.events, request, context);
     },
     logs: (request, context) => streamLogs(state, broker, clock, request, context),
-    exec: (inputs, context) => streamExec(state, broker, inputs, context),
+    exec: (inputs, context) => streamExec(state, broker, inputs, context, access.record),
     files: (inputs, context) => streamFiles(state, broker, inputs, context),
     attach: (inputs, context) => streamAttach(state, broker, inputs, context),
     doctor: (request, context) => streamDoctor(state, broker, request, context),

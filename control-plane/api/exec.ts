@@ -1,14 +1,16 @@
 // `tsctl exec`: the manager opens a stream to the node that runs the task and connects it to the client's stream.
 
 import { fieldError, type TswarmError } from "#base/errors.ts";
+import type { StateAccess } from "#control-plane/api/handlers/state-access.ts";
 import type { AgentStream, Broker } from "#control-plane/dispatcher/broker.ts";
+import { aboutTask } from "#control-plane/events/events-of.ts";
 import { checkNetAdminIn } from "#control-plane/operations/policy/enforceable.ts";
 import { requirePrivileged } from "#control-plane/operations/privileged.ts";
 import { resolveTask } from "#control-plane/operations/references.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { ExecInput, ExecOutput } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
-import { hasEnded, isLive, observed } from "#proto/model/task.ts";
+import { hasEnded, isLive, isStandalone, observed } from "#proto/model/task.ts";
 import { firstInput } from "#proto/rpc/inputs.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
@@ -43,7 +45,8 @@ export async function* streamExec(
   state: ReadTx,
   broker: Broker,
   inputs: AsyncIterable<ExecInput>,
-  { signal }: RpcContext,
+  call: RpcContext,
+  record: StateAccess["record"] = async () => {},
 ): AsyncGenerator<ExecOutput> {
   const [start, rest] = await firstInput(inputs, "start", "exec");
   if (start.command.length === 0)
@@ -51,8 +54,19 @@ export async function* streamExec(
   if (start.privileged) requirePrivileged(state, "privileged", "run privileged commands");
   const task = runningTask(state, start.ref);
   if (start.privileged) checkNetAdminIn(state, task, "privileged");
+  const type = isStandalone(task) ? "container" : "task";
+  // Arguments often contain passwords.
+  const recorded = record(call, {
+    ...aboutTask(task, { state }),
+    type,
+    action: "exec",
+    reason: start.command[0]!.slice(0, 255),
+  });
+  // Root must get into a container even if the log is slow.
+  if (call.account === undefined) recorded.catch(() => {});
+  else await recorded;
   const request = { $case: "exec", value: { taskId: task.id, start } } as const;
-  yield* connectClient(await broker.open(task.nodeId, request), rest, signal);
+  yield* connectClient(await broker.open(task.nodeId, request), rest, call.signal);
 }
 
 /** Passes on the messages between a client and a program, until the agent has finished or the client has gone. */

@@ -1,8 +1,17 @@
 // Finds out which digests registries have for the images of new services and containers. This takes place before the
 // transaction that pins them, because transactions can't wait.
 import { TswarmError } from "#base/errors.ts";
+import { withoutStoredCredentials } from "#base/registry-credentials.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
-import { buildOn, isLoaded, isLoadedName, isPresent, type RegistryAnswers } from "#control-plane/operations/images.ts";
+import {
+  buildOn,
+  type ImageLimits,
+  isLoaded,
+  isLoadedName,
+  isOffLimits,
+  isPresent,
+  type RegistryAnswers,
+} from "#control-plane/operations/images.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { ResolveImageRequest } from "#proto/gen/dispatcher.ts";
 import {
@@ -47,6 +56,7 @@ export type ResolveOptions = {
   readonly auths?: readonly RegistryAuth[] | undefined;
   /** Don't ask registries. Images that no node has are not pinned. */
   readonly isOff?: boolean;
+  readonly limits?: ImageLimits | undefined;
 };
 
 /** `resolveImages` for a call. By default the leader's node asks the registries. */
@@ -64,17 +74,19 @@ export const resolveImages = async (
   state: ReadTx,
   broker: Pick<Broker, "ask">,
   containers: readonly (ContainerSpec | undefined)[],
-  { nodeId, userNodeId = "", runsOn, isOff = false, auths = [] }: ResolveOptions,
+  { nodeId, userNodeId = "", runsOn, isOff = false, auths = [], limits }: ResolveOptions,
 ): Promise<RegistryAnswers> => {
   const isAsked = ({ image, imageDigest, pullPolicy }: UsedImage): boolean => {
     if (imageDigest !== "" || image === "" || isLocalImage(image) || pullPolicy === PullPolicy.PULL_NEVER) return false;
-    if (pullPolicy === PullPolicy.PULL_ALWAYS) return true;
+    if (pullPolicy === PullPolicy.PULL_ALWAYS || isOffLimits(image, limits)) return true;
     return runsOn === undefined ? !isLoaded(state, image) : !isPresent(state, image, runsOn);
   };
-  const authFor = ({ image, registryAuth }: UsedImage): Buffer =>
-    auths.find(({ registry }) => registry === registryOf(image))?.data ??
-    state.get("file", registryAuth?.id ?? "")?.spec?.data ??
-    Buffer.alloc(0);
+  const authFor = ({ image, registryAuth }: UsedImage): Buffer => {
+    const given = auths.find(({ registry }) => registry === registryOf(image))?.data;
+    const stored = state.get("file", registryAuth?.id ?? "");
+    if (!isOffLimits(image, limits)) return given ?? stored?.spec?.data ?? Buffer.alloc(0);
+    return withoutStoredCredentials(given ?? (stored && limits!.ownsLogin(stored) ? stored.spec!.data : undefined));
+  };
   const used = containers.flatMap((container) => (container === undefined ? [] : usedImages(container)));
   const byImage = new Map(used.filter(isAsked).map((image) => [image.image, authFor(image)]));
   const platforms = new Map<string, Platform[]>();
@@ -94,7 +106,7 @@ export const resolveImages = async (
   for (const { image, imageDigest } of used)
     if (imageDigest === "" && !byImage.has(image) && !loaded.has(image) && isLoadedName(state, image))
       loaded.set(image, buildOn(state, image, userNodeId));
-  return Object.assign(new Map(await Promise.all(answers)), { platforms, loaded });
+  return Object.assign(new Map(await Promise.all(answers)), { platforms, loaded, ...(limits && { limits }) });
 };
 
 /**

@@ -2,7 +2,6 @@ import { expect } from "chai";
 import { realClock } from "#base/node/system.ts";
 import { seededRandom } from "#base/random.ts";
 import { createControlService } from "#control-plane/api/control-service.ts";
-import { controlForViewers } from "#control-plane/identity/viewers.ts";
 import { startTestManager, type TestManager } from "#control-plane/manager/testing/manager.ts";
 import { DeployStackRequest } from "#proto/gen/control.ts";
 import { HostCertificate } from "#proto/gen/types.ts";
@@ -16,7 +15,7 @@ describe("the list of routes", () => {
   });
   after(() => manager.close());
 
-  it("is open to viewers, and has no keys", async () => {
+  it("has no keys, because viewers get it", async () => {
     const call = {} as RpcContext;
     const control = createControlService({ ...manager, clock: realClock, random: seededRandom(1) });
     const issued = { issuer: "R11", keyPem: "PRIVATE KEY", notBefore: Date.now(), notAfter: Date.now() + 86_400_000 };
@@ -27,7 +26,7 @@ describe("the list of routes", () => {
       one: { image: "localhost/web:1", x-ports: ["b.test:80/http"] }
       two: { image: "localhost/web:1", x-ports: ["a.test:80/https"] }`;
     await control.deployStack(DeployStackRequest.fromPartial(parseStack(file, { name: "s" })), call);
-    const list = (...serviceIds: string[]) => controlForViewers(control).listRoutes!({ serviceIds }, call);
+    const list = (...serviceIds: string[]) => control.listRoutes({ serviceIds }, call);
     const all = await list();
     expect(all.routes.map(({ serviceName, certificate }) => [serviceName, certificate?.issuer])).to.eql([
       ["s_two", "R11"],

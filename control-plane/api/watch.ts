@@ -51,8 +51,8 @@ const matcherOf = (selectors: readonly WatchSelector[]): Matcher => {
   };
 };
 
-/** Certificates have keys, and clients of earlier versions don't know their table. */
-const isForClients: Matcher = ({ table }) => table !== "certificate";
+/** These have keys and credentials, and clients of earlier versions don't know their tables. */
+const isForClients: Matcher = ({ table }) => table !== "certificate" && table !== "user";
 
 const toResponse = (batch: Pick<StateBatch, "index" | "events">, matches: Matcher): WatchResponse => ({
   version: batch.index,

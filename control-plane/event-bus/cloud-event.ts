@@ -34,8 +34,9 @@ export const isAfter = ({ version, ordinal }: EventId, id: EventId): boolean =>
   version > id.version || (version === id.version && ordinal > id.ordinal);
 
 /** The data of a message. Fields that don't apply to the event are left out. */
-const dataOf = ({ id, name, reason, service, stack, node, image, exitCode, user }: Event): object => {
-  const fields = { id, name, reason, service, stack, node, image, exitCode, user };
+const dataOf = ({ id, name, reason, service, stack, node, image, exitCode, user, author }: Event): object => {
+  const by = { user, account: author?.account, address: author?.address };
+  const fields = { id, name, reason, service, stack, node, image, exitCode, ...by };
   return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined && value !== ""));
 };
 

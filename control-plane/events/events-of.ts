@@ -6,10 +6,11 @@ import { Event } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { scopeOf } from "#proto/model/network.ts";
 import { nodeName, nodeNameOr, objectName, specName, stackOf } from "#proto/model/object-names.ts";
+import { userName } from "#proto/model/user.ts";
 import { type AppliedCommand, appliedCommand, type Change } from "./command.ts";
 import { EVENT_KINDS, type EventKind } from "./kinds.ts";
 
-const aboutTask = (task: Task, command: AppliedCommand): Partial<Event> => {
+export const aboutTask = (task: Task, command: Pick<AppliedCommand, "state">): Partial<Event> => {
   const { id, name, serviceId, serviceName: service, stack, nodeId } = task;
   const node = nodeNameOr(command.state.get("node", nodeId), nodeId);
   const exitCode = endedByItself(task) ? task.status?.exitCode : undefined;
@@ -26,13 +27,14 @@ const about = ({ table, object, previous }: StateEvent, command: AppliedCommand)
   }
   if (table === "service") {
     const name = objectName(object);
-    return { id, name, serviceId: id, service: name, stack: stackOf(object) };
+    return { id, name, serviceId: id, service: name, stack: stackOf(object), specVersion: object.specVersion };
   }
   if (table === "network") {
     const { spec } = object;
     return { id, name: objectName(object), stack: stackOf(object), driver: spec?.driver, scope: scopeOf(object) };
   }
   if (table === "file") return { id, name: specName(object.spec) || specName(previous?.spec), stack: stackOf(object) };
+  if (table === "user") return { id, name: userName(object) };
   if (table === "move") return { id, name: object.volumes.join(", ") };
   if (table === "restore") return { id, name: object.series };
   return table === "certificate" || table === "backup" ? { id, name: id } : { id };
@@ -58,11 +60,13 @@ const eventsOfKind = (
  */
 export const eventsOf = (state: ReadTx, batch: StateBatch): Event[] => {
   const command = appliedCommand(state, batch);
-  return batch.events.flatMap((event) => {
+  const { time: at, user = "", author, reported = [] } = batch;
+  const derived = batch.events.flatMap((event) => {
     const { table, action, object, previous: before } = event;
     const change = { before, after: action === "remove" ? undefined : object, command };
-    const context = (): Partial<Event> => ({ at: batch.time, user: batch.user ?? "", ...about(event, command) });
+    const context = (): Partial<Event> => ({ at, user, author, ...about(event, command) });
     const kinds: readonly EventKind<never>[] = EVENT_KINDS[table];
     return kinds.flatMap((kind) => eventsOfKind(kind as unknown as EventKind, change, context));
   });
+  return [...derived, ...reported.map((event) => ({ ...event, at }))];
 };

@@ -25,6 +25,7 @@ const MATCHERS: Readonly<Record<string, Matcher>> = {
   service: ({ serviceId, service }, value) => isNameOrId(value, service, serviceId),
   node: ({ nodeId, node }, value) => isNameOrId(value, node, nodeId),
   stack: ({ stack }, value) => stack === value,
+  user: ({ user, author }, value) => author?.account === value || (user === value && value !== ""),
   task: ofType("task"),
   container: ofType("container"),
   network: ofType("network"),

@@ -9,7 +9,7 @@ import type { Event } from "#proto/gen/control.ts";
 import { MovePhase, NodeState, RestorePhase, type Service, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { eventReason } from "#proto/model/event-info.ts";
 import { isDisconnected, nodeRole, stateOf } from "#proto/model/node.ts";
-import { nodeNameOr, specName } from "#proto/model/object-names.ts";
+import { nodeNameOr, specName, stackOf } from "#proto/model/object-names.ts";
 import { hasEnded, isUnhealthy, isWanted, observed } from "#proto/model/task.ts";
 import { errorInfoOf, restartInfoOf, withoutTaskPrefix } from "#proto/model/task-error.ts";
 import { checkText, failedCheck } from "#proto/model/task-progress.ts";
@@ -17,9 +17,11 @@ import type { Change } from "./command.ts";
 import { faultsOnlyIn } from "./fault-changes.ts";
 import { heldOnlyIn } from "./floating-changes.ts";
 import { evictionReason, networkUpdateText, nodeUpdateText, serviceUpdateText, stopReason } from "./reasons.ts";
+import { rightsChangeText, rightsText } from "./user-events.ts";
 
 /** An event about another object than the changed one. */
-export type OtherObject = Pick<Event, "id" | "name" | "reason"> & Partial<Pick<Event, "serviceId" | "service">>;
+export type OtherObject = Pick<Event, "id" | "name" | "reason"> &
+  Partial<Pick<Event, "serviceId" | "service" | "stack">>;
 
 type Reason = { readonly text: string; readonly info: ErrorInfo | undefined };
 
@@ -490,7 +492,9 @@ const CAPTURES: readonly EventKind<"cluster">[] = ["service", "task", "container
       return undefined;
     const { id, name, filter } = capture;
     const service = command.state.get("service", command.state.get("task", id)?.serviceId ?? id);
-    return [{ id, name, reason: filter, serviceId: service?.id ?? "", service: specName(service?.spec) }];
+    const owner = service ?? command.state.get("network", id);
+    const ofService = { serviceId: service?.id ?? "", service: specName(service?.spec) };
+    return [{ id, name, reason: filter, ...ofService, stack: owner ? stackOf(owner) : "" }];
   },
 }));
 
@@ -609,10 +613,46 @@ const RESTORE = kindsOf("restore", [
   },
 ]);
 
+const USER = kindsOf("user", [
+  {
+    action: "create",
+    text: "The user was created. The reason has its rights.",
+    find: ({ before, after }) => (before === undefined ? rightsText(after!) : undefined),
+  },
+  {
+    action: "update",
+    text: "Its role, stacks, grants or expiry have changed.",
+    find: ({ before, after }) => before && after && rightsChangeText(before, after),
+  },
+  {
+    action: "rotate",
+    text: "It has got a new token.",
+    find: ({ before, after }) => (before && after && !sameData(before.token, after.token) ? "" : undefined),
+  },
+  { action: "remove", text: "It was removed.", find: ({ after }) => (after === undefined ? "" : undefined) },
+]);
+
+/** The managers report these, because no change of the state shows them. See `WriteOptions.events`. */
+const reported = (action: string, text: string): Omit<EventKind, "type"> => ({ action, text, find: () => undefined });
+
+const OF_USERS = kindsOf("user", [
+  reported("refuse", "One of its calls was refused. The reason has the method and the cause."),
+  reported("access", "It has asked for files, a terminal or a port of a container, or for keys of the cluster."),
+  reported(
+    "change",
+    "It has asked for a signal, or for a change of volumes, backups or images. The reason says which.",
+  ),
+  reported("build", "It has begun to build an image. The reason has the names."),
+]);
+
+const IN_TASKS = kindsOf("task", [
+  reported("exec", "A user has begun a command in its container. The reason is the program, without its arguments."),
+]);
+
 /** By the table whose changes cause the events. */
 export const EVENT_KINDS: { readonly [T in TableName]: readonly EventKind<T>[] } = {
   service: SERVICE,
-  task: [...TASK, ...DENIALS],
+  task: [...TASK, ...DENIALS, ...IN_TASKS],
   node: NODE,
   network: NETWORK,
   file: [...fileKinds("secret"), ...fileKinds("config")],
@@ -622,4 +662,5 @@ export const EVENT_KINDS: { readonly [T in TableName]: readonly EventKind<T>[] }
   move: MOVE,
   backup: BACKUP,
   restore: RESTORE,
+  user: [...USER, ...OF_USERS],
 };

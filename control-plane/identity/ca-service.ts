@@ -6,9 +6,9 @@ import { isIP } from "node:net";
 import type { Clock } from "#base/clock.ts";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { createBudgets } from "#base/flow-control/budgets.ts";
-import { certificateDigest } from "#base/node/pki.ts";
+import { certificateDigest, splitCertificates } from "#base/node/pki.ts";
 import { requestKeyDigest } from "#base/node/x509-thread.ts";
-import { issueNodeCertificate, issuingCa } from "#control-plane/identity/issuing-ca.ts";
+import { issueNodeCertificate, issuingCa, trustedRoots } from "#control-plane/identity/issuing-ca.ts";
 import { claimAddress } from "#control-plane/operations/node-claims.ts";
 import { joinNode } from "#control-plane/operations/nodes.ts";
 import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
@@ -107,6 +107,7 @@ export const createCaService = (
   };
   return {
     getRootCa: async () => ({ certificatePem: Buffer.from(issuingCa(cluster()).certificatePem) }),
+    getTrustedCas: async () => ({ certificatesPem: splitCertificates(trustedRoots(cluster())) }),
     async issueCertificate(request, { peer, address }) {
       if (peer !== undefined) admit(peer.nodeId);
       const { id } = cluster();

@@ -19,6 +19,9 @@ const BURST_MS = 10_000;
  */
 const MAX_WAIT_MS = 10_000;
 
+/** A worker, or a deployer with its name as `party`. */
+type Caller = Pick<RpcContext, "signal"> & (Pick<RpcContext, "peer"> | { readonly party: string });
+
 /**
  * Returns a function that resolves when the calling worker may go on with `request`. It rejects with `unavailable` if too
  * many calls of this worker are waiting already.
@@ -26,12 +29,12 @@ const MAX_WAIT_MS = 10_000;
 export const createCallLimit = (clock: Clock) => {
   const budgets = createBudgets(clock, BURST_MS);
   const sleep = sleepWith(clock);
-  return async (request: unknown, { peer, signal }: Pick<RpcContext, "peer" | "signal">): Promise<void> => {
-    const { nodeId } = peer!;
-    const waitMs = budgets.waitMs(nodeId);
+  return async (request: unknown, caller: Caller): Promise<void> => {
+    const party = "party" in caller ? caller.party : caller.peer!.nodeId;
+    const waitMs = budgets.waitMs(party);
     if (waitMs > MAX_WAIT_MS)
-      throw fieldError("unavailable", "node", `${nodeId} has made too many calls`, "Try again in some seconds");
-    budgets.spend(nodeId, CALL_MS + messageBytes(request) / BYTES_PER_MS);
-    if (waitMs > 0) await sleep(waitMs, signal);
+      throw fieldError("unavailable", "node", `${party} has made too many calls`, "Try again in some seconds");
+    budgets.spend(party, CALL_MS + messageBytes(request) / BYTES_PER_MS);
+    if (waitMs > 0) await sleep(waitMs, caller.signal);
   };
 };

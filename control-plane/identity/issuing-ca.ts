@@ -1,6 +1,6 @@
 // Determines which CA signs certificates and which CAs are trusted. During a rotation there are two CAs. The new one
 // signs. The old one has cross-signed it, so that nodes which don't know the new CA yet accept its certificates.
-import type { KeyAndCertificate, Subject } from "#base/node/pki.ts";
+import { certificateDigest, type KeyAndCertificate, type Subject } from "#base/node/pki.ts";
 import { issueCertificate } from "#base/node/x509-thread.ts";
 import type { Cluster, Node } from "#proto/gen/types.ts";
 
@@ -15,6 +15,15 @@ export const issuingCa = ({ caCertificatePem, caKeyPem, caRotation }: Cluster): 
 /** The root certificates that nodes trust, in PEM. The issuing CA's is the first. */
 export const trustedRoots = ({ caCertificatePem, caRotation }: Cluster): string =>
   joinPem(caRotation?.certificatePem, caCertificatePem);
+
+const digests = new WeakMap<Buffer, string>();
+
+/** Of the trusted roots. The issuing CA's is the last. */
+export const trustedDigests = ({ caCertificatePem, caRotation }: Cluster): string[] =>
+  [caCertificatePem, ...(caRotation ? [caRotation.certificatePem] : [])].map((pem) => {
+    if (!digests.has(pem)) digests.set(pem, certificateDigest(pem.toString()));
+    return digests.get(pem)!;
+  });
 
 const joinPem = (...certificates: (Buffer | string | undefined)[]): string =>
   certificates.filter((certificate) => certificate !== undefined).join("\n");

@@ -17,8 +17,8 @@ const BURST_MS = 100;
 
 const forAnonymous: ReadLimit = (bytes, decode) => decode(new CountingReader(bytes, ANONYMOUS_READS));
 
-/** Returns the limit for a caller. All calls of a worker share one. */
-export const createReadLimits = (clock: Clock): ((peer: Peer | undefined) => ReadLimit) => {
+/** Returns the limit for a caller. All calls of a worker share one, and so do those of a user. */
+export const createReadLimits = (clock: Clock): ((peer: Peer | undefined, account?: string) => ReadLimit) => {
   const budgets = createBudgets(clock, BURST_MS);
   const sleep = sleepWith(clock);
   /** The last waiting message of each worker. They wait in line, so that streams of logs can't starve the heartbeats. */
@@ -51,7 +51,8 @@ export const createReadLimits = (clock: Clock): ((peer: Peer | undefined) => Rea
       return message;
     };
 
-  return (peer) => {
+  return (peer, account) => {
+    if (account !== undefined) return forWorker(`user ${account}`);
     if (peer === undefined) return forAnonymous;
     return peer.role === "manager" ? noReadLimit : forWorker(peer.nodeId);
   };

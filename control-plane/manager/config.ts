@@ -1,4 +1,5 @@
 // The command-line arguments of the manager process, which the agent starts.
+import { dirname, join } from "node:path";
 import { parseArgs } from "node:util";
 
 export type ManagerConfig = {
@@ -8,6 +9,8 @@ export type ManagerConfig = {
   readonly identityDir: string;
   /** Path of the Unix socket for the local agent. */
   readonly socket: string;
+  /** Path of the agent's own socket. */
+  readonly agentSocket: string;
   /** host:port to listen on for other nodes. */
   readonly listen: string;
   /** host:port under which other nodes reach this manager. */
@@ -30,6 +33,7 @@ export const parseManagerConfig = (argv: readonly string[]): ManagerConfig => {
       "data-dir": { type: "string" },
       "identity-dir": { type: "string" },
       socket: { type: "string" },
+      "agent-socket": { type: "string" },
       listen: { type: "string" },
       advertise: { type: "string" },
       join: { type: "string", default: "" },
@@ -46,6 +50,8 @@ export const parseManagerConfig = (argv: readonly string[]): ManagerConfig => {
     dataDir: need("data-dir"),
     identityDir: need("identity-dir"),
     socket: need("socket"),
+    // An agent of an earlier version starts this manager if the package was upgraded without a restart.
+    agentSocket: values["agent-socket"] ?? join(dirname(need("socket")), "tswarm.sock"),
     listen: need("listen"),
     advertise: need("advertise"),
     join: values.join.split(",").filter((a) => a !== ""),

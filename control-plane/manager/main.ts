@@ -11,11 +11,13 @@ import { newId } from "#base/ids.ts";
 import { keepMemoryOutOfCoreDumps } from "#base/node/core-dumps.ts";
 import { loadIdentity, lockedSubject, type Membership } from "#base/node/identity-files.ts";
 import { watchLoopDelay } from "#base/node/loop-delay.ts";
+import { publishManagerAddress } from "#base/node/manager-address.ts";
 import { MANAGER_BUFFER_ACCOUNTING } from "#base/node/manager-heap.ts";
 import { caNames } from "#base/node/pki.ts";
 import { collectStartGarbage } from "#base/node/start-garbage.ts";
 import { jsonLogger, realClock, systemRandom, writeTo } from "#base/node/system.ts";
 import { sleepWith } from "#base/sleep.ts";
+import { createUserServices } from "#control-plane/access/user-services.ts";
 import { addClusterServices } from "#control-plane/api/cluster-services.ts";
 import { createControlService } from "#control-plane/api/control-service.ts";
 import { callInProcess } from "#control-plane/api/in-process.ts";
@@ -31,7 +33,6 @@ import { createCaService } from "#control-plane/identity/ca-service.ts";
 import { followCaRotation } from "#control-plane/identity/follow-ca-rotation.ts";
 import { createRefusals } from "#control-plane/identity/refusals.ts";
 import { endStaleConnections } from "#control-plane/identity/stale-connections.ts";
-import { admitViewers, controlForViewers, quorumForViewers } from "#control-plane/identity/viewers.ts";
 import { openAgentPipe } from "#control-plane/manager/agent-pipe.ts";
 import { bootstrapCluster } from "#control-plane/manager/bootstrap.ts";
 import { parseManagerConfig } from "#control-plane/manager/config.ts";
@@ -41,6 +42,7 @@ import { openMemberKeys } from "#control-plane/manager/member-keys.ts";
 import { managerMembership } from "#control-plane/manager/membership.ts";
 import { openManagerLog } from "#control-plane/manager/open-log.ts";
 import { announceAddress } from "#control-plane/manager/own-address.ts";
+import { ownAgentHandlers } from "#control-plane/manager/own-agent.ts";
 import { expireRegistrations } from "#control-plane/manager/registrations.ts";
 import { startSignOfLife } from "#control-plane/manager/sign-of-life.ts";
 import { createManagerMetrics } from "#control-plane/metrics/manager-metrics.ts";
@@ -64,6 +66,7 @@ import { createServers, listenSecurely } from "#proto/rpc/listener.ts";
 import { grpcListen, listenLocally } from "#proto/rpc/local-socket.ts";
 import { clientCredentials, identitySource } from "#proto/rpc/security.ts";
 import { addService, type Peer } from "#proto/rpc/server.ts";
+import { createUserConnections } from "#proto/rpc/user-connections.ts";
 
 /** Gives each channel its own connection: a shared one may have been opened with a former certificate. */
 const OWN_CONNECTION = { ...MANAGER_KEEPALIVE, "grpc.use_local_subchannel_pool": 1 };
@@ -143,7 +146,7 @@ const main = async (): Promise<void> => {
     identity,
     credentials,
     renewers,
-    servers: Object.values(servers),
+    servers: [servers.managers, servers.workers, servers.anonymous],
     trustedCas: () => trustedCas,
     keys,
     replicated,
@@ -240,7 +243,21 @@ const main = async (): Promise<void> => {
     }),
     refusals,
   });
+  const connections = createUserConnections();
+  let toAgent: Client | undefined;
+  const node = ownAgentHandlers(() => (toAgent ??= openChannel(`unix:${config.agentSocket}`)));
+  const users = createUserServices({
+    replicated,
+    control,
+    quorum,
+    node,
+    connections,
+    toLeader,
+    clock: realClock,
+    logger,
+  });
   const services = {
+    users,
     replicated,
     clusterId: identity.clusterId,
     clock: realClock,
@@ -253,20 +270,19 @@ const main = async (): Promise<void> => {
     ca: createCaService(replicated, realClock, () => log.status().members.map((m) => m.addr)),
   };
   const expired = new Map<string, Peer>();
-  for (const server of Object.values(servers)) addClusterServices(server, { ...services, expired });
+  addClusterServices(servers, { ...services, expired });
   // Whoever can open the socket acts as this node.
   const self: Peer = { nodeId: identity.nodeId, clusterId: identity.clusterId, role: "manager" };
-  const admit = admitViewers(replicated.state);
   addService(local, ControlDefinition, control, {
     forwardTo: toLeader,
     local: self,
-    viewers: { admit, handlers: controlForViewers(control) },
+    users: users.control,
     isForUsers: true,
   });
   // Not forwarded to the leader: an expired certificate of this node may be the reason why it can't reach the others.
   addService(local, CaDefinition, services.ca, { local: self });
   addService(local, QuorumDefinition, quorum, {
-    viewers: { admit, handlers: quorumForViewers(quorum) },
+    users: users.quorum,
     isForUsers: true,
   });
 
@@ -276,6 +292,7 @@ const main = async (): Promise<void> => {
     servers,
     expired,
     handshakes,
+    users: connections,
     // Raft and forwarded commands must not wait behind thousands of agents.
     isUrgent: (client) => log.status().members.some(({ addr }) => comesFrom(client, callerAddress(addr))),
     nodeCount: () => replicated.state.count("node"),
@@ -284,6 +301,7 @@ const main = async (): Promise<void> => {
   });
   const stopReview = endStaleConnections(replicated.state, listener);
   await listenLocally(grpcListen(local), config.socket);
+  publishManagerAddress(config.agentSocket, config.listen, config.advertise);
   const stopAnnouncing = announceAddress({ log, advertise: config.advertise, dial, clock: realClock, logger });
   flushCompileCache();
   setFlagsFromString(MANAGER_BUFFER_ACCOUNTING);

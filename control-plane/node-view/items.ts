@@ -16,6 +16,7 @@ import {
 import { listedAddress } from "#proto/model/listed-addresses.ts";
 import { isGone, isReady, isTakenForDead } from "#proto/model/node.ts";
 import { STACK_LABEL, specName } from "#proto/model/object-names.ts";
+import { hasPrivateName } from "#proto/model/service.ts";
 import {
   acceptsByName,
   beforeReplacement,
@@ -214,6 +215,7 @@ export const serviceItem = (state: ReadTx, networkId: string, serviceId: string)
     ports: service.ports.filter((port) => port.name !== ""),
     ...balancingOf(service),
     ...(service.acceptsWhileStarting && { acceptsWhileStarting: true }),
+    ...(hasPrivateName(service, state.get("network", networkId)) && { hasPrivateName: true }),
   };
   return shared({ $case: "service", value });
 };
@@ -253,6 +255,10 @@ export const taskNameItem = (state: ReadTx, networkId: string, taskId: string): 
     vip6: "",
     backends: [],
     ports: [],
+    ...(hasPrivateName(state.get("service", task.serviceId), state.get("network", networkId)) && {
+      hasPrivateName: true,
+      aliases: [],
+    }),
   };
   return shared({ $case: "service", value });
 };

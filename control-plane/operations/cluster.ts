@@ -171,6 +171,7 @@ export const closeCluster = (
     throw fieldError("conflict", "cluster", "it has other nodes", "Leave it with `tsctl cluster leave`");
   for (const { id } of [...tx.all("service")]) removeService(tx, ctx, { ref: id });
   for (const file of [...tx.all("file")]) if (!file.retired) retireFile(tx, file);
+  for (const { id } of [...tx.all("user")]) tx.delete("user", id);
   for (const network of [...tx.all("network")])
     if (driverProperties(network.spec?.driver).spansNodes) tx.put("network", { ...network, pendingDelete: true });
   const annotations = { name: "", labels: {} };

@@ -1,4 +1,4 @@
-import { fieldError, type TswarmError } from "#base/errors.ts";
+import { fieldError, type Problem, type TswarmError } from "#base/errors.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import {
   type ContainerSpec,
@@ -7,6 +7,7 @@ import {
   type NodeImage,
   type Platform,
   PullPolicy,
+  type SharedFile,
 } from "#proto/gen/types.ts";
 import { isLocalImage } from "#proto/model/image.ts";
 import { isManager } from "#proto/model/node.ts";
@@ -23,13 +24,24 @@ export type RegistryAnswers = ReadonlyMap<string, string | TswarmError> & {
   readonly platforms?: ReadonlyMap<string, readonly Platform[]>;
   /** The images that were loaded on a manager, each with the build on the user's node if it has one. */
   readonly loaded?: ReadonlyMap<string, string | undefined>;
+  readonly limits?: ImageLimits | undefined;
 };
+
+/** A deployer has other images only if a registry gives them to it, without the credentials of others. */
+export type ImageLimits = {
+  mayUse(image: string): boolean;
+  /** Whether registries may be asked with the credentials in this secret. */
+  ownsLogin(secret: SharedFile): boolean;
+  refusal(image: string): Problem;
+};
+
+export const isOffLimits = (image: string, limits: ImageLimits | undefined): boolean => limits?.mayUse(image) === false;
 
 /**
  * A common form for the names of one image: "web", "web:latest", "localhost/web:latest" and "docker.io/library/web" are
  * equal. A reference with a digest is reduced to the digest.
  */
-const canonicalName = (image: string): string => {
+export const canonicalName = (image: string): string => {
   const [name = "", digest] = image.split("@");
   if (digest !== undefined) return digest;
   const tagged = /:[^/]+$/.test(name) ? name : `${name}:latest`;
@@ -234,6 +246,11 @@ export const pinImage = (
 ): string => {
   const answer = answers.get(image);
   if (typeof answer === "string" && answer !== "") return answer;
+  if (isOffLimits(image, answers.limits)) {
+    const { reason, remedy } = answers.limits!.refusal(image);
+    const cause = answer instanceof Error ? `: ${answer.issues[0]?.reason ?? answer.message}` : "";
+    throw fieldError("forbidden", field, `${reason}, and no registry has given it to this user${cause}`, remedy);
+  }
   const found =
     (on && findImage([on], image, field)) ??
     answers.loaded?.get(image) ??
@@ -254,7 +271,11 @@ export const allowMissingImages = (
   given: RegistryAnswers,
   before?: ContainerSpec,
 ): { readonly answers: RegistryAnswers; readonly warnings: string[] } => {
-  const answers = Object.assign(new Map(given), { platforms: given.platforms, loaded: given.loaded });
+  const answers = Object.assign(new Map(given), {
+    platforms: given.platforms,
+    loaded: given.loaded,
+    limits: given.limits,
+  });
   const warnings: string[] = [];
   for (const { image, imageDigest } of container === undefined ? [] : usedImages(container)) {
     const answer = answers.get(image);

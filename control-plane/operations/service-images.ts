@@ -10,7 +10,7 @@ import { versionOfField } from "#proto/versions.ts";
 import { matchesPlatforms } from "#specs/constraint.ts";
 import { splitName } from "#specs/image-filters.ts";
 import { nodesBehind } from "./cluster-version.ts";
-import { having, pinImage, presentDigest, type RegistryAnswers } from "./images.ts";
+import { having, isOffLimits, pinImage, presentDigest, type RegistryAnswers } from "./images.ts";
 
 /**
  * The digest that needs no lookup, if there is one. If registries should not or could not be asked, an image that was not
@@ -28,9 +28,8 @@ const keptDigest = (
   if (imageDigest !== "") {
     // A client may name one of several builds. It may also have left the digest of another image in the spec.
     const isUsed = used.some((known) => withoutDigest(known.image) === image && known.imageDigest === imageDigest);
-    return digests.includes(imageDigest) || isUsed || having(tx, image, imageDigest).length > 0
-      ? imageDigest
-      : undefined;
+    const isOnNode = (): boolean => !isOffLimits(image, answers.limits) && having(tx, image, imageDigest).length > 0;
+    return digests.includes(imageDigest) || isUsed || isOnNode() ? imageDigest : undefined;
   }
   const answer = answers.get(image);
   if (answer instanceof Error) return presentDigest(tx, image, container, answer);

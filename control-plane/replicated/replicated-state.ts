@@ -19,7 +19,9 @@ import { requireVersions } from "#control-plane/operations/cluster-version.ts";
 import { createReceipts, type Receipts, receiptOf } from "#control-plane/replicated/receipts.ts";
 import { decodeCommand, encodeCommand } from "#control-plane/state/codec.ts";
 import type { ApplyResult, State, Tx, WriteContext } from "#control-plane/state/types.ts";
+import type { Event } from "#proto/gen/control.ts";
 import type { Change, Command } from "#proto/gen/store.ts";
+import type { Author } from "#proto/gen/user.ts";
 
 /**
  * Attempts per write, before it runs alone. Conflicts with concurrent writers are rare, and each attempt sees the changes
@@ -42,6 +44,9 @@ export type WriteOptions = {
   readonly isDivisible?: boolean;
   /** Who has asked for it. */
   readonly user?: string;
+  readonly author?: Author | undefined;
+  /** Events that follow from no change. They are written even if the operation changes nothing. */
+  readonly events?: readonly Event[];
   /** Of all writes with this id, only one takes effect. The others resolve with its value, which must be plain data. */
   readonly requestId?: string | undefined;
 };
@@ -174,11 +179,13 @@ export const createReplicatedState = (
     }
   };
 
-  const commandOf = (changes: Change[], { now, newId: id }: WriteContext, user: string): Command => ({
+  const commandOf = (changes: Change[], { now, newId: id }: WriteContext, how: WriteOptions): Command => ({
     id: id(),
     time: now,
     changes,
-    ...(user === "" ? {} : { user }),
+    ...(how.events && { reported: { events: [...how.events] } }),
+    ...(how.user && { user: how.user }),
+    ...(how.author && { author: how.author }),
   });
 
   /** Proposes commands one after the other, until one is refused. */
@@ -222,7 +229,7 @@ export const createReplicatedState = (
     operation: (tx: Tx, context: WriteContext) => T | Promise<T>,
     how: WriteOptions,
   ): Promise<{ value: T; index: number }> => {
-    const { alone: mayPass = false, isPlan = false, isDivisible = false, user = "", requestId } = how;
+    const { alone: mayPass = false, isPlan = false, isDivisible = false, requestId } = how;
     for (let tries = 0; ; tries++) {
       while (gate && !mayPass) await gate;
       const earlier = requestId === undefined ? undefined : receipts.find<T>(requestId);
@@ -233,9 +240,9 @@ export const createReplicatedState = (
       const value = result instanceof Promise ? await result : result;
       requireVersions(tx, state);
       const changes = isPlan ? [] : tx.changes();
-      if (changes.length === 0) return { value, index: state.index };
+      if (changes.length === 0 && how.events === undefined) return { value, index: state.index };
       const parts = isDivisible ? splitChanges(changes, MOST_CHANGES, (all) => bundlesOf(all, state)) : [changes];
-      const commands = parts.map((part) => commandOf(part, ctx, user));
+      const commands = parts.map((part) => commandOf(part, ctx, how));
       if (requestId !== undefined) commands.push({ ...commands.pop()!, id: requestId, receipt: receiptOf(value) });
       const { index, refusal } = await proposeAll(commands);
       if (refusal === undefined) return { value, index };

@@ -58,9 +58,10 @@ describe("reports of a node about itself", () => {
       if (typeof value !== "object" || value === null || value instanceof Uint8Array) return value;
       return { ...Object.fromEntries(Object.entries(value).map(([key, inner]) => [key, marked(inner)])), ...unknown };
     };
-    const { engineLabels, capabilities, volumeUses } = HONEST;
+    const { engineLabels, capabilities, volumeUses, volumeStacks } = HONEST;
     const withMaps = { proxy: { ...HONEST.proxy!, ...unknown }, floating: { ...HONEST.floating!, ...unknown } };
-    const given = { ...(marked(HONEST) as NodeDescription), engineLabels, capabilities, volumeUses, ...withMaps };
+    const maps = { engineLabels, capabilities, volumeUses, volumeStacks };
+    const given = { ...(marked(HONEST) as NodeDescription), ...maps, ...withMaps };
     expect(acceptDescription(given).description).to.deep.equal(HONEST);
   });
 

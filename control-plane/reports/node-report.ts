@@ -349,6 +349,7 @@ export const acceptDescription = (given: NodeDescription): AcceptedDescription =
       isVolumeName(name) ? name : undefined,
     ),
     volumeUses: read.map("volumeUses", given.volumeUses, 1_000, time),
+    volumeStacks: read.map("volumeStacks", given.volumeStacks, MAX_REPORTED.volumes, (stack) => oneLine(stack, 64)),
     componentErrors: read.list("componentErrors", given.componentErrors, 50, (error) => oneLine(error, 512)),
     encryptionKeys: read.list("encryptionKeys", given.encryptionKeys, 8, readKey),
     ...(given.cgroupFeatures && { cgroupFeatures: readFeatures(given.cgroupFeatures) }),

@@ -20,8 +20,8 @@ import { avoidedBy, hasEnded, isStandalone, isUnplaced, needsDrain, observed } f
 import type { FileKind, TableName, Tables } from "./types.ts";
 
 /**
- * A key that only one object can hold at a time. Spaces are "service", "container", "network", "secret" and "config"
- * (names), "vni", "port", "route", "ingress" and "address/<network id>". Managers of all versions in a cluster must derive the same
+ * A key that only one object can hold at a time. Spaces are "service", "container", "network", "secret", "config" and "user"
+ * (names), "credential", "vni", "port", "route", "ingress" and "address/<network id>". Managers of all versions in a cluster must derive the same
  * claims from an object. Otherwise one would refuse a command that the others apply.
  */
 export type Claim = { readonly space: string; readonly key: string; readonly holder: string };
@@ -192,6 +192,13 @@ export const claimsOf = <T extends TableName>(table: T, object: Tables[T]): Clai
       const { id, spec } = object as SharedFile;
       const name = specName(spec);
       return name === "" ? [] : [{ space: kindOfFile(spec), key: name, holder: id }];
+    }
+    case "user": {
+      const { id, spec, token } = object as Tables["user"];
+      return [
+        { space: "user", key: nameKey(spec?.name ?? ""), holder: id },
+        { space: "credential", key: token?.credential ?? "", holder: id },
+      ];
     }
     default:
       return [];

@@ -172,6 +172,10 @@ export class TableReader implements ReadTx {
     return this.#named<SharedFile>(kind, name, groupKey.filesByName(kind, name));
   }
 
+  userByCredential(credential: string): Tables["user"] | undefined {
+    return this.get("user", this.holder("credential", credential) ?? "");
+  }
+
   retiredFiles(): readonly SharedFile[] {
     return this.group<SharedFile>(groupKey.retiredFiles);
   }

@@ -49,9 +49,11 @@ class MemoryState extends TableReader implements State {
       if (action !== "remove") this.#digest.add(table, object.id, object.meta?.version ?? 0);
     }
     if (result.ok) this.#remember(command.id);
-    if (events.length > 0) {
-      const batch = { index, time: command.time, user: command.user, events, restored: false };
-      this.#history.add(batch);
+    const { time, user, author } = command;
+    const reported = command.reported?.events;
+    if (events.length > 0 || reported?.length) {
+      const batch = { index, time, user, author, reported, events, restored: false };
+      if (events.length > 0) this.#history.add(batch);
       this.#notify(batch);
     }
     return result;

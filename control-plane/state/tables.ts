@@ -14,6 +14,7 @@ export const TABLE_NAMES = [
   "move",
   "backup",
   "restore",
+  "user",
 ] as const satisfies readonly TableName[];
 
 export const isTableName = (name: string): name is TableName => (TABLE_NAMES as readonly string[]).includes(name);

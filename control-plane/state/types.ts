@@ -14,9 +14,11 @@ import type {
   Service,
   SharedFile,
   Task,
+  User,
   VolumeMove,
   VolumeRestore,
 } from "#proto/gen/types.ts";
+import type { Author } from "#proto/gen/user.ts";
 import type { Checkpoint } from "./digest.ts";
 
 /**
@@ -35,6 +37,7 @@ export type Tables = {
   move: VolumeMove;
   backup: BackupSeries;
   restore: VolumeRestore;
+  user: User;
 };
 export type TableName = keyof Tables;
 export type FileKind = "secret" | "config";
@@ -106,6 +109,8 @@ export interface ReadTx {
   networkByName(name: string, node?: string): Network | undefined;
   /** The secret or config with this name. */
   fileByName(kind: FileKind, name: string): SharedFile | undefined;
+  /** The user whose token has this digest. */
+  userByCredential(credential: string): User | undefined;
   /** Secrets and configs without a name, which are deleted when nothing uses them. */
   retiredFiles(): readonly SharedFile[];
   /** Networks that are being removed. */
@@ -174,6 +179,9 @@ export type StateBatch = {
   readonly time: number;
   /** Who has asked for the changes. Absent if the managers made them on their own. */
   readonly user?: string | undefined;
+  readonly author?: Author | undefined;
+  /** What has happened without a change. */
+  readonly reported?: readonly Event[] | undefined;
   readonly events: readonly StateEvent[];
   readonly restored: boolean;
   readonly record?: EventRecord | undefined;

@@ -9,7 +9,7 @@ import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { allCopies, type Copy, currentCopies, servicesWith, taskFor } from "#control-plane/volume-backups/copies.ts";
 import type { RestoreVolumeRequest } from "#proto/gen/control.ts";
 import { type BackupSnapshot, type Node, RestorePhase, VolumeRestore } from "#proto/gen/types.ts";
-import { isUnfinished, seriesOf, seriesText } from "#proto/model/backup.ts";
+import { isUnfinished, keptName, seriesOf, seriesText } from "#proto/model/backup.ts";
 import { isReady } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { isGlobal } from "#proto/model/service.ts";
@@ -18,7 +18,6 @@ import { failed, refuseUsers } from "./phases.ts";
 import { requireNode } from "./placement.ts";
 
 const MOST_NAMED = 8;
-const MAX_NAME_LENGTH = 255;
 
 /** Throws `not_found`. @param ref an id of restic, or at least its first four digits */
 export const snapshotById = (snapshots: readonly BackupSnapshot[], ref: string, remedy: string): BackupSnapshot => {
@@ -51,7 +50,7 @@ const latestOf = (tx: ReadTx, name: string, all: readonly BackupSnapshot[], here
 /** The fields of a restore that replaces these copies. */
 export const replacing = (id: string, copies: readonly Copy[]): Pick<VolumeRestore, "replacedNodeIds" | "keptAs"> => ({
   replacedNodeIds: copies.map(({ node }) => node.id),
-  keptAs: copies[0] ? `replaced-${id.slice(0, 6)}-${copies[0].volume}`.slice(0, MAX_NAME_LENGTH) : "",
+  keptAs: copies[0] ? keptName(id, copies[0].volume) : "",
 });
 
 /** The task of a global service stays on its node, and so does its volume. */

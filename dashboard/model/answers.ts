@@ -21,6 +21,8 @@ export type SettingChange = Readonly<Record<"field" | "before" | "after", string
 /** The difference between two versions of a service. */
 export type Version = {
   readonly title: string;
+  /** Who has made the change. Empty if its event is no longer known. */
+  readonly author: string;
   readonly changes: readonly SettingChange[];
   /** The number of further changes. */
   readonly omitted: number;

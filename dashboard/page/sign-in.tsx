@@ -20,7 +20,7 @@ export const SignIn = () => {
         Sign in
       </button>
       <p class="muted small">
-        An administrator creates tokens: <code>tsctl cluster viewer create NAME</code>
+        An administrator creates tokens: <code>tsctl user create NAME --role viewer</code>
       </p>
     </form>
   );

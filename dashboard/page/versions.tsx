@@ -3,9 +3,10 @@ import { useState } from "preact/hooks";
 import type { Version } from "../model/answers.ts";
 import { useAnswer } from "./answer.ts";
 
-const Changes = ({ version: { title, changes, omitted } }: { version: Version }) => (
+const Changes = ({ version: { title, author, changes, omitted } }: { version: Version }) => (
   <>
     <h3>{title}</h3>
+    {author && <p class="small muted">By {author}</p>}
     {changes.length === 0 && <p class="small muted">The settings are the same.</p>}
     <dl class="changes mono">
       {changes.map(({ field, before, after }) => [

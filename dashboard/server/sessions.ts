@@ -44,7 +44,9 @@ export const createSessions = (clusterFor: (credential: string) => Cluster): Ses
           const error = TswarmError.from(thrown);
           // Without an effect if the session is open.
           admitted.reject(error);
-          if (error.code === "unauthenticated" || !sessions.has(credential)) break;
+          // The session has what the former rights showed. Its browsers sign in again.
+          if (error.code === "unauthenticated" || error.info?.code === "rights_changed" || !sessions.has(credential))
+            break;
         }
         await cluster.sleep(RETRY_MS, signal);
       }

@@ -4,7 +4,9 @@ import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import type { Control } from "#client/connection.ts";
 import type { SettingChange, Version } from "#dashboard/model/answers.ts";
+import type { Event } from "#proto/gen/control.ts";
 import type { ServiceSpec } from "#proto/gen/types.ts";
+import { authorText } from "#proto/model/user.ts";
 import { type NetworkNames, serviceChanges } from "#specs/spec-changes.ts";
 
 const MAX_CHANGES = 100;
@@ -25,6 +27,17 @@ const withoutValues = ({ field, before, after }: SettingChange): SettingChange =
 
 type Options = { readonly networkName: NetworkNames; readonly hidesValues: boolean; readonly signal: AbortSignal };
 
+/** The changes of a service's settings, oldest first. */
+const readUpdates = async (control: Control, id: string, signal: AbortSignal): Promise<Event[]> => {
+  const filters = Object.entries({ type: ["service"], service: [id], event: ["update", "rollback_started"] }).map(
+    ([key, values]) => ({ key, values }),
+  );
+  const found: Event[] = [];
+  for await (const { events } of control.events({ filters, since: 0, until: 0, follow: false }, { signal }))
+    found.push(...events);
+  return found;
+};
+
 /** Newest first. Throws `not_found` if no service has this id. */
 export const readVersions = async (control: Control, id: string, options: Options): Promise<Version[]> => {
   const { networkName, hidesValues, signal } = options;
@@ -33,20 +46,23 @@ export const readVersions = async (control: Control, id: string, options: Option
   if (spec === undefined) throw fieldError("not_found", "service", "it does not exist", "See `tsctl service ls`");
   const { tasks } = await control.listTasks({ filters: [{ key: "service", values: [id] }] }, { signal });
 
-  const compare = (title: string, before: ServiceSpec, after: ServiceSpec): Version => {
+  const updates = await readUpdates(control, id, signal);
+
+  const compare = (title: string, before: ServiceSpec, after: ServiceSpec, event: Event | undefined): Version => {
     const all = serviceChanges(networkName, before, after);
     const changes = all.slice(0, MAX_CHANGES);
-    return { title, changes, omitted: all.length - changes.length };
+    return { title, author: event ? authorText(event) : "", changes, omitted: all.length - changes.length };
   };
   const known = [...new Map(tasks.map((task) => [task.specVersion, { ...spec, task: task.spec }]))].sort(
     ([a], [b]) => b - a,
   );
   const versions = known.slice(1, MAX_VERSIONS).map(([older, before], i) => {
     const [newer, after] = known[i]!;
-    return compare(`Version ${older} to ${newer}`, before, after);
+    const event = updates.find(({ specVersion }) => specVersion === newer);
+    return compare(`Version ${older} to ${newer}`, before, after, event);
   });
   if (previousSpec !== undefined) {
-    const last = compare("Last change", previousSpec, spec);
+    const last = compare("Last change", previousSpec, spec, updates.at(-1));
     const isRepeated = versions[0]?.changes.every((change) => last.changes.some((other) => sameData(change, other)));
     versions.splice(0, isRepeated ? 1 : 0, last);
   }

@@ -34,6 +34,7 @@ import { routeUrl } from "#proto/model/route.ts";
 import { isBetweenRuns, isJob, isPaused, isRollback, modeName, replicaCounts } from "#proto/model/service.ts";
 import { hasEnded, isAssigned, isRunning, isStandalone, isUnhealthy, observed, statusTime } from "#proto/model/task.ts";
 import { errorInfoOf, PROGRAM_ENDED, restartInfoOf, withoutTaskPrefix } from "#proto/model/task-error.ts";
+import { authorText } from "#proto/model/user.ts";
 import { protocolName } from "#specs/network/ports.ts";
 import { deniesByDefault } from "#specs/policy/workload.ts";
 
@@ -309,7 +310,8 @@ export const taskRecord = (task: Task) => {
 
 /** `at` is in ms. `user` has caused it, and may be empty. `code` is what `reason` says, see proto/model/event-info.ts. */
 export const eventRecord = (event: Event) => {
-  const { at, type, action, id, name, reason, service, node, image, user } = event;
+  const { at, type, action, id, name, reason, service, node, image } = event;
+  const user = authorText(event);
   const info = eventInfoOf(event);
   return { at, type, action, id, name, reason, service, node, image, user, ...(info && { code: info.code }) };
 };

@@ -20,6 +20,8 @@ export type Holder = {
   readonly backends: readonly DnsBackend[] | undefined;
   /** The name stands for these tasks, whether or not they are healthy. */
   readonly ignoresHealth?: boolean;
+  /** Only containers of the service's stack know the name. */
+  readonly isPrivate?: boolean;
 };
 /**
  * Undefined: the name has nothing to do with this network. Empty: it is derived from a name on it, such as `tasks.web`,
@@ -48,14 +50,17 @@ export class NetworkNames {
     this.#version++;
   }
 
-  /** The services or backends with a name. `name` is in lower case and without the network's name. */
-  find(name: string): Holders {
+  /**
+   * The services or backends with a name. `name` is in lower case and without the network's name.
+   * @param stack that of the client
+   */
+  find(name: string, stack = ""): Holders {
     this.#index();
-    const held = this.#names.get(name);
-    if (held === undefined) return this.#derived(name);
+    const held = this.#held(name, stack);
+    if (held === undefined) return this.#derived(name, stack);
     if (held.some(({ service }) => !service.isContainer)) return held;
     // A container can be called `web.1` or `tasks.web`, but these names belong to a service `web`.
-    return this.#derived(name, true) ?? held;
+    return this.#derived(name, stack, true) ?? held;
   }
 
   /** The names for an address, without the network's name. */
@@ -64,9 +69,16 @@ export class NetworkNames {
     return this.#pointers.get(address)?.map((p) => p.name) ?? [];
   }
 
-  #derived(name: string, isOfService = false): Holders {
+  #held(name: string, stack: string): Holders {
+    const held = this.#names.get(name);
+    if (!held?.some(({ isPrivate }) => isPrivate)) return held;
+    const known = held.filter(({ isPrivate, service }) => !isPrivate || service.stack === stack);
+    return known.length > 0 ? known : undefined;
+  }
+
+  #derived(name: string, stack: string, isOfService = false): Holders {
     for (const { base, tasks } of derivations(name)) {
-      const holders = this.#names.get(base) ?? [];
+      const holders = this.#held(base, stack) ?? [];
       const bases = holders.filter((h) => h.kind !== KIND.DERIVED && !(isOfService && h.service.isContainer));
       if (bases.length === 0) continue;
       return bases.flatMap(({ service }) => {
@@ -146,9 +158,14 @@ function* namesOf(service: DnsService): Generator<[name: string, holder: Holder]
   const kinds = new Map<string, Kind>();
   for (const alias of service.aliases) kinds.set(nameKey(alias), KIND.ALIAS);
   kinds.set(nameKey(name), KIND.NAME);
-  if (stack !== "" && name.startsWith(`${stack}_`)) kinds.set(nameKey(name.slice(stack.length + 1)), KIND.NAME);
+  const short = stack !== "" && name.startsWith(`${stack}_`) ? nameKey(name.slice(stack.length + 1)) : undefined;
+  if (short !== undefined) kinds.set(short, KIND.NAME);
   const own = service.mode === "vip" ? undefined : backends;
-  for (const [base, kind] of kinds) yield [base, { kind, service, backends: own }];
+  for (const [base, kind] of kinds)
+    yield [
+      base,
+      { kind, service, backends: own, ...(service.hasPrivateName && base === short && { isPrivate: true }) },
+    ];
   for (const backend of peersOf(service)) {
     const holder = { kind: KIND.DERIVED, service, backends: [backend], ignoresHealth: true } as const;
     const { taskId, containerId = "" } = backend;

@@ -372,3 +372,17 @@ describe("a service with a dot in its name", () => {
     expect(ask(shop, "_fpm._tcp.tasks.php8", "SRV")).to.equal("shop_php8.1.back:9000 task12.back:9000");
   });
 });
+
+describe("a private short name", () => {
+  const hidden = service("shop_db", { stack: "shop", aliases: ["db"], vip4: "10.0.0.2", hasPrivateName: true });
+  const ask = (stack: string, name: string, ...others: DnsService[]) => {
+    const verdict = resolve({ stack, networks: [network("shared", [hidden, ...others])] }, name, "A", seededRandom(1));
+    return verdict.kind === "records" ? verdict.answers.map(({ data }) => data).join() : verdict.kind;
+  };
+
+  it("exists only for its own stack, and hides no other name", () => {
+    expect([ask("shop", "db"), ask("blog", "shop_db")]).to.deep.equal(["10.0.0.2", "10.0.0.2"]);
+    for (const name of ["db", "db.shared", "1.db"]) expect(ask("blog", name), name).to.equal("unknown");
+    expect(ask("", "db", service("billing_db", { stack: "billing", vip4: "10.0.0.3" }))).to.equal("10.0.0.3");
+  });
+});

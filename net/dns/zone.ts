@@ -88,10 +88,10 @@ const holdersOf = (zone: Zone, key: string): readonly Found[] | undefined => {
   let best = Number.POSITIVE_INFINITY;
   let found: Found[] | undefined;
   for (const [position, network] of zone.networks.entries()) {
-    const candidates = [network.names.find(key)];
+    const candidates = [network.names.find(key, zone.stack)];
     for (const suffix of network.suffixes)
       if (key.length > suffix.length && key.endsWith(suffix) && key.at(-suffix.length - 1) === ".")
-        candidates.push(network.names.find(key.slice(0, -suffix.length - 1)));
+        candidates.push(network.names.find(key.slice(0, -suffix.length - 1), zone.stack));
     for (const [i, holders] of candidates.entries()) {
       if (!holders) continue;
       found ??= [];

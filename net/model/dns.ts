@@ -9,6 +9,8 @@ export type DnsService = {
   readonly stack: string;
   /** It is a single container that has these names for itself. Names of services have precedence over them. */
   readonly isContainer?: boolean;
+  /** Only containers of its own stack find it by its name without the stack. */
+  readonly hasPrivateName?: boolean;
   readonly aliases: readonly string[];
   readonly mode: "vip" | "dnsrr";
   /** "" for none. Ignored in mode dnsrr. */

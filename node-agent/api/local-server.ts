@@ -15,8 +15,6 @@ export type LocalServerOptions = LocalOptions & {
   readonly networking: BuildNetworkOptions["networking"];
   readonly logger: BuildNetworkOptions["logger"];
   readonly streams: StreamContext;
-  /** Resolves when the managers know the present images of this node. */
-  readonly imagesReported: () => Promise<void>;
 };
 
 /** The managers look up the names of images in these calls. The client may have built or tagged one a moment ago. */

@@ -43,6 +43,8 @@ export type LocalOptions = {
   readonly containers: Pick<ContainerFeed, "list" | "watch">;
   readonly disk: DiskOptions;
   readonly dataDir: string;
+  /** Resolves when the managers know the present images of this node. */
+  readonly imagesReported: () => Promise<void>;
 };
 
 /** The name of the distribution, see os-release(5). */
@@ -80,7 +82,7 @@ export const createLocalReads = ({
   tasks,
   containers,
   dataDir,
-}: Omit<LocalOptions, "registry" | "builder" | "volumes" | "disk">): Pick<
+}: Omit<LocalOptions, "registry" | "builder" | "volumes" | "disk" | "imagesReported">): Pick<
   RpcClient<NodeLocalDefinition>,
   "info" | "listContainers" | "inspectImage"
 > => ({
@@ -163,6 +165,10 @@ export const createLocalService = (
   async tagImage({ source, target }) {
     if (target === "") throw fieldError("invalid", "target", "it is empty", "Use `tsctl image tag SOURCE TARGET`");
     await images.tag(source, target);
+    return {};
+  },
+  async reportImages() {
+    await rest.imagesReported();
     return {};
   },
   async *saveImages({ images: refs }) {

@@ -16,14 +16,18 @@ const READ_BY_BUILDAH = new RegExp(
   ].join("|")})$`,
 );
 
-/** The options and variables of buildah for these arguments. Throws `invalid` for a name that would set another variable. */
+/**
+ * The options and variables of buildah for these arguments. Throws `invalid` for a name that would set another variable.
+ * @param isTrusted false for a deployer. No list has all variables that the libraries of buildah, git and the shell act on
+ */
 export const buildArguments = (
   args: Readonly<Record<string, string>>,
+  isTrusted = true,
 ): { readonly flags: readonly string[]; readonly env: readonly string[] } => {
   const wrong = Object.keys(args).find((name) => /[=\p{Cc}]/u.test(name));
   if (wrong !== undefined)
     throw fieldError("invalid", "args", `${JSON.stringify(wrong)} is not a name`, "Remove = and control characters");
-  const isHidden = (name: string): boolean => !READ_BY_BUILDAH.test(name);
+  const isHidden = (name: string): boolean => isTrusted && !READ_BY_BUILDAH.test(name);
   const pairs = Object.entries(args).map(([name, value]) => ({ name, text: `${name}=${value}` }));
   return {
     flags: pairs.flatMap(({ name, text }) => ["--build-arg", isHidden(name) ? name : text]),

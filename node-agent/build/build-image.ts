@@ -10,13 +10,11 @@ import { unpackFiles } from "#node-agent/container-files/unpack-files.ts";
 import { createWriteGuard } from "#node-agent/images/layers/write-guard.ts";
 import { architectureOf, nodeArchitecture } from "#node-agent/images/platform.ts";
 import { requireName } from "#node-agent/images/reference.ts";
-import type { Registry } from "#node-agent/images/registry.ts";
-import type { ImageStore } from "#node-agent/images/store.ts";
 import { type BuildImageRequest, BuildImageResponse, type BuildStart } from "#proto/gen/node.ts";
-import { isLocalImage, registryOf } from "#proto/model/image.ts";
 import { firstInput, inputData } from "#proto/rpc/inputs.ts";
 import { decodeBuildText } from "#specs/build-text.ts";
 import { renderUlimit } from "#specs/container/ulimits.ts";
+import { findBase, type ImageSources } from "./base-images.ts";
 import { buildArguments, platformVariables } from "./build-arguments.ts";
 import { type BuildClient, followClient } from "./build-client.ts";
 import type { BuildNetworks } from "./build-network.ts";
@@ -51,10 +49,7 @@ export type Builder = {
   pruneCache(): Promise<void>;
 };
 
-export type BuilderOptions = WorkspaceOptions & {
-  readonly images: ImageStore;
-  readonly registry: Pick<Registry, "pull">;
-};
+export type BuilderOptions = WorkspaceOptions & ImageSources;
 
 /** Output that the client has not received. Above it, the build waits. */
 const MAX_WAITING_BYTES = 1 << 20;
@@ -125,20 +120,6 @@ const flagsOf = (start: BuildStart): string[] => {
   ];
 };
 
-/** Returns the digest of a base image. Pulls it if it is not on this node, or if the user wants the newest version. */
-const findBase = async (
-  { images, registry }: BuilderOptions,
-  image: string,
-  start: BuildStart,
-  client: BuildClient,
-  signal: AbortSignal,
-): Promise<string> => {
-  const present = images.resolve(image);
-  if (present !== undefined && (!start.pull || isLocalImage(image))) return present.digest;
-  const auth = await client.registryAuth(registryOf(image));
-  return (await registry.pull(image, "", { platform: start.platform, auth, signal })).image.digest;
-};
-
 export const createBuilder = (options: BuilderOptions): Builder => {
   const { dir, runDir, images } = options;
   const store = openBuildStore(join(dir, "storage"), join(runDir, "storage"), join(dir, "tmp"), images);
@@ -156,7 +137,7 @@ export const createBuilder = (options: BuilderOptions): Builder => {
     const path = start.dockerfile || "Dockerfile";
     const dockerfile = dockerfileOf(start, context, path);
     const flags = flagsOf(start);
-    const args = buildArguments(start.args);
+    const args = buildArguments(start.args, start.limits === undefined);
     const names = start.names.map((name) => requireName("names", name));
     const bases = new Map<string, BaseImage>();
     for (const image of dockerfile.images)
@@ -192,7 +173,12 @@ export const createBuilder = (options: BuilderOptions): Builder => {
     const code = await networks.withNetwork(start, work, signal, (network, hostGateway) => {
       const netns = typeof network === "string" ? undefined : network.path;
       const command = commandFor(network, hostGateway);
-      const sandboxed = inSandbox({ ...workspace, netns }, store, BUILD_RUNTIME, { command, env });
+      const sandboxed = inSandbox(
+        { ...workspace, netns, staysInNetns: start.limits !== undefined },
+        store,
+        BUILD_RUNTIME,
+        { command, env },
+      );
       return followProgram(sandboxed.command, { env: sandboxed.env, signal }, (line, isStderr) => {
         output.add(line.replace(`parsing main Dockerfile: ${file}`, "dockerfile parse error"), isStderr);
         return responses.waitForRoom(MAX_WAITING_BYTES);

@@ -7,6 +7,7 @@ import { fieldError, TswarmError } from "#base/errors.ts";
 import { makeNode } from "#base/linux/special-files.ts";
 import type { Logger } from "#base/log.ts";
 import { tarEnd } from "#base/node/tar/write-header.ts";
+import { BRIDGE_PREFIX } from "#net/model/option-values.ts";
 import { createImage } from "#node-agent/images/create-image.ts";
 import { nodeArchitecture } from "#node-agent/images/platform.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
@@ -14,7 +15,7 @@ import type { Networking } from "#node-agent/networking/networking.ts";
 import type { ContainerFeed } from "#node-agent/reconcile/container-feed.ts";
 import { ControlDefinition, RunContainerRequest } from "#proto/gen/control.ts";
 import type { BuildStart } from "#proto/gen/node.ts";
-import { type Task, TaskState } from "#proto/gen/types.ts";
+import { NetworkSpec, type Task, TaskState } from "#proto/gen/types.ts";
 import { AUTO_REMOVE_LABEL } from "#proto/model/container.ts";
 import { createClient } from "#proto/rpc/client.ts";
 import type { StepNetwork } from "./network-flags.ts";
@@ -27,7 +28,7 @@ export type BuildNetworks = {
    * @param use gets the address for which "host-gateway" stands too
    */
   withNetwork<T>(
-    start: Pick<BuildStart, "network" | "hosts">,
+    start: Pick<BuildStart, "network" | "hosts" | "limits">,
     work: string,
     signal: AbortSignal,
     use: (network: StepNetwork, hostGateway: string) => Promise<T>,
@@ -83,6 +84,18 @@ const createEmptyImage = (images: BuildNetworkOptions["images"], network: string
     createdBy: "",
   });
 
+/** The network of deployers' builds on one node. Its containers can't reach each other. */
+const USERS_NETWORK = "tswarm-builds";
+
+const usersNetwork = (node: string): NetworkSpec =>
+  NetworkSpec.fromPartial({
+    annotations: { name: USERS_NETWORK },
+    driver: "bridge",
+    options: { [`${BRIDGE_PREFIX}enable_icc`]: "false" },
+    ipv4: true,
+    node,
+  });
+
 const notConnected = (problem: string): TswarmError =>
   fieldError("invalid", "network", `failed to connect the build: ${problem.replace(/\.$/, "")}`, "Use another network");
 
@@ -118,11 +131,19 @@ export const createBuildNetworks = (options: BuildNetworkOptions): BuildNetworks
     for await (const _ of containers.watch(id, signal));
   };
 
+  const ensureUsersNetwork = async (): Promise<string> => {
+    await (await control()).createNetwork({ spec: usersNetwork(options.nodeId()) }).catch((error) => {
+      if (TswarmError.from(error).code !== "name_conflict") throw error;
+    });
+    return USERS_NETWORK;
+  };
+
   return {
-    async withNetwork({ network: name, hosts }, work, signal, use) {
+    async withNetwork({ network, hosts, limits }, work, signal, use) {
+      const name = limits && network === "" ? await ensureUsersNetwork() : network;
       if (name === "" || name === "host") return use("host", networking.hostGateway());
       // With its own option for that, buildah writes no /etc/hosts.
-      if (name === "none" && hosts.length === 0) return use("none", networking.hostGateway());
+      if (name === "none" && hosts.length === 0 && !limits) return use("none", networking.hostGateway());
       await using undo = new AsyncDisposableStack();
       const image = await createEmptyImage(images, name);
       undo.defer(() => images.remove(image, { force: true, inUse: () => false }).then(() => {}, warn));

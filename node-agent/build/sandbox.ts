@@ -114,7 +114,12 @@ export const inSandbox = (
     work,
     sandbox,
     netns,
-  }: Pick<Workspace, "context" | "work" | "sandbox"> & { readonly netns?: string | undefined },
+    staysInNetns = false,
+  }: Pick<Workspace, "context" | "work" | "sandbox"> & {
+    readonly netns?: string | undefined;
+    /** buildah itself runs there, so neither `ADD URL` nor `RUN --network=host` reaches the node's network. */
+    readonly staysInNetns?: boolean;
+  },
   store: Pick<BuildStore, "dir" | "runDir" | "tmp" | "helpers">,
   runtime: string,
   program: Sandboxed,
@@ -142,6 +147,8 @@ export const inSandbox = (
     writeFileSync(join(root, INSIDE.netns), "");
     mounts.push({ source: netns, target: INSIDE.netns, options: "bind" });
   }
+  const entering = staysInNetns && netns !== undefined ? ["nsenter", `--net=${netns}`] : [];
+  if (entering.length > 0) writeFileSync(join(root, "etc/resolv.conf"), "nameserver 127.0.0.11\noptions ndots:0\n");
   writeFileSync(join(root, "fstab"), mounts.map((mount) => lineOf(root, mount)).join(""));
   writeFileSync(join(root, INSIDE.runtime), runtime, { mode: 0o700 });
   symlinkSync(store.dir, join(root, INSIDE.storage));
@@ -151,6 +158,7 @@ export const inSandbox = (
   const references = variables.map((_, i) => `\${VARIABLE_${i}}`).join(" ");
   return {
     command: [
+      ...entering,
       ...IN_OWN_NAMESPACES,
       "sh",
       "-c",

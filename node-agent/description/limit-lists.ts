@@ -17,6 +17,7 @@ export const limitLists = <T extends Omit<NodeDescription, "componentErrors">>(d
   images: firstOf(description.images.map((image) => ({ ...image, names: image.names.slice(0, MOST_NAMES) }))),
   volumes: firstOf(description.volumes),
   volumeUses: Object.fromEntries(firstOf(Object.entries(description.volumeUses))),
+  volumeStacks: Object.fromEntries(firstOf(Object.entries(description.volumeStacks ?? {}))),
   ...(description.volumeOwners && { volumeOwners: firstOf(description.volumeOwners) }),
   routes: firstOf(description.routes),
   ...(description.addresses && { addresses: firstOf(description.addresses) }),

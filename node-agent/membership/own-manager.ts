@@ -56,6 +56,7 @@ const argumentsOf = ({ config, paths, store }: OwnManagerOptions, addresses: Add
     `--data-dir=${paths.managerDir}`,
     `--identity-dir=${paths.identityDir}`,
     `--socket=${paths.managerSocket}`,
+    `--agent-socket=${config.socket}`,
     `--listen=${listen}`,
     `--advertise=${advertise}`,
     `--join=${others.join(",")}`,

@@ -29,6 +29,7 @@ const toService = (endpoint: ServiceEndpoint, backends: Backend[], unready: Back
   stack: endpoint.stack,
   isContainer: backends.some(({ taskId }) => taskId === endpoint.serviceId),
   isStarting: endpoint.acceptsWhileStarting === true,
+  ...(endpoint.hasPrivateName && { hasPrivateName: true }),
   aliases: endpoint.aliases,
   mode: endpoint.vip4 === "" && endpoint.vip6 === "" ? "dnsrr" : "vip",
   vip4: endpoint.vip4,

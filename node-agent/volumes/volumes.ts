@@ -6,6 +6,7 @@ import { chmodSync, createReadStream, mkdirSync, mkdtempSync, readdirSync, realp
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
+import { attempt } from "#base/attempt.ts";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { KeyedMutex } from "#base/flow-control/mutex.ts";
 import { exchangePaths, syncFilesystem } from "#base/linux/files.ts";
@@ -45,6 +46,7 @@ import type { WatchVolumesResponse } from "#proto/gen/node.ts";
 import type { BackupSnapshot, Task, VolumeOwner } from "#proto/gen/types.ts";
 import { ownerName } from "#proto/model/backup.ts";
 import { ANONYMOUS_LABEL } from "#proto/model/container-volumes.ts";
+import { STACK_LABEL } from "#proto/model/object-names.ts";
 import { isVolumeName } from "#specs/container/mount-text.ts";
 
 /** To link all files of a volume. */
@@ -67,6 +69,8 @@ export type Volumes = TaskVolumes & {
   uses(names: readonly string[]): Record<string, number>;
   /** The replicas whose data is in these volumes. */
   owners(names: readonly string[]): VolumeOwner[];
+  /** The stacks of those of the volumes that have the label of one. */
+  stacks(names: readonly string[]): Record<string, string>;
   /** Without the fields about this node. */
   list(options: { readonly size: boolean }): Promise<Volume[]>;
   /** Returns an existing volume, unless other options are requested. */
@@ -175,6 +179,13 @@ const createTransfers = (options: RestoreOptions & { runDir: string }): Pick<Vol
   };
 };
 
+const stacksOf = (dir: string, names: readonly string[]): Record<string, string> =>
+  Object.fromEntries(
+    readable(dir, names)
+      .map((name) => [name, attempt(() => readSpec(join(dir, name))?.labels[STACK_LABEL])])
+      .filter(([, stack]) => stack),
+  );
+
 export const openVolumes = (options: TaskVolumesOptions): Volumes => {
   const { tasks, hasEnded, onChange, logger } = options;
   const dir = prepareFolder(options.dir);
@@ -243,6 +254,7 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
     watch: changes.watch,
     ...createTransfers({ dir, runDir: options.runDir, untilUnused, onChange: announce }),
     uses: (all) => Object.fromEntries(readable(dir, all).map((name) => [name, lastUse(join(dir, name))])),
+    stacks: (all) => stacksOf(dir, all),
     owners: (all) =>
       readable(dir, all).flatMap((volume) => ownersOf(join(dir, volume)).map((owner) => ({ volume, ...owner }))),
     async list({ size }) {

@@ -27,6 +27,12 @@ export interface GetRootCaResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** The root certificates that the answering manager trusts: two during a rotation. */
+export interface GetTrustedCasResponse {
+  certificatesPem: string[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 /**
  * A node that renews its certificate authenticates with the current one and leaves the token empty. Its id and role are
  * then those in the cluster state, not those in the request.
@@ -190,6 +196,81 @@ export const GetRootCaResponse: MessageFns<GetRootCaResponse> = {
   fromPartial(object: DeepPartial<GetRootCaResponse>): GetRootCaResponse {
     const message = createBaseGetRootCaResponse();
     message.certificatePem = object.certificatePem ?? Buffer.alloc(0);
+    return message;
+  },
+};
+
+function createBaseGetTrustedCasResponse(): GetTrustedCasResponse {
+  return { certificatesPem: [] };
+}
+
+export const GetTrustedCasResponse: MessageFns<GetTrustedCasResponse> = {
+  encode(message: GetTrustedCasResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.certificatesPem) {
+      writer.uint32(10).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetTrustedCasResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetTrustedCasResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.certificatesPem.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetTrustedCasResponse>): GetTrustedCasResponse {
+    return GetTrustedCasResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetTrustedCasResponse>): GetTrustedCasResponse {
+    const message = createBaseGetTrustedCasResponse();
+    message.certificatesPem = object.certificatesPem?.map((e) => e) || [];
     return message;
   },
 };
@@ -481,6 +562,15 @@ export const CaDefinition = {
       requestType: GetRootCaRequest as typeof GetRootCaRequest,
       requestStream: false,
       responseType: GetRootCaResponse as typeof GetRootCaResponse,
+      responseStream: false,
+      options: {},
+    },
+    /** needs no leader with the TLS server name of users */
+    getTrustedCas: {
+      name: "GetTrustedCas",
+      requestType: GetRootCaRequest as typeof GetRootCaRequest,
+      requestStream: false,
+      responseType: GetTrustedCasResponse as typeof GetTrustedCasResponse,
       responseStream: false,
       options: {},
     },

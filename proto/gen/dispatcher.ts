@@ -417,7 +417,11 @@ export interface ServiceEndpoint {
     | string
     | undefined;
   /** as in Service: the backends are not healthy yet */
-  acceptsWhileStarting?: boolean | undefined;
+  acceptsWhileStarting?:
+    | boolean
+    | undefined;
+  /** only its own stack finds it by its short name */
+  hasPrivateName?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3975,6 +3979,9 @@ export const ServiceEndpoint: MessageFns<ServiceEndpoint> = {
     if (message.acceptsWhileStarting !== undefined) {
       writer.uint32(88).bool(message.acceptsWhileStarting);
     }
+    if (message.hasPrivateName !== undefined) {
+      writer.uint32(96).bool(message.hasPrivateName);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -4087,6 +4094,14 @@ export const ServiceEndpoint: MessageFns<ServiceEndpoint> = {
             message.acceptsWhileStarting = reader.bool();
             continue;
           }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.hasPrivateName = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4127,6 +4142,7 @@ export const ServiceEndpoint: MessageFns<ServiceEndpoint> = {
     message.ports = object.ports?.map((e) => PortConfig.fromPartial(e)) || [];
     message.loadBalancing = object.loadBalancing ?? undefined;
     message.acceptsWhileStarting = object.acceptsWhileStarting ?? undefined;
+    message.hasPrivateName = object.hasPrivateName ?? undefined;
     return message;
   },
 };

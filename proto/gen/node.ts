@@ -29,6 +29,7 @@ import {
   Task,
   Ulimit,
 } from "./types.ts";
+import { BuildLimits } from "./user.ts";
 
 export const protobufPackage = "tswarm.v1";
 
@@ -36,7 +37,7 @@ export const protobufFileName = "node.proto";
 
 /**
  * Calls to the local agent about its own node, over its Unix socket. The agent also accepts Control calls on this
- * socket and forwards them to a manager.
+ * socket and forwards them to a manager. A manager passes the calls of users with a token on to its own agent.
  */
 
 /**
@@ -386,6 +387,8 @@ export interface BuildStart {
   cpuPeriodUs: number;
   cpusetCpus: string;
   cpusetMems: string;
+  /** set by the manager through which a deployer builds */
+  limits?: BuildLimits | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -636,6 +639,14 @@ export interface TagImageRequest {
 }
 
 export interface TagImageResponse {
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface ReportImagesRequest {
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface ReportImagesResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -4276,6 +4287,9 @@ export const BuildStart: MessageFns<BuildStart> = {
     if (message.cpusetMems !== "") {
       writer.uint32(218).string(message.cpusetMems);
     }
+    if (message.limits !== undefined) {
+      BuildLimits.encode(message.limits, writer.uint32(226).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -4525,6 +4539,14 @@ export const BuildStart: MessageFns<BuildStart> = {
             message.cpusetMems = reader.string();
             continue;
           }
+          case 28: {
+            if (tag !== 226) {
+              break;
+            }
+
+            message.limits = BuildLimits.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4605,6 +4627,9 @@ export const BuildStart: MessageFns<BuildStart> = {
     message.cpuPeriodUs = object.cpuPeriodUs ?? 0;
     message.cpusetCpus = object.cpusetCpus ?? "";
     message.cpusetMems = object.cpusetMems ?? "";
+    message.limits = (object.limits !== undefined && object.limits !== null)
+      ? BuildLimits.fromPartial(object.limits)
+      : undefined;
     return message;
   },
 };
@@ -7799,6 +7824,132 @@ export const TagImageResponse: MessageFns<TagImageResponse> = {
   },
 };
 
+function createBaseReportImagesRequest(): ReportImagesRequest {
+  return {};
+}
+
+export const ReportImagesRequest: MessageFns<ReportImagesRequest> = {
+  encode(message: ReportImagesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReportImagesRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReportImagesRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ReportImagesRequest>): ReportImagesRequest {
+    return ReportImagesRequest.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<ReportImagesRequest>): ReportImagesRequest {
+    const message = createBaseReportImagesRequest();
+    return message;
+  },
+};
+
+function createBaseReportImagesResponse(): ReportImagesResponse {
+  return {};
+}
+
+export const ReportImagesResponse: MessageFns<ReportImagesResponse> = {
+  encode(message: ReportImagesResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReportImagesResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReportImagesResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ReportImagesResponse>): ReportImagesResponse {
+    return ReportImagesResponse.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<ReportImagesResponse>): ReportImagesResponse {
+    const message = createBaseReportImagesResponse();
+    return message;
+  },
+};
+
 export type NodeLocalDefinition = typeof NodeLocalDefinition;
 export const NodeLocalDefinition = {
   name: "NodeLocal",
@@ -7973,6 +8124,15 @@ export const NodeLocalDefinition = {
       requestType: TagImageRequest as typeof TagImageRequest,
       requestStream: false,
       responseType: TagImageResponse as typeof TagImageResponse,
+      responseStream: false,
+      options: {},
+    },
+    /** Answers when the managers know the present images of this node. */
+    reportImages: {
+      name: "ReportImages",
+      requestType: ReportImagesRequest as typeof ReportImagesRequest,
+      requestStream: false,
+      responseType: ReportImagesResponse as typeof ReportImagesResponse,
       responseStream: false,
       options: {},
     },

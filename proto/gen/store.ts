@@ -8,6 +8,7 @@
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import { Event } from "./control.ts";
 import { StoreObject } from "./types.ts";
+import { Author } from "./user.ts";
 
 export const protobufPackage = "tswarm.v1";
 
@@ -57,6 +58,16 @@ export interface Command {
     | undefined;
   /** only if `id` is that of a client's request. Applying the command does not need it */
   receipt?: Receipt | undefined;
+  author?:
+    | Author
+    | undefined;
+  /** what has happened without a change, such as a refusal. Earlier versions ignore them */
+  reported?: ReportedEvents | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface ReportedEvents {
+  events: Event[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -259,6 +270,12 @@ export const Command: MessageFns<Command> = {
     if (message.receipt !== undefined) {
       Receipt.encode(message.receipt, writer.uint32(50).fork()).join();
     }
+    if (message.author !== undefined) {
+      Author.encode(message.author, writer.uint32(58).fork()).join();
+    }
+    if (message.reported !== undefined) {
+      ReportedEvents.encode(message.reported, writer.uint32(66).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -331,6 +348,22 @@ export const Command: MessageFns<Command> = {
             message.receipt = Receipt.decode(reader, reader.uint32());
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.author = Author.decode(reader, reader.uint32());
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.reported = ReportedEvents.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -368,6 +401,87 @@ export const Command: MessageFns<Command> = {
     message.receipt = (object.receipt !== undefined && object.receipt !== null)
       ? Receipt.fromPartial(object.receipt)
       : undefined;
+    message.author = (object.author !== undefined && object.author !== null)
+      ? Author.fromPartial(object.author)
+      : undefined;
+    message.reported = (object.reported !== undefined && object.reported !== null)
+      ? ReportedEvents.fromPartial(object.reported)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseReportedEvents(): ReportedEvents {
+  return { events: [] };
+}
+
+export const ReportedEvents: MessageFns<ReportedEvents> = {
+  encode(message: ReportedEvents, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.events) {
+      Event.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReportedEvents {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReportedEvents();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.events.push(Event.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ReportedEvents>): ReportedEvents {
+    return ReportedEvents.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ReportedEvents>): ReportedEvents {
+    const message = createBaseReportedEvents();
+    message.events = object.events?.map((e) => Event.fromPartial(e)) || [];
     return message;
   },
 };

@@ -12,6 +12,7 @@ import { Faults } from "./fault.ts";
 import { FloatingAddresses, FloatingStatus } from "./floating.ts";
 import { Policy } from "./policy.ts";
 import { AcmeConfig, Route, TrustedProxies } from "./route.ts";
+import { TokenDigest, UserSpec } from "./user.ts";
 
 export const protobufPackage = "tswarm.v1";
 
@@ -405,7 +406,11 @@ export interface NodeDescription {
     | FloatingStatus
     | undefined;
   /** of the link with the node's address; empty if it has none, absent before version 12. A host with a copy of the disk has another */
-  linkMac?: string | undefined;
+  linkMac?:
+    | string
+    | undefined;
+  /** volume -> the stack in its labels */
+  volumeStacks: { [key: string]: string };
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -424,6 +429,12 @@ export interface NodeDescription_CapabilitiesEntry {
 export interface NodeDescription_VolumeUsesEntry {
   key: string;
   value: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface NodeDescription_VolumeStacksEntry {
+  key: string;
+  value: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1320,7 +1331,11 @@ export interface Service {
     | boolean
     | undefined;
   /** until the next update that replaces or stops its tasks */
-  lostData?: LostData | undefined;
+  lostData?:
+    | LostData
+    | undefined;
+  /** Ids of the networks of others to which a deployer has attached it. There, only its own stack finds it by its short name. */
+  privateNameNetworks: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1727,6 +1742,28 @@ export interface Viewer {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** A person or pipeline with a token. */
+export interface User {
+  id: string;
+  meta: Meta | undefined;
+  spec:
+    | UserSpec
+    | undefined;
+  /** clients don't get its credential */
+  token:
+    | TokenDigest
+    | undefined;
+  /** a Viewer whose credential is that of a certificate */
+  hasCertificate: boolean;
+  /** ms; of the token */
+  issuedAt: number;
+  /** ms; 0: never */
+  expiresAt: number;
+  /** of its next token; 0: unlimited */
+  lifetimeMs: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 /**
  * The epochs of the keys for encrypted overlays. A change of keys has these steps: `next` is set, and the nodes create
  * and publish keys for it. When all nodes accept packets with them, `next` becomes the active epoch. When all nodes send
@@ -1848,6 +1885,9 @@ export interface StoreObject {
     { $case: "move"; value: VolumeMove }
     | { $case: "backup"; value: BackupSeries }
     | { $case: "restore"; value: VolumeRestore }
+    | //
+    /** never sent to clients */
+    { $case: "user"; value: User }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -2650,6 +2690,7 @@ function createBaseNodeDescription(): NodeDescription {
     volumeUses: {},
     addresses: [],
     volumeOwners: [],
+    volumeStacks: {},
   };
 }
 
@@ -2730,6 +2771,9 @@ export const NodeDescription: MessageFns<NodeDescription> = {
     if (message.linkMac !== undefined) {
       writer.uint32(226).string(message.linkMac);
     }
+    globalThis.Object.entries(message.volumeStacks).forEach(([key, value]: [string, string]) => {
+      NodeDescription_VolumeStacksEntry.encode({ key: key as any, value }, writer.uint32(234).fork()).join();
+    });
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -2963,6 +3007,17 @@ export const NodeDescription: MessageFns<NodeDescription> = {
             message.linkMac = reader.string();
             continue;
           }
+          case 29: {
+            if (tag !== 234) {
+              break;
+            }
+
+            const entry29 = NodeDescription_VolumeStacksEntry.decode(reader, reader.uint32());
+            if (entry29.value !== undefined) {
+              message.volumeStacks[entry29.key] = entry29.value;
+            }
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3051,6 +3106,15 @@ export const NodeDescription: MessageFns<NodeDescription> = {
       ? FloatingStatus.fromPartial(object.floating)
       : undefined;
     message.linkMac = object.linkMac ?? undefined;
+    message.volumeStacks = (globalThis.Object.entries(object.volumeStacks ?? {}) as [string, string][]).reduce(
+      (acc: { [key: string]: string }, [key, value]: [string, string]) => {
+        if (value !== undefined) {
+          acc[key] = globalThis.String(value);
+        }
+        return acc;
+      },
+      {},
+    );
     return message;
   },
 };
@@ -3312,6 +3376,93 @@ export const NodeDescription_VolumeUsesEntry: MessageFns<NodeDescription_VolumeU
     const message = createBaseNodeDescription_VolumeUsesEntry();
     message.key = object.key ?? "";
     message.value = object.value ?? 0;
+    return message;
+  },
+};
+
+function createBaseNodeDescription_VolumeStacksEntry(): NodeDescription_VolumeStacksEntry {
+  return { key: "", value: "" };
+}
+
+export const NodeDescription_VolumeStacksEntry: MessageFns<NodeDescription_VolumeStacksEntry> = {
+  encode(message: NodeDescription_VolumeStacksEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== "") {
+      writer.uint32(10).string(message.key);
+    }
+    if (message.value !== "") {
+      writer.uint32(18).string(message.value);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): NodeDescription_VolumeStacksEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseNodeDescription_VolumeStacksEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<NodeDescription_VolumeStacksEntry>): NodeDescription_VolumeStacksEntry {
+    return NodeDescription_VolumeStacksEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<NodeDescription_VolumeStacksEntry>): NodeDescription_VolumeStacksEntry {
+    const message = createBaseNodeDescription_VolumeStacksEntry();
+    message.key = object.key ?? "";
+    message.value = object.value ?? "";
     return message;
   },
 };
@@ -11716,6 +11867,7 @@ function createBaseService(): Service {
     blocked: false,
     runs: undefined,
     imagePlatforms: [],
+    privateNameNetworks: [],
   };
 }
 
@@ -11771,6 +11923,9 @@ export const Service: MessageFns<Service> = {
     }
     if (message.lostData !== undefined) {
       LostData.encode(message.lostData, writer.uint32(250).fork()).join();
+    }
+    for (const v of message.privateNameNetworks) {
+      writer.uint32(258).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -11932,6 +12087,14 @@ export const Service: MessageFns<Service> = {
             message.lostData = LostData.decode(reader, reader.uint32());
             continue;
           }
+          case 32: {
+            if (tag !== 258) {
+              break;
+            }
+
+            message.privateNameNetworks.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -11986,6 +12149,7 @@ export const Service: MessageFns<Service> = {
     message.lostData = (object.lostData !== undefined && object.lostData !== null)
       ? LostData.fromPartial(object.lostData)
       : undefined;
+    message.privateNameNetworks = object.privateNameNetworks?.map((e) => e) || [];
     return message;
   },
 };
@@ -15261,6 +15425,176 @@ export const Viewer: MessageFns<Viewer> = {
   },
 };
 
+function createBaseUser(): User {
+  return {
+    id: "",
+    meta: undefined,
+    spec: undefined,
+    token: undefined,
+    hasCertificate: false,
+    issuedAt: 0,
+    expiresAt: 0,
+    lifetimeMs: 0,
+  };
+}
+
+export const User: MessageFns<User> = {
+  encode(message: User, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== "") {
+      writer.uint32(10).string(message.id);
+    }
+    if (message.meta !== undefined) {
+      Meta.encode(message.meta, writer.uint32(18).fork()).join();
+    }
+    if (message.spec !== undefined) {
+      UserSpec.encode(message.spec, writer.uint32(26).fork()).join();
+    }
+    if (message.token !== undefined) {
+      TokenDigest.encode(message.token, writer.uint32(34).fork()).join();
+    }
+    if (message.hasCertificate !== false) {
+      writer.uint32(40).bool(message.hasCertificate);
+    }
+    if (message.issuedAt !== 0) {
+      writer.uint32(48).uint64(message.issuedAt);
+    }
+    if (message.expiresAt !== 0) {
+      writer.uint32(56).uint64(message.expiresAt);
+    }
+    if (message.lifetimeMs !== 0) {
+      writer.uint32(64).uint64(message.lifetimeMs);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): User {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseUser();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.meta = Meta.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.spec = UserSpec.decode(reader, reader.uint32());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.token = TokenDigest.decode(reader, reader.uint32());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.hasCertificate = reader.bool();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.issuedAt = longToNumber(reader.uint64());
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.expiresAt = longToNumber(reader.uint64());
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.lifetimeMs = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<User>): User {
+    return User.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<User>): User {
+    const message = createBaseUser();
+    message.id = object.id ?? "";
+    message.meta = (object.meta !== undefined && object.meta !== null) ? Meta.fromPartial(object.meta) : undefined;
+    message.spec = (object.spec !== undefined && object.spec !== null) ? UserSpec.fromPartial(object.spec) : undefined;
+    message.token = (object.token !== undefined && object.token !== null)
+      ? TokenDigest.fromPartial(object.token)
+      : undefined;
+    message.hasCertificate = object.hasCertificate ?? false;
+    message.issuedAt = object.issuedAt ?? 0;
+    message.expiresAt = object.expiresAt ?? 0;
+    message.lifetimeMs = object.lifetimeMs ?? 0;
+    return message;
+  },
+};
+
 function createBaseEncryption(): Encryption {
   return { active: 0, next: 0, former: 0, since: 0 };
 }
@@ -16254,6 +16588,9 @@ export const StoreObject: MessageFns<StoreObject> = {
       case "restore":
         VolumeRestore.encode(message.object.value, writer.uint32(90).fork()).join();
         break;
+      case "user":
+        User.encode(message.object.value, writer.uint32(98).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -16367,6 +16704,14 @@ export const StoreObject: MessageFns<StoreObject> = {
             message.object = { $case: "restore", value: VolumeRestore.decode(reader, reader.uint32()) };
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.object = { $case: "user", value: User.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -16460,6 +16805,12 @@ export const StoreObject: MessageFns<StoreObject> = {
       case "restore": {
         if (object.object?.value !== undefined && object.object?.value !== null) {
           message.object = { $case: "restore", value: VolumeRestore.fromPartial(object.object.value) };
+        }
+        break;
+      }
+      case "user": {
+        if (object.object?.value !== undefined && object.object?.value !== null) {
+          message.object = { $case: "user", value: User.fromPartial(object.object.value) };
         }
         break;
       }

@@ -93,3 +93,12 @@ export const snapshotOf = ({ id, time, hostname = "", tags }: ListedSnapshot): B
   const at = Date.parse(time) || 0;
   return { id: id.slice(0, 8), series, volume, owners, node: hostname, at, bytes, clusterId, createdAt };
 };
+
+const MAX_VOLUME_NAME = 255;
+
+/** The volume in which a restore keeps the files that it replaces. */
+export const keptName = (restoreId: string, volume: string): string =>
+  `replaced-${restoreId.slice(0, 6)}-${volume}`.slice(0, MAX_VOLUME_NAME);
+
+/** The inverse of `keptName`. Other names stay as they are. */
+export const formerName = (volume: string): string => volume.replace(/^(replaced-[0-9a-z]{6}-)+/, "");

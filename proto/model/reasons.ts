@@ -6,6 +6,7 @@ export const REASONS = {
   ...HEADINGS,
   // Earlier versions recognise a lost connection by these words.
   connection_lost: "the connection was lost",
+  rights_changed: "the rights of user {user} have changed. Try again",
   result_lost: "the change was committed before the leader changed, but its result is no longer known. Don't repeat it",
 
   missing: "it is empty",

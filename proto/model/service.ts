@@ -1,6 +1,6 @@
 // Questions about services. The answers are Docker's words.
 import type { ServiceView } from "#proto/gen/control.ts";
-import { type Service, ServiceMode, UpdateState } from "#proto/gen/types.ts";
+import { type Network, type Service, ServiceMode, UpdateState } from "#proto/gen/types.ts";
 import { wordFor } from "./enum-word.ts";
 
 export const SERVICE_MODES: Readonly<Record<string, ServiceMode>> = {
@@ -54,3 +54,10 @@ export const isPaused = (state: UpdateState): boolean =>
 
 export const isInProgress = (state: UpdateState): boolean =>
   state === UpdateState.UPDATE_UPDATING || state === UpdateState.UPDATE_ROLLBACK_STARTED;
+
+/** In `Service.privateNameNetworks`, this stands for the ingress network, whichever id it has. */
+export const ANY_INGRESS = "ingress";
+
+/** Whether only the service's own stack finds it by its short name on this network. */
+export const hasPrivateName = (service: Service | undefined, network: Network | undefined): boolean =>
+  service?.privateNameNetworks.includes(network?.spec?.ingress ? ANY_INGRESS : (network?.id ?? "")) ?? false;

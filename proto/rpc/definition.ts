@@ -32,6 +32,9 @@ export type Response<M extends MethodDefinition> = M["responseType"] extends Cod
  */
 export const VIEWER_HEADER = "tswarm-viewer";
 
+/** Header with "Bearer " and the token of a user. */
+export const TOKEN_HEADER = "authorization";
+
 /** Header with the name of the user, URI-encoded. Nobody verifies it: it is only shown with the events of a change. */
 export const USER_HEADER = "tswarm-user";
 

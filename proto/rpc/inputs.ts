@@ -23,3 +23,16 @@ export async function* inputData(messages: AsyncIterator<Message>): AsyncGenerat
     if (next.value.input?.$case === "data") yield next.value.input.value as Uint8Array;
   }
 }
+
+/** Returns the same messages, with the first one as `change` returns it. Throws like `firstInput`. */
+export const withStart = async <M extends Message, Kind extends string>(
+  messages: AsyncIterable<M>,
+  kind: Kind,
+  what: string,
+  change: (start: ValueOf<M, Kind>) => ValueOf<M, Kind> | Promise<ValueOf<M, Kind>>,
+): Promise<AsyncIterable<M>> => {
+  const [start, rest] = await firstInput(messages, kind, what);
+  const waiting = [{ input: { $case: kind, value: await change(start) } } as unknown as M];
+  const next = async (): Promise<IteratorResult<M>> => (waiting.length > 0 ? { value: waiting.pop()! } : rest.next());
+  return { [Symbol.asyncIterator]: () => ({ next }) };
+};

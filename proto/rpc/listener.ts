@@ -1,6 +1,6 @@
-// The port on which managers accept connections. TLS is terminated here, before gRPC, because there are three kinds of
-// clients: managers, workers, and clients without a valid certificate, such as joining nodes and port scanners. Each
-// kind has its own gRPC server with its own limits. All servers offer the same services.
+// The port on which managers accept connections. TLS is terminated here, before gRPC, because there are four kinds of
+// clients: managers, workers, users with a token, and others without a valid certificate, such as joining nodes and port
+// scanners. Each kind has its own gRPC server with its own limits. All servers offer the same services.
 import { constants, X509Certificate } from "node:crypto";
 import { createServer as createTcpServer, type Socket, type Server as TcpServer } from "node:net";
 import { createServer, type PeerCertificate, type TLSSocket } from "node:tls";
@@ -13,6 +13,7 @@ import { createGrpcServer } from "#proto/rpc/create-server.ts";
 import { createHandshakeQueue, type HandshakeQueue } from "#proto/rpc/handshake-queue.ts";
 import type { Identity, IdentitySource } from "#proto/rpc/security.ts";
 import { type Peer, peerOfCertificate } from "#proto/rpc/server.ts";
+import { USER_SERVER_NAME, type UserConnections } from "#proto/rpc/user-connections.ts";
 
 // The memory that a client can occupy is the product of message size, concurrent calls and connections: incomplete
 // messages are buffered.
@@ -41,6 +42,16 @@ const WORKER_LIMITS = {
   ...MAX_RESPONSE,
   "grpc.max_receive_message_length": 2 << 20,
   "grpc.max_concurrent_streams": 64,
+} as const;
+
+/** Nothing of a call is read before its token is checked. */
+const USER_LIMITS = {
+  ...MAX_RESPONSE,
+  "grpc.max_concurrent_streams": 64,
+  // The machine of a pipeline can vanish in the middle of a call.
+  "grpc.keepalive_time_ms": 60_000,
+  "grpc.keepalive_timeout_ms": 60_000,
+  "grpc.max_connection_idle_ms": 1_800_000,
 } as const;
 
 /** A manager forwards the calls of all its clients to the leader over one connection. */
@@ -72,14 +83,16 @@ type Connections = Map<TLSSocket, Connection>;
 export type Servers = {
   readonly managers: Server;
   readonly workers: Server;
+  readonly users: Server;
   /** For clients without a valid certificate of this cluster's CA. */
   readonly anonymous: Server;
 };
 
-/** Creates the gRPC servers for the three kinds of clients. The caller registers the same services on each. */
+/** Creates the gRPC servers for the four kinds of clients. The caller registers the same services on each. */
 export const createServers = (): Servers => ({
   managers: createGrpcServer(MANAGER_LIMITS),
   workers: createGrpcServer(WORKER_LIMITS),
+  users: createGrpcServer(USER_LIMITS),
   anonymous: createGrpcServer(ANONYMOUS_LIMITS),
 });
 
@@ -110,6 +123,8 @@ export type ListenOptions = {
    * server.
    */
   readonly onInvalidCertificate?: (address: string, reason: string) => void;
+  /** Without it, clients with a token are connected to the `anonymous` server. */
+  readonly users?: UserConnections;
   readonly handshakes?: HandshakeQueue;
   /** Connections from such a client ("host:port") skip the queue of handshakes. */
   readonly isUrgent?: (client: string) => boolean;
@@ -198,10 +213,11 @@ const createAcceptor = (
  * Starts to listen for connections and passes them to `servers`. Rejects with `conflict` if the address can't be used.
  */
 export const listenSecurely = async (options: ListenOptions): Promise<SecureListener> => {
-  const { address, identity, servers, expired, onInvalidCertificate } = options;
+  const { address, identity, servers, expired, users, onInvalidCertificate } = options;
   const insecure = ServerCredentials.createInsecure();
   const serverFor = { manager: servers.managers, worker: servers.workers };
   const anonymousInjector = servers.anonymous.createConnectionInjector(insecure);
+  const userInjector = servers.users.createConnectionInjector(insecure);
   /** By node id. */
   const members = new Map<string, Connections>();
   // Connections by remote address, oldest first: before the end of their handshake, and after it without a valid certificate.
@@ -253,6 +269,10 @@ export const listenSecurely = async (options: ListenOptions): Promise<SecureList
     arrivals.delete(client);
     const certificate = socket.getPeerCertificate();
     const peer = socket.authorized ? peerOfCertificate(certificate) : undefined;
+    if (peer === undefined && users !== undefined && socket.servername === USER_SERVER_NAME) {
+      users.add(client, socket);
+      return userInjector.injectConnection(socket);
+    }
     if (peer === undefined) {
       const known = certificate?.raw && expiredPeer(certificate, identity.current().caPem);
       if (known) {
@@ -309,6 +329,7 @@ export const listenSecurely = async (options: ListenOptions): Promise<SecureList
       stopFollowing();
       tcp.close();
       cut();
+      users?.close();
       for (const { socket } of [...arrivals.values(), ...anonymous.values()]) socket.destroy();
     },
   };

@@ -16,7 +16,7 @@ import {
 } from "#proto/gen/control.ts";
 import { createClient, openChannel } from "#proto/rpc/client.ts";
 import { methodPath } from "#proto/rpc/definition.ts";
-import { addService, type Handlers, type RpcContext, type ViewerAccess } from "#proto/rpc/server.ts";
+import { addService, type Handlers, type RpcContext, type UserAccess } from "#proto/rpc/server.ts";
 import { fromServiceError } from "#proto/rpc/status.ts";
 import { connectOver } from "#tsctl/connection/client.ts";
 
@@ -100,13 +100,15 @@ describe("transport errors", () => {
 
 /** Ends the current call of the viewer "alice". */
 let removeAlice = (): void => {};
-const viewers: ViewerAccess = {
-  handlers: { getNode: async () => ({ node: undefined }), logs: handlers.logs },
-  admit(credential, onRemoved) {
-    const refused = new TswarmError("unauthenticated", `${credential} is no viewer`);
-    if (credential !== "alice") throw refused;
-    removeAlice = () => onRemoved(refused);
-    return () => {};
+const users: UserAccess = {
+  async authenticate() {},
+  admit(method, { viewer }, end) {
+    const refused = new TswarmError("unauthenticated", `${viewer} is no viewer`);
+    if (viewer !== "alice") throw refused;
+    removeAlice = () => end(refused);
+    const handler = { getNode: async () => ({ node: undefined }), logs: handlers.logs }[method];
+    if (handler === undefined) throw new TswarmError("forbidden", `viewers can't call ${method}`);
+    return { account: viewer, handler, leave() {} };
   },
 };
 
@@ -117,7 +119,7 @@ for (const via of ["direct", "proxied"]) {
     let address: string;
     before(async () => {
       const server = new Server();
-      addService(server, ControlDefinition, handlers, { viewers });
+      addService(server, ControlDefinition, handlers, { users });
       servers.push(server);
       let port = await listen(server);
       if (via === "proxied") {

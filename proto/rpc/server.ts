@@ -28,6 +28,7 @@ import {
   type Response,
   type RpcDefinition,
   TIME_HEADER,
+  TOKEN_HEADER,
   USER_HEADER,
   VIEWER_HEADER,
 } from "#proto/rpc/definition.ts";
@@ -57,7 +58,9 @@ export type RpcContext = {
   readonly peer: Peer | undefined;
   /** The address of the original caller, "host:port". Empty if a forwarding manager did not name it. */
   readonly address: string;
-  /** The name of the user, such as "eva@laptop". Nobody verifies it. */
+  /** The name of the user whose token the caller has. `peer` is undefined then. */
+  readonly account?: string;
+  /** The same, or else a name that nobody verifies, such as "eva@laptop". */
   readonly user?: string;
   /** The cluster version of the original caller's program, if it is known. */
   readonly clientVersion?: number;
@@ -91,15 +94,25 @@ export type Handlers<D extends RpcDefinition> = { readonly [K in keyof D["method
  */
 export type FindServer = (method: string) => Client | undefined | Promise<Client | undefined>;
 
-/** What a service offers to viewers, who may only read. */
-export type ViewerAccess = {
-  /** The methods that viewers may call, by name. */
-  readonly handlers: Readonly<Record<string, unknown>>;
+/** `viewer`: see VIEWER_HEADER. At least one is present. */
+export type UserClaim = { readonly token: string | undefined; readonly viewer: string | undefined };
+
+/** What a service offers to the users of a cluster. */
+export type UserAccess = {
   /**
-   * Throws `unauthenticated` if no viewer has this credential. Calls `onRemoved` when the viewer is removed. The returned
-   * function must be called when the call has ended.
+   * Runs in the process to which the client is connected, before anything is read. Rejects with `unauthenticated`.
+   * @param over aborted when the call has ended
    */
-  readonly admit: (credential: string, onRemoved: (reason: TswarmError) => void) => () => void;
+  authenticate(token: string, connection: string, over: AbortSignal): Promise<void>;
+  /**
+   * Throws `unauthenticated` if there is no such user. Calls `end` when the user loses its rights. `leave` must be called
+   * when the call has ended.
+   */
+  admit(
+    method: string,
+    claim: UserClaim,
+    end: (reason: TswarmError) => void,
+  ): { readonly account: string; readonly handler: (request: unknown, context: RpcContext) => unknown; leave(): void };
 };
 
 /**
@@ -122,12 +135,14 @@ export type ServiceOptions = {
   /** Decides whether the caller may call the method. Throws to refuse. */
   readonly guard?: (method: string, context: Pick<RpcContext, "peer">) => void;
   /** Limits the work of decoding the caller's messages. Default: no limit. */
-  readonly readLimit?: (peer: Peer | undefined) => ReadLimit;
+  readonly readLimit?: (peer: Peer | undefined, account?: string) => ReadLimit;
   readonly forwardTo?: FindServer;
-  /** By method name. Calls in the name of a viewer are forwarded nevertheless. */
+  /** By method name. Calls in the name of a user are forwarded nevertheless. */
   readonly own?: Readonly<Record<string, FindOwnHandler>>;
-  /** Without it, all calls in the name of a viewer are refused. */
-  readonly viewers?: ViewerAccess;
+  /** Without it, tokens have no effect, and calls in the name of a viewer are refused. With a token, `guard` is not asked. */
+  readonly users?: UserAccess;
+  /** Refuses calls without a token, before they are read or forwarded. */
+  readonly needsToken?: boolean;
   /**
    * Refuses requests with fields that this version does not know. Not for services between nodes, because these have
    * different versions during an upgrade.
@@ -317,7 +332,7 @@ const handle = async (
   const encode = (message: unknown): Buffer => encodeMessage(method.responseType, message);
   const decode = (bytes: Buffer, reader: CountingReader): unknown =>
     isForUsers ? decodeCompletely(method, bytes, reader) : method.requestType.decode(reader);
-  const limited = readLimit?.(context.peer) ?? noReadLimit;
+  const limited = readLimit?.(context.peer, context.account) ?? noReadLimit;
   const requests = requestsOf(call, (bytes) =>
     limited(bytes, (reader) => decodeOrThrow("invalid", `the request of ${method.name}`, () => decode(bytes, reader))),
   );
@@ -345,7 +360,8 @@ const peek = async (call: Call): Promise<Buffer | undefined> => {
 };
 
 const findOwnHandler = async (call: Call, method: MethodDefinition, find: FindOwnHandler | undefined) => {
-  if (find === undefined || call.metadata.get(VIEWER_HEADER).length > 0) return undefined;
+  if (find === undefined || [VIEWER_HEADER, TOKEN_HEADER].some((name) => call.metadata.get(name).length > 0))
+    return undefined;
   const first = await peek(call);
   return (
     first && find(decodeOrThrow("invalid", `the request of ${method.name}`, () => method.requestType.decode(first)))
@@ -396,11 +412,31 @@ const userOf = (call: Call): string => {
   return decodeOrThrow("invalid", USER_HEADER, () => decodeURIComponent(user.toString())).slice(0, MAX_USER_LENGTH);
 };
 
-const requestIdOf = (call: Call, method: string, peer: Peer | undefined): string | undefined => {
+const requestIdOf = (call: Call, method: string, caller: string): string | undefined => {
   const [id] = call.metadata.get(REQUEST_ID_HEADER);
   if (id === undefined) return undefined;
-  if (/^[\w-]{16,64}$/.test(String(id))) return `${peer?.nodeId ?? ""}/${method}/${id}`;
+  if (/^[\w-]{16,64}$/.test(String(id))) return `${caller}/${method}/${id}`;
   throw fieldError("invalid", REQUEST_ID_HEADER, "it is not 16 to 64 letters, digits and dashes", "Send a random UUID");
+};
+
+const claimOf = ({ metadata }: Call, { users }: ServiceOptions): UserClaim => ({
+  token:
+    users &&
+    metadata
+      .get(TOKEN_HEADER)[0]
+      ?.toString()
+      .replace(/^Bearer +/i, ""),
+  viewer: metadata.get(VIEWER_HEADER)[0]?.toString(),
+});
+
+const authenticate = async (call: Call, { token }: UserClaim, { users, needsToken }: ServiceOptions): Promise<void> => {
+  if (token === undefined && needsToken)
+    throw fieldError("unauthenticated", "token", "the call has none", `Send it in the header ${TOKEN_HEADER}`);
+  if (token === undefined) return;
+  const over = new AbortController();
+  call.once("close", () => over.abort());
+  if (call.destroyed) over.abort();
+  await users!.authenticate(token, call.getPeer(), over.signal);
 };
 
 const notForViewers = (method: string): TswarmError =>
@@ -412,7 +448,7 @@ const notForViewers = (method: string): TswarmError =>
  */
 const forward = (call: Call, path: string, channel: Client, caller: Peer | null | undefined): void => {
   const metadata = new Metadata();
-  for (const header of [VIEWER_HEADER, USER_HEADER, PIECES_HEADER, REQUEST_ID_HEADER])
+  for (const header of [TOKEN_HEADER, VIEWER_HEADER, USER_HEADER, PIECES_HEADER, REQUEST_ID_HEADER])
     for (const value of call.metadata.get(header)) metadata.add(header, value);
   const clientVersion = clientVersionOf(call.metadata);
   if (clientVersion !== undefined) metadata.set(CLIENT_VERSION_HEADER, String(clientVersion));
@@ -482,6 +518,9 @@ const serve = async (
       call.end();
       return;
     }
+    const claim = claimOf(call, options);
+    const [header] = options.forwardTo ? call.metadata.get(FORWARDED) : [];
+    if (options.needsToken || header === undefined) await authenticate(call, claim, options);
     const channel = await options.forwardTo?.(name);
     if (channel) {
       if (handlers && call.metadata.get(FORWARDED).length > 0)
@@ -491,7 +530,6 @@ const serve = async (
     }
     await options.refresh?.(name);
     const identify = options.identify ?? unchanged;
-    const [header] = options.forwardTo ? call.metadata.get(FORWARDED) : [];
     isForwarder = header !== undefined;
     let peer = certified === undefined ? options.local : identify(certified);
     isForwarder = false;
@@ -500,27 +538,29 @@ const serve = async (
       caller = originalCaller(header, certified);
       peer = caller && identify(caller);
     }
-    options.guard?.(name, { peer });
+    if (claim.token === undefined) options.guard?.(name, { peer });
+    if (claim.viewer !== undefined && (options.users === undefined || peer?.role === "worker"))
+      throw notForViewers(name);
+    const end = (reason: TswarmError): void => {
+      // The answer to a single request may be all that tells a user that it has replaced its own token.
+      if (!method.responseStream && !method.requestStream) return;
+      ended = reason;
+      controller.abort();
+    };
+    const user = (claim.token ?? claim.viewer) === undefined ? undefined : options.users!.admit(name, claim, end);
+    if (user !== undefined) leave = user.leave;
     const context: RpcContext = {
-      peer,
+      ...(user ? { peer: undefined, account: user.account, user: user.account } : { peer, user: userOf(call) }),
       address: header === undefined ? call.getPeer() : String(call.metadata.get(CALLER_ADDRESS)[0] ?? ""),
-      user: userOf(call),
-      requestId: requestIdOf(call, name, peer),
+      requestId: requestIdOf(call, name, user ? `user/${user.account}` : (peer?.nodeId ?? "")),
       clientVersion: clientVersionOf(call.metadata),
       metadata: call.metadata,
       signal: controller.signal,
       reset: () => http2Stream(call).close(HTTP2.cancel),
     };
-    const [viewer] = call.metadata.get(VIEWER_HEADER);
-    const allowed = viewer === undefined ? handlers! : (options.viewers?.handlers ?? {});
-    const handler = allowed[name] as ((request: unknown, context: RpcContext) => unknown) | undefined;
-    if (handler === undefined) throw notForViewers(name);
-    if (viewer !== undefined)
-      leave = options.viewers!.admit(viewer.toString(), (reason) => {
-        ended = reason;
-        controller.abort();
-      });
-    await handle(call, writer, method, handler.bind(allowed), context, options);
+    const handler =
+      user?.handler ?? (handlers![name] as (request: unknown, context: RpcContext) => unknown).bind(handlers);
+    await handle(call, writer, method, handler, context, options);
     if (ended) throw ended;
     call.end();
   } catch (thrown) {
@@ -563,4 +603,22 @@ export const addService = <D extends RpcDefinition>(
       void serve(call, name, path, method, handlers as Readonly<Record<string, unknown>> | undefined, options);
   }
   server.addService(service, implementation);
+};
+
+/** Registers one method that anybody may call. Its request is never read, so it takes no memory. */
+export const addOpenMethod = <M extends MethodDefinition>(
+  server: Server,
+  definition: RpcDefinition,
+  method: M,
+  answer: () => Promise<Response<M>>,
+): void => {
+  const handler = (call: Call): void =>
+    void answer().then(
+      (response) => {
+        call.write(encodeMessage(method.responseType, response));
+        call.end();
+      },
+      (error) => call.emit("error", toServiceError(TswarmError.from(error))),
+    );
+  server.register(methodPath(definition, method), handler as never, raw, raw, "bidi");
 };

@@ -22,12 +22,13 @@ $ tsctl events --since 1h --filter service=web --filter type=task
 - Without \`--since\` it shows the last 10 minutes. \`--follow\` also shows new events. \`docker events\` does that without a flag,
   and \`-f\` means \`--filter\` there.
 - Filters have the form \`KEY=VALUE\`. The values of one key are alternatives, and all keys must match. The keys are \`type\`,
-  \`event\`, \`service\`, \`node\`, \`stack\`, and the types of the table, for events about one object: \`task=web.1\`.
+  \`event\`, \`service\`, \`node\`, \`stack\`, \`user\` (who has caused it), and the types of the table, for events about one object: \`task=web.1\`.
   Objects are selected by their name, or by at least 12 characters of their id.
 - Similar events of a service's tasks are shown in one line. \`--no-trunc\` shows each of them, and so does \`--format\`.
 - \`--format json\` and templates have the fields of Docker: \`.Type\`, \`.Action\`, \`.Actor.ID\` and \`.time\`.
-  \`.Actor.Attributes\` has \`name\`, \`reason\`, \`service\`, \`stack\`, \`node\`, \`image\`, \`exitCode\` and \`user\`.
-- Changes have the name of their user, such as \`eva@laptop\`. It is what the user's computer says. Nobody verifies it.
+  \`.Actor.Attributes\` has \`name\`, \`reason\`, \`service\`, \`stack\`, \`node\`, \`image\`, \`exitCode\`, \`user\`, \`account\` and \`address\`.
+- A change has the [user](users.md) who has made it in \`account\`, and the source of the call in \`address\`. On the socket of a node,
+  the account is \`root\`. \`user\` then has what the user's computer says, such as \`eva@laptop\`, and nobody verifies that.
 - The managers keep 10,000 events or more, also over restarts. Starts, stops and repeated failures are forgotten first.
 
 Standalone containers have the events of tasks, with the type \`container\`. \`--filter type=container\` selects both.

@@ -18,6 +18,7 @@ import { MAX_FLOATING_ADDRESSES } from "#control-plane/operations/floating-addre
 import { MAX_DRAIN_MS } from "#control-plane/operations/nodes.ts";
 import { ACME_LIMITS } from "#control-plane/operations/routes/acme.ts";
 import { ACME_SECRET_LIMITS } from "#control-plane/operations/routes/acme-secrets.ts";
+import { USER_LIMITS } from "#control-plane/operations/users.ts";
 import { WORKER_LIMITS } from "#control-plane/operations/worker-limits.ts";
 import { MAX_BACKOFF_MS, ORPHAN_AFTER_MS } from "#control-plane/orchestrator/restart.ts";
 import { MAX_REPORTED, MOST_NODE_ADDRESSES } from "#control-plane/reports/node-report.ts";
@@ -291,8 +292,8 @@ ${HEAD}
 ### Cluster
 
 - Nodes need Linux, and the agent runs as root. There are no plugins.
-- Users have no roles. Whoever can use the socket of a manager controls all nodes, see [security](security.md). Only the
-  dashboard's viewers and \`docker-ro.sock\` are read-only.
+- Whoever can use the socket of a manager controls all nodes, see [security](security.md). [Users](users.md) have three fixed roles, and no quotas.
+  A cluster has up to ${count(USER_LIMITS.users)} users, each with up to ${USER_LIMITS.stacks} stacks and ${USER_LIMITS.grants} grants.
 - A cluster with two managers needs both for every change. Use one, three or five.
 - Running tasks don't move to a node that joins or returns until you [rebalance](node-states.md#rebalancing).
 - Lists have no pages. The list of all tasks of several services with many replicas and large settings can exceed the limit of

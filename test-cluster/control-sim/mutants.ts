@@ -138,8 +138,8 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "reads don't wait for earlier commits to be applied",
     file: "control-plane/api/handlers/state-access.ts",
-    from: "await log.readBarrier();\n    return from(replicated.state);",
-    to: "return from(replicated.state);",
+    from: "await log.readBarrier();\n      return from(state);",
+    to: "return from(state);",
     faults: { managers: 3, partitionEvery: 3_000, managerPauseEvery: 3_000, aimAtLeader: 0.9, operationEvery: 100 },
   },
   {

@@ -5,6 +5,7 @@ import { writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { expect } from "chai";
+import { credentialOf } from "#base/node/credential.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { exchange, killBackground, localPort, startTsctl } from "#test-cluster/e2e/background-tsctl.ts";
 import { eventually, list, ROOT, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
@@ -36,7 +37,8 @@ describe("inspecting traffic during changes", () => {
     for (const line of ["net capture app", "port-forward app :7000", "debug app true"])
       await start(line, "node4").printed(/only managers can run this command/);
     const connection = await connectAgent({ host: `unix:${cluster.node("node1").socket}` });
-    const viewer = connection.client(ControlDefinition, "any");
+    const token = tsctl(cluster.node("node1"), "cluster", "viewer", "create", "any").trim();
+    const viewer = connection.client(ControlDefinition, credentialOf(token));
     const none = async function* () {};
     const calls = [
       viewer.capture(none()).next(),

@@ -4,8 +4,9 @@ import type { CaNode, CaRotationView, GetCaResponse, RootCertificate } from "#pr
 import type { Node } from "#proto/gen/types.ts";
 import { isReady, nodeState } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
+import { userName } from "#proto/model/user.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
-import { escapeLine } from "#tsctl/output/control-characters.ts";
+import { escapeLine, warn } from "#tsctl/output/control-characters.ts";
 import { durationText } from "#tsctl/output/human.ts";
 import { type InspectOptions, inspectOptions, printInspect } from "#tsctl/output/inspect.ts";
 import { plain } from "#tsctl/output/plain.ts";
@@ -95,8 +96,18 @@ const show = (cli: Cli, { root, rotation }: GetCaResponse, options: Options): vo
   if (rotation) cli.err.write(`\nThe CA is being replaced:\n${rotationLines(rotation.nodes, cli.now()).join("\n")}\n`);
 };
 
+/** The token of a user names the CA. */
+const warnOfTokens = async (cli: Cli): Promise<void> => {
+  // Earlier managers have no users.
+  const { users = [] } = (await (await cli.control()).listUsers({}).catch(() => undefined)) ?? {};
+  const names = users.filter(({ token }) => token?.caDigest).map(userName);
+  if (names.length > 0)
+    warn(cli, `the tokens of ${names.join(", ")} end with the former CA. Replace each with \`tsctl user rotate\``);
+};
+
 const rotate = async (cli: Cli, { detach = false, quiet = false, timeout }: Options): Promise<void> => {
   const { rotation } = await (await cli.control()).getCa({ rotate: true });
+  await warnOfTokens(cli);
   const say = (text: string) => void (quiet || cli.out.write(text));
   say("The join tokens were replaced too. To show the new ones: tsctl cluster join-token worker|manager\n");
   if (detach) return;

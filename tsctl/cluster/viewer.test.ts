@@ -1,6 +1,6 @@
 import { expect } from "chai";
+import { credentialOf } from "#base/node/credential.ts";
 import { createServerCertificate } from "#base/node/x509.ts";
-import { credentialOf } from "#dashboard/server/credential.ts";
 import type { CreateViewerRequest } from "#proto/gen/control.ts";
 import { FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";
 

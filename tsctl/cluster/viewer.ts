@@ -4,9 +4,9 @@
 import { X509Certificate } from "node:crypto";
 import { fieldError } from "#base/errors.ts";
 import { newId } from "#base/ids.ts";
+import { credentialOf } from "#base/node/credential.ts";
 import { systemRandom } from "#base/node/system.ts";
 import { decodeText } from "#base/text/decode-text.ts";
-import { credentialOf } from "#dashboard/server/credential.ts";
 import { Viewer } from "#proto/gen/types.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { readFileOf } from "#tsctl/flags/read-file.ts";

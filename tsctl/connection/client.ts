@@ -14,6 +14,7 @@ import {
   type MethodDefinition,
   REQUEST_ID_HEADER,
   type RpcDefinition,
+  TOKEN_HEADER,
   USER_HEADER,
   VIEWER_HEADER,
 } from "#proto/rpc/definition.ts";
@@ -29,11 +30,15 @@ export type Endpoint = {
   readonly ca?: string;
   readonly cert?: string;
   readonly key?: string;
+  /** That of a user, in place of a certificate. */
+  readonly token?: string;
 };
 
 export type Connection = {
   /** @param viewer the credential of the viewer in whose name calls are made. Such calls can only read. */
   client<D extends RpcDefinition>(definition: D, viewer?: string): RpcClient<D>;
+  /** The same connection, with the token of a user in its calls. The server must have been verified. */
+  withToken(token: string): Connection;
   close(): void;
   /** Resolves when the connection is closed, by either side. */
   readonly closed: Promise<void>;
@@ -42,7 +47,7 @@ export type Connection = {
 /** With sudo, the one who has called it. */
 const USER = encodeURIComponent(`${process.env.SUDO_USER || userInfo().username}@${hostname()}`);
 
-const hostAndPort = (address: string): { host: string; port: number } => {
+export const hostAndPort = (address: string): { host: string; port: number } => {
   const match = /^(?:\[([^\]]+)\]|([^:]+)):(\d+)$/.exec(address);
   if (!match)
     throw new TswarmError(
@@ -59,11 +64,12 @@ const openSocket = (endpoint: Endpoint): Socket => {
       `${endpoint.host} is the socket for Docker's clients. Use the agent's tswarm.sock.`,
     );
   if (endpoint.host.startsWith("unix:")) return connectSocket(endpoint.host.slice("unix:".length).replace(/^\/\//, ""));
-  const { host, port } = hostAndPort(endpoint.host.replace(/^tcp:\/\//, ""));
+  // Only a token works with a list of hosts.
+  const { host, port } = hostAndPort(endpoint.host.replace(/^tcp:\/\//, "").split(",", 1)[0]!);
   if (endpoint.ca === undefined)
     throw new TswarmError(
       "invalid",
-      `connections to ${endpoint.host} need certificates. Create a context with them: ` +
+      `connections to ${endpoint.host} need certificates or a token. Set TSWARM_TOKEN to the token of a user, or run: ` +
         `tsctl context create NAME --host ${endpoint.host} --ca FILE --cert FILE --key FILE`,
     );
   return connectTls({
@@ -128,9 +134,9 @@ export const connectOver = (socket: Duplex, onTime?: (time: number) => void): Co
   const closed = new Promise<void>((resolve) => session.once("close", resolve));
   const isConnected = (): boolean => !session.closed && !session.destroyed;
 
-  const client = <D extends RpcDefinition>(definition: D, viewer?: string): RpcClient<D> => {
+  const client = <D extends RpcDefinition>(definition: D, viewer?: string, token?: string): RpcClient<D> => {
     const headers = {
-      [USER_HEADER]: USER,
+      ...(token === undefined ? { [USER_HEADER]: USER } : { [TOKEN_HEADER]: `Bearer ${token}` }),
       [PIECES_HEADER]: "1",
       ...(viewer === undefined ? {} : { [VIEWER_HEADER]: viewer }),
     };
@@ -155,5 +161,11 @@ export const connectOver = (socket: Duplex, onTime?: (time: number) => void): Co
     const isControl = "getRepeatWindow" in methods;
     return (isControl ? repeatChanges(methods as Control, isConnected) : methods) as RpcClient<D>;
   };
-  return { client, close: () => session.destroy(), closed };
+  const withToken = (token?: string): Connection => ({
+    client: (definition, viewer) => client(definition, viewer, token),
+    withToken,
+    close: () => session.destroy(),
+    closed,
+  });
+  return withToken();
 };

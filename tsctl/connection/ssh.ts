@@ -61,9 +61,14 @@ export const firstBytes = (stream: Readable): Promise<void> =>
  * @param flags additional flags of `ssh`
  * @param signal ends the attempt, but not the connection
  */
-export const dialSsh = async (host: string, flags: readonly string[] = [], signal?: AbortSignal): Promise<Duplex> => {
+export const dialSsh = async (
+  host: string,
+  flags: readonly string[] = [],
+  signal?: AbortSignal,
+  command = asRoot(DIAL),
+): Promise<Duplex> => {
   // tsctl may clean up after its terminal has closed. This ssh ends with its input.
-  const child = startSsh(host, flags, asRoot(DIAL), "INT HUP");
+  const child = startSsh(host, flags, command, "INT HUP");
   let printed = "";
   child.stderr!.setEncoding("utf8").on("data", (text: string) => {
     printed = (printed + text).slice(-MAX_ERROR_CHARACTERS);
@@ -87,4 +92,15 @@ export const dialSsh = async (host: string, flags: readonly string[] = [], signa
   signal?.removeEventListener("abort", giveUp);
   child.off("exit", giveUpLater);
   return Duplex.from({ readable: child.stdout!, writable: child.stdin! });
+};
+
+/** What `tsctl dial-stdio --manager` prints when it is connected. The manager itself waits for the client's first bytes. */
+export const CONNECTED = "\n";
+
+/** Like `dialSsh`, to the port of the host's manager. That needs no rights on the host. */
+export const dialManagerOverSsh = async (host: string): Promise<Duplex> => {
+  const socket = await dialSsh(host, [], undefined, `${DIAL} --manager`);
+  await firstBytes(socket);
+  socket.read(CONNECTED.length);
+  return socket;
 };

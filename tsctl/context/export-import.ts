@@ -7,7 +7,7 @@ import type { Cli, Verb } from "#tsctl/cli.ts";
 import { newNameIssues, requireContext, saveContext } from "#tsctl/context/saved.ts";
 import type { Context } from "#tsctl/context.ts";
 
-const FIELDS = ["description", "host", "ca", "cert", "key"];
+const FIELDS = ["description", "host", "ca", "cert", "key", "token"];
 
 const isContext = (value: unknown): value is Context =>
   typeof value === "object" &&
@@ -42,7 +42,7 @@ const readContext = async (cli: Cli, file: string): Promise<Context> => {
 export const contextExport: Verb = (noun, cli) =>
   noun
     .command("export")
-    .description("Write a context to a file, with its private key")
+    .description("Write a context to a file, with its private key or token")
     .argument("<name>", "name of a context")
     .argument("[file]", '"-" for standard output (default: NAME.tswarmcontext)')
     .action(async (name: string, given: string | undefined) => {

@@ -4,14 +4,15 @@ import { type Context, type ContextChoice, resolveContext } from "#tsctl/context
 import { findEach } from "#tsctl/output/each.ts";
 import { type InspectOptions, inspectOptions, printInspect } from "#tsctl/output/inspect.ts";
 
-/** The private key is never shown. */
-const details = (name: string, { description = "", host, ca = "", cert = "", key }: Context) => ({
+/** The private key and the token are never shown. */
+const details = (name: string, { description = "", host, ca = "", cert = "", key, token }: Context) => ({
   name,
   description,
   host,
   ca,
   cert,
   hasKey: key !== undefined,
+  hasToken: token !== undefined,
 });
 
 export const contextInspect: Verb = (noun, cli) =>

@@ -5,7 +5,8 @@ import { fieldError, type Issue, throwIfInvalid } from "#base/errors.ts";
 import { ownValue } from "#base/own-value.ts";
 import { decodeText } from "#base/text/decode-text.ts";
 import type { Cli } from "#tsctl/cli.ts";
-import { type Context, isSshHost, normalizeHost } from "#tsctl/context.ts";
+import { type Context, isSshHost, normalizeHost, readToken } from "#tsctl/context.ts";
+import { readTextOf } from "#tsctl/flags/read-file.ts";
 import { refusedOptions } from "#tsctl/flags/refused-options.ts";
 
 /** Throws `not_found`. */
@@ -28,21 +29,27 @@ export const newNameIssues = (cli: Cli, name: string): Issue[] => {
 
 /** Adds or replaces a context. Throws `invalid` if it is incomplete, or if there are `found` issues. */
 export const saveContext = (cli: Cli, name: string, context: Context, found: readonly Issue[]): void => {
-  const { host, ca } = context;
+  const { host, ca, token } = context;
   const issues = [...found];
   if (host === "") issues.push({ field: "--host", reason: "it is missing", remedy: "Specify an agent or manager" });
-  else if (!host.startsWith("unix:") && !isSshHost(host) && !ca && !found.some(({ field }) => field === "--ca"))
+  else if (
+    !host.startsWith("unix:") &&
+    !isSshHost(host) &&
+    !ca &&
+    !token &&
+    !found.some(({ field }) => field === "--ca")
+  )
     issues.push({
       field: "--ca",
       reason: `connections to ${host} use TLS, which needs the certificate of the CA`,
-      remedy: "Specify a PEM file with --ca",
+      remedy: "Specify a PEM file with --ca, or the token of a user with --token-file",
     });
   throwIfInvalid("The command", issues);
   const config = cli.contexts.config();
   cli.contexts.saveConfig({ ...config, contexts: { ...config.contexts, [name]: context } });
 };
 
-export type ContextOptions = { readonly [K in keyof Context]?: string };
+export type ContextOptions = { readonly [K in Exclude<keyof Context, "token"> | "tokenFile"]?: string };
 
 const DOCKER = {
   flags: ["--docker <options>"],
@@ -56,6 +63,7 @@ export const contextOptions = (command: Command): Command =>
     .option("--ca <file>", "certificate of the cluster's CA (PEM)")
     .option("--cert <file>", "client certificate (PEM)")
     .option("--key <file>", "private key of the client certificate (PEM)")
+    .option("--token-file <file>", 'file with the token of a user, or "-" for standard input. The context keeps a copy')
     .option("--description <text>", "what the context is for");
 
 /** Returns the context with the values of the flags. Files that can't be read are added to `issues`. */
@@ -77,5 +85,6 @@ export const withOptions = async (
       issues.push({ field: `--${field}`, reason, remedy: "Specify a PEM file" });
     }
   }
-  return context;
+  if (options.tokenFile === undefined) return context;
+  return { ...context, token: readToken(await readTextOf(cli, "--token-file", options.tokenFile), "--token-file") };
 };

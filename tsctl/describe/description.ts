@@ -3,7 +3,7 @@
 import type { Finding } from "#diagnosis/findings/findings.ts";
 import type { Event } from "#proto/gen/control.ts";
 import { escapeLine } from "#tsctl/output/control-characters.ts";
-import { combinedEventLines } from "#tsctl/output/event-lines.ts";
+import { combinedEventLines, eventLines } from "#tsctl/output/event-lines.ts";
 import { renderFields } from "#tsctl/output/fields.ts";
 import { findingText } from "#tsctl/output/finding.ts";
 import { ago } from "#tsctl/output/human.ts";
@@ -76,7 +76,12 @@ export const stateText = (
 
 export const latestEvents = (events: readonly Event[]): string => {
   const lines = combinedEventLines(events).split("\n").slice(0, -1).slice(-MAX_EVENT_LINES);
-  return section("Latest events", indented(lines.map((line) => `${line}\n`).join("")));
+  const latest = lines.map((line) => `${line}\n`).join("");
+  // The events of its tasks soon displace that of a change.
+  const change = eventLines(events.filter(({ type, user }) => type !== "task" && user !== "").slice(-1));
+  return (
+    section("Last change", latest.includes(change) ? "" : indented(change)) + section("Latest events", indented(latest))
+  );
 };
 
 export const nextCommand = ({ findings, conditions, next }: Description): string => {

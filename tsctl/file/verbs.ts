@@ -97,7 +97,10 @@ const pretty = ({ id, meta, spec }: SharedFile, services: readonly string[]): st
     ["Updated at", new Date(meta?.updatedAt ?? 0).toISOString()],
     ["Services", services.join(", ")],
   ]);
-  return spec?.secret ? fields : `${fields}Data:\n${spec?.data.toString("utf8").replace(/\n?$/, "\n")}`;
+  // Viewers get no data.
+  return spec?.secret || !spec?.data.length
+    ? fields
+    : `${fields}Data:\n${spec?.data.toString("utf8").replace(/\n?$/, "\n")}`;
 };
 
 const inspect =

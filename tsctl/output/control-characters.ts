@@ -28,8 +28,8 @@ export const warn = ({ err }: Pick<Cli, "err">, ...warnings: readonly string[]):
 };
 
 /** Escapes strings. Bytes (logs, output of programs, tsctl's own escape sequences) are written unchanged. */
-export const escapingOutput = (output: Output): Output => ({
-  write: (data) => output.write(typeof data === "string" ? escapeControls(data) : data),
+export const escapingOutput = (output: Output, clean = (text: string): string => text): Output => ({
+  write: (data) => output.write(typeof data === "string" ? escapeControls(clean(data)) : data),
   drained: () => output.drained(),
   isTTY: output.isTTY,
   hasColours: output.hasColours,

@@ -38,6 +38,7 @@ export const fileError = (action: "read" | "write", path: string, error: unknown
 const CONNECT_REASONS: Readonly<Record<string, string>> = {
   ENOENT: "the socket does not exist",
   ECONNREFUSED: "connection refused",
+  ETIMEDOUT: "there was no answer in time",
   EACCES: "permission denied",
 };
 
@@ -47,9 +48,11 @@ const SOCKET_REMEDY =
 const SSH_REMEDY =
   "Check that `ssh` reaches this host, that the user is root or can run `sudo` without a password, and that tswarm is " +
   "installed there. To install it, use `tsctl host add`.";
+const TOKEN_SSH_REMEDY = "Check that `ssh` reaches this host, and that it is a manager.";
 const TCP_REMEDY = "Check that the manager is running, and that no firewall blocks the connection.";
 
-const connectRemedy = (host: string, code: string): string => {
+const connectRemedy = (host: string, code: string, hasToken: boolean): string => {
+  if (hasToken) return isSshHost(host) ? TOKEN_SSH_REMEDY : TCP_REMEDY;
   if (code === "EACCES") return "Run tsctl as root, for example with sudo.";
   if (host.startsWith("unix:")) return SOCKET_REMEDY;
   return isSshHost(host) ? SSH_REMEDY : TCP_REMEDY;
@@ -60,9 +63,12 @@ const connectRemedy = (host: string, code: string): string => {
  * agent may well be running.
  * @param reason the setting that determined the host, as in `Resolved`
  */
-export const unreachable = ({ host, reason }: Pick<Resolved, "host" | "reason">, cause: unknown): TswarmError => {
+export const unreachable = (
+  { host, reason, token }: Pick<Resolved, "host" | "reason" | "token">,
+  cause: unknown,
+): TswarmError => {
   const { code = "", message } = cause as NodeJS.ErrnoException;
   const problem = CONNECT_REASONS[code] ?? (code || message);
-  const text = `can't connect to ${host}: ${problem}. The address is set by: ${reason}. ${connectRemedy(host, code)}`;
+  const text = `can't connect to ${host}: ${problem}. The address is set by: ${reason}. ${connectRemedy(host, code, token !== undefined)}`;
   return new TswarmError(code === "EACCES" ? "forbidden" : "unavailable", text, { cause });
 };

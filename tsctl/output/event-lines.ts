@@ -1,5 +1,6 @@
 // Events as text. When many tasks of a service start, or one fails again and again, one line stands for all these events.
 import type { Event } from "#proto/gen/control.ts";
+import { authorText } from "#proto/model/user.ts";
 import { escapeLine } from "#tsctl/output/control-characters.ts";
 
 /** Similar events are combined if there is less time than this between them. */
@@ -35,7 +36,8 @@ const groupsOf = (events: readonly Event[]): Event[][] => {
 const timeText = (at: number): string => new Date(at).toISOString();
 
 const lineOf = (event: Event, subject: string, place: string, end = ""): string => {
-  const { at, type, action, reason, user } = event;
+  const { at, type, action, reason } = event;
+  const user = authorText(event);
   const text = `${type} ${action} ${subject}${place === "" ? "" : ` on ${place}`}${reason === "" ? "" : `: ${reason}`}${user === "" ? "" : `, by ${user}`}`;
   return `${timeText(at)} ${escapeLine(text)}${end}\n`;
 };

@@ -44,7 +44,7 @@ const currentTunnel = (cli: Cli, ref: string, signal: AbortSignal): (() => Promi
   };
 };
 
-/** Resolves after Ctrl-C. Throws if the target does not run at the start, or a port can't be used. */
+/** Resolves after Ctrl-C. Throws if the target does not run at the start, a port can't be used, or the token has ended. */
 export const forwardPorts = async (
   cli: Cli,
   ref: string,
@@ -54,14 +54,16 @@ export const forwardPorts = async (
   if (address !== "localhost" && isIP(address) === 0)
     throw fieldError("invalid", "--address", `"${address}" is no IP address`, "Give one such as 0.0.0.0, or localhost");
   const over = new AbortController();
+  const ended = Promise.withResolvers<never>();
   const tunnel = currentTunnel(cli, ref, over.signal);
   const serve = (socket: Socket, port: number): void => {
     socket.on("error", () => {});
     // A conflict means that nothing runs, as between a task and its replacement.
     const isTransient = ({ retryable, code }: TswarmError): boolean =>
       (retryable || code === "conflict") && !socket.destroyed;
-    retried({ ...cli, isTransient }, async () => (await tunnel()).connect(socket, port)).catch((error: Error) => {
-      if (!over.signal.aborted) warn(cli, `failed to forward a connection: ${error.message}`);
+    retried({ ...cli, isTransient }, async () => (await tunnel()).connect(socket, port)).catch((error: TswarmError) => {
+      if (error.code === "unauthenticated") ended.reject(error);
+      else if (!over.signal.aborted) warn(cli, `failed to forward a connection: ${error.message}`);
       resetSocket(socket);
     });
   };
@@ -89,7 +91,7 @@ export const forwardPorts = async (
     }
     const interrupt = cli.interrupt();
     for (const line of lines) writeLine(cli.out, line);
-    if (!interrupt.aborted) await once(interrupt, "abort");
+    if (!interrupt.aborted) await Promise.race([once(interrupt, "abort"), ended.promise]);
   } finally {
     over.abort();
     for (const server of servers) server.close();

@@ -13,7 +13,9 @@ import { requestBackups } from "#control-plane/volume-backups/series.ts";
 import { beginRestore, cancelRestores } from "#control-plane/volume-restores/begin.ts";
 import type { RotateFileRequest } from "#proto/gen/control.ts";
 import type { BackupSettings } from "#proto/gen/types.ts";
+import type { RpcContext } from "#proto/rpc/server.ts";
 import { Issues } from "#specs/issues.ts";
+import { limitsOf } from "./limits.ts";
 import type { ControlHandlers, StateAccess } from "./state-access.ts";
 
 const FIELDS = { repository: "backup.repository", secret: "backup.secret" };
@@ -37,15 +39,18 @@ export const checkBackupRotation = async (state: ReadTx, { secret, ref, data }: 
 };
 
 export const backupHandlers = ({ read, writeAlone }: StateAccess) => {
-  const snapshots = async () => listSnapshots(await read((tx) => repositoryOf(tx)), FIELDS);
+  const snapshots = async (call: RpcContext) => {
+    const all = await listSnapshots(await read((tx) => repositoryOf(tx)), FIELDS);
+    return all.filter(({ volume }) => limitsOf(call)?.ownsVolume(volume) ?? true);
+  };
   return {
     startBackups: ({ volumes }, call) =>
       writeAlone(call, (tx, { now }) => ({ backups: requestBackups(tx, now, volumes) })),
     listBackups: () => read((tx) => ({ backups: [...tx.all("backup")], restores: [...tx.all("restore")] })),
-    listSnapshots: async () => ({ snapshots: await snapshots() }),
+    listSnapshots: async (_, call) => ({ snapshots: await snapshots(call) }),
     async restoreVolume(request, call) {
       if (request.cancel) return { restores: await writeAlone(call, (tx, ctx) => cancelRestores(tx, ctx, request)) };
-      const found = await snapshots();
+      const found = await snapshots(call);
       return { restores: [await writeAlone(call, (tx, ctx) => beginRestore(tx, ctx, request, found))] };
     },
   } satisfies ControlHandlers;

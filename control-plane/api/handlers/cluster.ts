@@ -10,6 +10,7 @@ import { withoutSecrets } from "#control-plane/api/without-secrets.ts";
 import { issuingCa } from "#control-plane/identity/issuing-ca.ts";
 import type { ReplicatedLog } from "#control-plane/log/log.ts";
 import * as ops from "#control-plane/operations/index.ts";
+import { listViewers } from "#control-plane/operations/viewers.ts";
 import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { ClusterView } from "#proto/gen/control.ts";
@@ -35,7 +36,7 @@ export const clusterHandlers = (
         const { term, commit, applied, members } = log.status();
         const cluster = tx.cluster();
         const view: ClusterView = {
-          cluster: cluster && withoutSecrets(cluster),
+          cluster: cluster && { ...withoutSecrets(cluster), viewers: listViewers(tx) },
           members: [...members],
           term,
           commit,
@@ -79,7 +80,7 @@ export const clusterHandlers = (
   }) satisfies ControlHandlers;
 
 export const credentialHandlers = (
-  { state, write }: StateAccess,
+  { state, write, writeAlone }: StateAccess,
   replicated: ReplicatedState,
   log: ReplicatedLog,
   random: Random,
@@ -112,7 +113,7 @@ export const credentialHandlers = (
     },
 
     async createViewer({ viewer }, call) {
-      await write(call, (tx, ctx) => ops.createViewer(tx, ctx, viewer));
+      await writeAlone(call, (tx, ctx) => ops.createViewer(tx, ctx, viewer));
       return {};
     },
     async removeViewer({ name }, call) {

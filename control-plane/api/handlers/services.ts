@@ -15,12 +15,13 @@ import { rolloutOf } from "#control-plane/orchestrator/rollout.ts";
 import { isSuspended } from "#control-plane/orchestrator/slot.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { CreateServiceRequest, ServiceView } from "#proto/gen/control.ts";
-import { type ContainerSpec, type Service, type Task, TaskState } from "#proto/gen/types.ts";
+import { type ContainerSpec, type Service, type ServiceSpec, type Task, TaskState } from "#proto/gen/types.ts";
 import { isUnanswered } from "#proto/model/node.ts";
-import { objectName } from "#proto/model/object-names.ts";
+import { objectName, STACK_LABEL } from "#proto/model/object-names.ts";
 import { isRecovering } from "#proto/model/task.ts";
 import { withDigests } from "#proto/model/used-images.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
+import { limitsOf } from "./limits.ts";
 import type { ControlHandlers, StateAccess } from "./state-access.ts";
 
 const isRunning = (task: Task): boolean =>
@@ -35,6 +36,9 @@ const serviceView = (tx: ReadTx, service: Service, now: number): ServiceView => 
   const running = tasks.filter((task) => isRunning(task) && !isRecovering(task) && !isInDoubt(task)).length;
   return { service, running, desired, rollout: { ...rollout, slots: [] } };
 };
+
+const loginStack = (call: RpcContext, spec: ServiceSpec | undefined): string | undefined =>
+  limitsOf(call) && (spec?.annotations?.labels[STACK_LABEL] ?? "");
 
 export const serviceHandlers = (
   { state, read, write, current }: StateAccess,
@@ -75,7 +79,11 @@ export const serviceHandlers = (
       await refreshListeners(state, broker, clock, [spec]);
       const written = await write(
         call,
-        (tx, ctx) => ops.createService(tx, ctx, { spec: ops.withRegistryAuth(tx, ctx, spec, auths), answers }),
+        (tx, ctx) =>
+          ops.createService(tx, ctx, {
+            spec: ops.withRegistryAuth(tx, ctx, spec, auths, loginStack(call, spec)),
+            answers,
+          }),
         { alone: hasPortOnAddress(spec) || hasNewRoutes(spec) },
       );
       warnings.push(...ops.serviceWarnings(state, written, answers));
@@ -91,7 +99,7 @@ export const serviceHandlers = (
       const { answers, warnings } = await findServiceImages(call, container, request, before);
       await refreshListeners(state, broker, clock, [request.spec]);
       const update = (tx: Tx, ctx: WriteContext) => {
-        const spec = ops.withRegistryAuth(tx, ctx, request.spec, auths);
+        const spec = ops.withRegistryAuth(tx, ctx, request.spec, auths, loginStack(call, request.spec));
         const service = ops.resolveService(tx, request.id);
         if (!request.rollback) keepSettings(call, "ServiceSpec", `service ${objectName(service)}`, service.spec, spec);
         const openings = watchOpenings(tx, { networks: [], services: [objectName(service)] });

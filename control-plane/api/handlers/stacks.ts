@@ -26,6 +26,7 @@ import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type DeployStackRequest, type DeployStackResponse, ResolveImage } from "#proto/gen/control.ts";
 import { specName } from "#proto/model/object-names.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
+import { limitsOf } from "./limits.ts";
 import { newSubnetWarnings } from "./networks.ts";
 import type { ControlHandlers, StateAccess } from "./state-access.ts";
 
@@ -45,7 +46,7 @@ export const stackHandlers = (
     const answers = await resolve(call, containers, { isOff: resolveImage === ResolveImage.RESOLVE_NEVER, auths });
     await refreshListeners(state, broker, clock, known);
     return function* (tx: Tx, ctx: WriteContext): Steps<DeployStackResponse> {
-      const services = known.map((spec) => ops.withRegistryAuth(tx, ctx, spec, auths));
+      const services = known.map((spec) => ops.withRegistryAuth(tx, ctx, spec, auths, limitsOf(call) && request.name));
       refuseLostSettings(call.clientVersion, replacedByStack(tx, { networks: request.networks, services }));
       const openings = watchOpenings(tx, {
         networks: request.networks.map(specName),

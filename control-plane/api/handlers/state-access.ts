@@ -2,9 +2,13 @@
 import type { Steps } from "#base/steps.ts";
 import type { ReplicatedLog } from "#control-plane/log/log.ts";
 import type { ReplicatedState, WriteOptions } from "#control-plane/replicated/replicated-state.ts";
+import { callerAddress } from "#control-plane/reports/node-report.ts";
 import type { ReadTx, TableName, Tables, Tx, WriteContext } from "#control-plane/state/types.ts";
-import type { ControlDefinition } from "#proto/gen/control.ts";
+import { type ControlDefinition, Event } from "#proto/gen/control.ts";
+import type { Author } from "#proto/gen/user.ts";
+import { ROOT } from "#proto/model/user.ts";
 import type { Handlers, RpcContext } from "#proto/rpc/server.ts";
+import { limitsOf } from "./limits.ts";
 
 export type ControlHandlers = Partial<Handlers<ControlDefinition>>;
 
@@ -28,29 +32,62 @@ export type StateAccess = {
    */
   writeAlone<T>(call: RpcContext, operation: Operation<T>): Promise<T>;
   writeInSteps<T>(call: RpcContext, operation: Operation<Steps<T>>, how?: WriteOptions): Promise<T>;
+  /** Stores an event that no change causes. */
+  record(call: RpcContext, event: Partial<Event>): Promise<void>;
   /** The stored object after a write, which includes its new version. */
   current<T extends TableName>(table: T, object: Tables[T]): Tables[T];
 };
 
 const callsWithWrites = new WeakSet<RpcContext>();
 
-const optionsOf = (call: RpcContext, how: WriteOptions = {}): WriteOptions => {
-  const requestId = callsWithWrites.has(call) ? undefined : call.requestId;
-  callsWithWrites.add(call);
-  return { ...how, user: call.user ?? "", requestId };
+/** Calls on a socket have no address, so they get that of their node. Undefined for the calls of the manager itself. */
+export const authorOf = (state: ReadTx, { account, peer, address }: RpcContext): Author | undefined => {
+  if (account === undefined && peer === undefined) return undefined;
+  const ofNode = state.get("node", peer?.nodeId ?? "")?.status?.addr ?? "";
+  return { account: account ?? ROOT, address: callerAddress(address ?? "") || ofNode };
 };
+
+const admitted =
+  <T>(call: RpcContext, operation: Operation<T>): Operation<T> =>
+  (tx, ctx) => {
+    const result = operation(tx, ctx);
+    limitsOf(call)?.admit(tx);
+    return result;
+  };
+
+const admittedSteps = <T>(call: RpcContext, operation: Operation<Steps<T>>): Operation<Steps<T>> =>
+  function* (tx, ctx) {
+    const result = yield* operation(tx, ctx);
+    limitsOf(call)?.admit(tx);
+    return result;
+  };
 
 export const createStateAccess = (
   replicated: ReplicatedState,
   log: Pick<ReplicatedLog, "readBarrier">,
-): StateAccess => ({
-  state: replicated.state,
-  async read(from) {
-    await log.readBarrier();
-    return from(replicated.state);
-  },
-  write: async (call, operation, how) => (await replicated.write(operation, optionsOf(call, how))).value,
-  writeAlone: async (call, operation) => (await replicated.write(operation, optionsOf(call, { alone: true }))).value,
-  writeInSteps: async (call, operation, how) => (await replicated.writeInSteps(operation, optionsOf(call, how))).value,
-  current: (table, object) => replicated.state.get(table, object.id) ?? object,
-});
+): StateAccess => {
+  const { state } = replicated;
+  const optionsOf = (call: RpcContext, how: WriteOptions = {}): WriteOptions => {
+    const requestId = callsWithWrites.has(call) ? undefined : call.requestId;
+    callsWithWrites.add(call);
+    return { ...how, user: call.user ?? "", author: authorOf(state, call), requestId };
+  };
+  const write: StateAccess["write"] = async (call, operation, how) =>
+    (await replicated.write(admitted(call, operation), optionsOf(call, how))).value;
+  return {
+    state,
+    async read(from) {
+      await log.readBarrier();
+      return from(state);
+    },
+    write,
+    writeAlone: (call, operation) => write(call, operation, { alone: true }),
+    writeInSteps: async (call, operation, how) =>
+      (await replicated.writeInSteps(admittedSteps(call, operation), optionsOf(call, how))).value,
+    async record(call, event) {
+      const events = [Event.fromPartial({ ...event, user: call.user, author: authorOf(state, call) })];
+      await replicated.write(() => {}, { events });
+    },
+    current: (table, object) => state.get(table, object.id) ?? object,
+  };
+};

@@ -7,6 +7,7 @@ import { type CertificateRole, certificateDigest } from "#base/node/pki.ts";
 import { realClock } from "#base/node/system.ts";
 import { createCa, createKeyAndRequest, issueCertificate } from "#base/node/x509.ts";
 import { seededRandom } from "#base/random.ts";
+import { createUserServices } from "#control-plane/access/user-services.ts";
 import { addClusterServices } from "#control-plane/api/cluster-services.ts";
 import { createControlService } from "#control-plane/api/control-service.ts";
 import { createDispatcher, type Dispatcher } from "#control-plane/dispatcher/dispatcher.ts";
@@ -18,12 +19,14 @@ import { applyNodeSession, initCluster, registerNode } from "#control-plane/oper
 import { createQuorumService } from "#control-plane/quorum/quorum-service.ts";
 import { createReplicatedState, type ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { createState } from "#control-plane/state/state.ts";
+import type { NodeLocalDefinition } from "#proto/gen/node.ts";
 import { ClusterSpec, NodeDescription, NodeRole } from "#proto/gen/types.ts";
 import { newJoinToken } from "#proto/model/join-token.ts";
 import { openChannel } from "#proto/rpc/client.ts";
 import { createServers, listenSecurely } from "#proto/rpc/listener.ts";
 import { anonymousCredentials, clientCredentials, type Identity, identitySource } from "#proto/rpc/security.ts";
-import type { Peer } from "#proto/rpc/server.ts";
+import type { Handlers, Peer } from "#proto/rpc/server.ts";
+import { createUserConnections } from "#proto/rpc/user-connections.ts";
 
 const CLUSTER = "c1";
 
@@ -41,7 +44,10 @@ export type TestManager = {
 };
 
 /** Starts a manager. Its cluster has the nodes "m1", a manager with the image localhost/web:1, and "w1", a worker. */
-export const startTestManager = async (heartbeatMs = 5_000): Promise<TestManager> => {
+export const startTestManager = async (
+  heartbeatMs = 5_000,
+  node = {} as Handlers<NodeLocalDefinition>,
+): Promise<TestManager> => {
   const random = seededRandom(9);
   const ca = await createCa(Date.now());
   const digest = certificateDigest(ca.certificatePem);
@@ -105,10 +111,18 @@ export const startTestManager = async (heartbeatMs = 5_000): Promise<TestManager
       metrics: async () => "",
     }),
   };
+  const connections = createUserConnections();
+  const users = createUserServices({ ...services, node, connections, logger: silentLogger });
   const expired = new Map<string, Peer>();
-  for (const server of Object.values(servers)) addClusterServices(server, { ...services, expired });
+  addClusterServices(servers, { ...services, users, expired });
   const own = identitySource(await identity("m1", "manager"));
-  const listener = await listenSecurely({ address: "127.0.0.1:0", identity: own, servers, expired });
+  const listener = await listenSecurely({
+    address: "127.0.0.1:0",
+    identity: own,
+    servers,
+    expired,
+    users: connections,
+  });
   const stopReview = endStaleConnections(replicated.state, listener);
   const address = `127.0.0.1:${listener.port}`;
   const channels: Client[] = [];

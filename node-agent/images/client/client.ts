@@ -109,11 +109,14 @@ export const createClient = (options: ClientOptions): Client => {
 
   const credentialsOf: Client["credentialsOf"] = (name, auth) =>
     async function* (onProblem) {
+      let given: AuthFile = {};
       try {
-        yield* credentialsIn(parseSecretJson<AuthFile>(new TextDecoder().decode(auth)), name);
+        given = parseSecretJson<AuthFile>(new TextDecoder().decode(auth));
+        yield* credentialsIn(given, name);
       } catch {
         onProblem("the given credentials can't be read");
       }
+      if (given.isExclusive) return;
       const files = [options.credentials, join(host.root, "run/containers/0/auth.json"), ...loginFiles(host.env)];
       yield* storedCredentials({ files, helpers: conf().helpers, env: host.env }, name, onProblem);
     };

@@ -1,5 +1,6 @@
 // The capabilities of a container: Docker's default set, modified by cap_add and cap_drop.
 import { fieldError } from "#base/errors.ts";
+import { DEFAULT_CAPABILITIES } from "#specs/container/capabilities.ts";
 
 /** All capabilities of linux/capability.h. The index is the kernel's number. */
 export const ALL_CAPABILITIES: readonly string[] = (
@@ -11,11 +12,7 @@ export const ALL_CAPABILITIES: readonly string[] = (
   .split(" ")
   .map((name) => `CAP_${name}`);
 
-const DEFAULTS: ReadonlySet<string> = new Set(
-  "CHOWN DAC_OVERRIDE FOWNER FSETID KILL SETGID SETUID SETPCAP NET_BIND_SERVICE NET_RAW SYS_CHROOT MKNOD AUDIT_WRITE SETFCAP"
-    .split(" ")
-    .map((name) => `CAP_${name}`),
-);
+const DEFAULTS: ReadonlySet<string> = new Set(DEFAULT_CAPABILITIES.map((name) => `CAP_${name}`));
 
 const normalize = (field: string, name: string): string => {
   const upper = name.toUpperCase();

@@ -58,6 +58,11 @@ const CONTROL_PLANE = [
      tsctl/backup/** tsctl/volume/restore-snapshot.ts tsctl/cluster/restore-volumes.ts`,
     "e2e/{backups,disaster}.long",
   ),
+  area(
+    `control-plane/access/** control-plane/manager/own-agent.ts control-plane/operations/user*.ts specs/grants.ts tsctl/user/**
+     tsctl/connection/{token-tls,with-token}.ts node-agent/build/{builders,base-images,build-network,sandbox}.ts`,
+    "e2e/{users,dashboard}.long",
+  ),
   area("deploy/stacks/{postgres,etcd}.yaml control-plane/operations/container/run-in-service.ts", "e2e/databases.long"),
   area("control-plane/node-view/** proto/node-view/**", "control scale/large-service upgrade:format-3"),
   area(

@@ -15,6 +15,7 @@ import type { Problem } from "#diagnosis/paths/model/problem.ts";
 import { isLoopback } from "#net/model/cidr.ts";
 import { decidingRule, KIND, nameRank, type PrecedenceRule } from "#net/model/name-precedence.ts";
 import { objectName } from "#proto/model/object-names.ts";
+import { hasPrivateName } from "#proto/model/service.ts";
 import { isStarted } from "#proto/model/task.ts";
 
 const MOST_NAMESAKES = 3;
@@ -33,6 +34,8 @@ const holdersOf = ({ cluster, client: { task: own }, to }: Path): Holder[] => {
       const network = commonNetworks(cluster, own, task).find(({ id }) => id === networkId);
       const address = network && addressOn(task, [network]);
       const isName = [name, service ? shortName(service) : name].some((each) => isSameName(each, to.host));
+      const isHidden = own.stack !== task.stack && hasPrivateName(service, network);
+      if (isHidden && isSameName(shortName(service!), to.host)) return [];
       const rank = nameRank(
         own.stack,
         { stack: task.stack, isContainer: !task.serviceId },

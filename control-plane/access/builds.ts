@@ -1,0 +1,65 @@
+// Limits the calls about the node of the manager to which a user is connected. A deployer may build images there.
+import { type Issue, issueOf } from "#base/errors.ts";
+import { canonicalName } from "#control-plane/operations/images.ts";
+import { type BuildStart, InfoResponse, type NodeLocalDefinition } from "#proto/gen/node.ts";
+import { ContainerSpec } from "#proto/gen/types.ts";
+import { objectName, stackOf } from "#proto/model/object-names.ts";
+import { usedImages, withoutDigest } from "#proto/model/used-images.ts";
+import { withStart } from "#proto/rpc/inputs.ts";
+import { refuseIssues } from "./admit.ts";
+import { needsGrant, needsRole } from "./refusal.ts";
+import type { Asking, Limits } from "./rules.ts";
+import { settingIssues } from "./settings.ts";
+
+/** An image on a manager takes precedence over the registries for all stacks. So a grant does not allow to build it. */
+const nameIssues = ({ scope, state }: Asking, name: string): Issue[] => {
+  const own = scope.user.spec!.stacks[0]!.replaceAll("*", "1").toLowerCase();
+  if (!scope.ownsImage(name)) {
+    const remedy = `Its images begin with one of its stacks, as ${own}-web does. Check the name of the stack, and leave out \`image\` in the stack file`;
+    return [issueOf("image", `user ${scope.name} may not build ${name}`, remedy)];
+  }
+  const isSame = (image: string): boolean => canonicalName(withoutDigest(image)) === canonicalName(name);
+  const other = Iterator.from(state.all("service"))
+    .filter((service) => !scope.hasStack(stackOf(service)))
+    .find(({ spec }) => usedImages(spec!.task!.container!).some(({ image }) => isSame(image)));
+  if (other === undefined) return [];
+  const reason = `user ${scope.name} may not build ${name}, because service ${objectName(other)} of others runs it`;
+  return [issueOf("image", reason, "Use another name or tag")];
+};
+
+const networkIssues = ({ scope }: Asking, network: string): Issue[] => {
+  if (network === "" || network === "none" || (network === "host" && scope.grants("network").includes(network)))
+    return [];
+  const what = `build on the network ${network}`;
+  const { reason, remedy } = network === "host" ? needsGrant(scope, what, "network", network) : needsRole(scope, what);
+  return [issueOf("network", reason, remedy)];
+};
+
+const limitBuild = (asking: Asking, start: BuildStart): BuildStart => {
+  const { scope, state } = asking;
+  const task = { container: ContainerSpec.fromPartial({ ulimits: start.ulimits }) };
+  refuseIssues("The build", [
+    ...start.names.flatMap((name) => nameIssues(asking, name)),
+    ...networkIssues(asking, start.network),
+    ...settingIssues("ServiceSpec", { task }, { scope, name: "", stack: "" }),
+  ]);
+  const names = state
+    .managers()
+    .flatMap(({ description }) => description?.images.flatMap((image) => image.names) ?? []);
+  const images = [...scope.grants("image"), ...new Set(names.filter((name) => scope.ownsImage(name)))];
+  return { ...start, limits: { userId: scope.user.id, userName: scope.name, images } };
+};
+
+export const ON_NODE = {
+  async info(request, next) {
+    const { nodeId, clusterId, role, state, advertiseAddr, managerAddrs, version, description } = await next(request);
+    const { hostname, os, arch, kernel } = description!;
+    const about = { nodeId, clusterId, role, state, advertiseAddr, managerAddrs, version };
+    return InfoResponse.fromPartial({ ...about, description: { hostname, os, arch, kernel } });
+  },
+  // tsctl then sends the user's own login.
+  getRegistryAuth: async () => ({ items: [] }),
+  async *buildImage(inputs, next, asking) {
+    yield* next(await withStart(inputs, "start", "a build", (start) => limitBuild(asking, start)));
+  },
+} satisfies Limits<NodeLocalDefinition>;

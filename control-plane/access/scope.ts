@@ -1,0 +1,194 @@
+// What belongs to a user: the objects of its stacks, and the names that only these stacks can have.
+import { nameKey } from "#base/text/same-name.ts";
+import { matchesWildcard } from "#base/text/wildcard.ts";
+import { canonicalName, having } from "#control-plane/operations/images.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
+import type { User } from "#proto/gen/types.ts";
+import { formerName } from "#proto/model/backup.ts";
+import { STACK_LABEL, stackOf } from "#proto/model/object-names.ts";
+import { usedImages, withoutDigest } from "#proto/model/used-images.ts";
+import { hasRole, userName } from "#proto/model/user.ts";
+import { type GrantKind, isGrantedImage } from "#specs/grants.ts";
+import { splitName } from "#specs/image-filters.ts";
+import { peerOf } from "#specs/policy/peer.ts";
+
+const addTo = (map: Map<string, Set<string>>, key: string, value: string): void =>
+  void map.set(key, (map.get(key) ?? new Set()).add(value));
+
+/** "a_b_c" has "a_b" and "a". */
+const prefixesOf = (name: string, separators: RegExp): string[] =>
+  [...name.matchAll(separators)].map(({ index }) => name.slice(0, index)).reverse();
+
+const repositoryOf = (image: string): string => splitName(canonicalName(withoutDigest(image))).repository;
+
+/** It reads the state only when a question needs it, and remembers the answers. So each check needs a new one. */
+export class Scope {
+  /** Decides who owns a name. A transaction must not make its own claims true. */
+  readonly committed: ReadTx;
+  /** Has the objects that specs refer to. */
+  readonly state: ReadTx;
+  readonly user: User;
+  readonly name: string;
+  /** An admin, or a viewer of the whole cluster. */
+  readonly seesAll: boolean;
+  readonly #isOwn = new Map<string, boolean>();
+  #stacks: ReadonlySet<string> | undefined;
+  #volumes: ReadonlyMap<string, ReadonlySet<string>> | undefined;
+  #images: ReadonlyMap<string, ReadonlySet<string>> | undefined;
+  #labels: ReadonlySet<string> | undefined;
+
+  constructor(committed: ReadTx, user: User, state = committed) {
+    this.committed = committed;
+    this.state = state;
+    this.user = user;
+    this.name = userName(user);
+    this.seesAll = user.spec?.role !== "deployer" && hasRole(user, "viewer") && user.spec!.stacks.length === 0;
+  }
+
+  /** @param stack empty for an object that belongs to none */
+  hasStack(stack: string): boolean {
+    let isOwn = this.#isOwn.get(stack);
+    if (isOwn === undefined) {
+      isOwn = this.seesAll || (stack !== "" && this.#patterns.some((pattern) => matchesWildcard(pattern, stack)));
+      this.#isOwn.set(stack, isOwn);
+    }
+    return isOwn;
+  }
+
+  grants(kind: GrantKind): string[] {
+    return (this.user.spec?.grants ?? []).filter((grant) => grant.kind === kind).map(({ value }) => value);
+  }
+
+  isGranted(kind: GrantKind, value: string): boolean {
+    return this.grants(kind).some((pattern) => matchesWildcard(pattern, value));
+  }
+
+  /** For the name of a new service, network, secret or config. */
+  ownsName(name: string): boolean {
+    return this.#owns(name, /_/g);
+  }
+
+  /** @param name it may have `*` in place of templates */
+  ownsVolume(name: string): boolean {
+    if (this.seesAll) return true;
+    const known = this.#volumeStacks();
+    const names = name.includes("*") ? [...known.keys()].filter((other) => matchesWildcard(name, other)) : [];
+    const fixed = name.split("*", 1)[0]!;
+    const couldBeOfOthers = (stack: string): boolean =>
+      prefixesOf(formerName(name), /_/g).some((prefix) => prefix.includes("*") && matchesWildcard(prefix, stack));
+    const owns = (start: string, whole: string): boolean =>
+      this.#owns(formerName(start), /_/g, known.get(whole) ?? known.get(formerName(whole)));
+    return (
+      owns(fixed, name) &&
+      names.every((other) => owns(other, other)) &&
+      (fixed === name || ![...this.#otherStacks()].some(couldBeOfOthers))
+    );
+  }
+
+  /** Whether it has a name such as those that `stack deploy --build` gives: STACK-SERVICE. */
+  ownsImage(image: string): boolean {
+    const repository = repositoryOf(image);
+    return !repository.includes("/") && this.#owns(repository, /[_-]/g, this.#imageStacks().get(repository));
+  }
+
+  /** Whether it may come from the nodes, or from a registry with the credentials of the nodes. */
+  mayUseImage(image: string): boolean {
+    const [name = "", digest] = image.split("@");
+    if (!isGrantedImage(this.grants("image"), name) && !this.ownsImage(name)) return false;
+    // The nodes find an image by its digest, whatever its name is.
+    return digest === undefined || having(this.committed, `@${digest}`).length === 0 || this.#hasDigest(name, digest);
+  }
+
+  /** Whether a rule of a policy outside of the user's stacks names this label. For viewers, all policies count. @param label KEY=VALUE */
+  isTrustedLabel(label: string): boolean {
+    this.#labels ??= this.#policyLabels((stack) => this.user.spec?.role !== "deployer" || !this.hasStack(stack));
+    return this.#labels.has(label);
+  }
+
+  get #patterns(): readonly string[] {
+    return this.user.spec?.stacks ?? [];
+  }
+
+  #hasDigest(name: string, digest: string): boolean {
+    const repository = repositoryOf(name);
+    return having(this.committed, `@${digest}`).some(({ description }) =>
+      description!.images.some(
+        (image) =>
+          [image.digest, ...image.indexDigests].includes(digest) &&
+          (image.names.length === 0 || image.names.some((other) => repositoryOf(other) === repository)),
+      ),
+    );
+  }
+
+  /**
+   * A name such as shop_x_db fits the stacks shop and shop_x. It belongs to the longest of them that has it. If none has it, it
+   * belongs to the longest one that exists, or that a deployer could create.
+   * @param holders the stacks that have something with this name
+   */
+  #owns(name: string, separators: RegExp, holders: ReadonlySet<string> = new Set()): boolean {
+    const prefixes = prefixesOf(name, separators);
+    const holder = prefixes.flatMap((prefix) => [...holders].filter((stack) => nameKey(stack) === nameKey(prefix)))[0];
+    if (holder !== undefined) return this.hasStack(holder);
+    if ([...holders].some((stack) => !this.hasStack(stack))) return false;
+    // The names of images are in lower case.
+    const isOwn = (prefix: string): boolean =>
+      this.#patterns.some((pattern) => matchesWildcard(nameKey(pattern), nameKey(prefix)));
+    const own = prefixes.find(isOwn);
+    if (own === undefined) return false;
+    const longer = prefixes.slice(0, prefixes.indexOf(own)).map(nameKey);
+    if (longer.length === 0) return true;
+    // Somebody whose pattern includes the user's own stack can't lose anything to it.
+    const others = [...this.#otherStacks()].map(nameKey).filter((other) => !matchesWildcard(other, nameKey(own)));
+    return !longer.some((prefix) => others.some((other) => matchesWildcard(other, prefix)));
+  }
+
+  /** The stacks that exist, and the patterns of other deployers. */
+  #otherStacks(): ReadonlySet<string> {
+    const state = this.committed;
+    this.#stacks ??= new Set([
+      ...[...state.all("service"), ...state.all("network")].map(stackOf).filter((stack) => !this.hasStack(stack)),
+      ...[...state.all("user")].flatMap(({ id, spec }) =>
+        id !== this.user.id && spec?.role === "deployer" ? spec.stacks.filter((stack) => !this.hasStack(stack)) : [],
+      ),
+    ]);
+    return this.#stacks;
+  }
+
+  #volumeStacks(): ReadonlyMap<string, ReadonlySet<string>> {
+    if (this.#volumes !== undefined) return this.#volumes;
+    const stacks = new Map<string, Set<string>>();
+    for (const { description } of this.committed.all("node"))
+      for (const [volume, stack] of Object.entries(description?.volumeStacks ?? {})) addTo(stacks, volume, stack);
+    for (const { spec } of this.committed.all("service"))
+      for (const { source, labels } of spec?.task?.container?.mounts ?? [])
+        if (labels[STACK_LABEL]) addTo(stacks, source, labels[STACK_LABEL]);
+    this.#volumes = stacks;
+    return stacks;
+  }
+
+  #imageStacks(): ReadonlyMap<string, ReadonlySet<string>> {
+    if (this.#images !== undefined) return this.#images;
+    const stacks = new Map<string, Set<string>>();
+    for (const service of this.committed.all("service"))
+      for (const { image } of usedImages(service.spec!.task!.container!))
+        addTo(stacks, repositoryOf(image), stackOf(service));
+    this.#images = stacks;
+    return stacks;
+  }
+
+  #policyLabels(isCounted: (stack: string) => boolean): ReadonlySet<string> {
+    const state = this.committed;
+    const policies = [
+      ...[...state.all("service")]
+        .filter((service) => isCounted(stackOf(service)))
+        .map(({ spec }) => spec?.task?.policy),
+      ...state.tasksOfService("").flatMap(({ stack, spec }) => (isCounted(stack) ? spec?.policy : undefined)),
+    ];
+    const rules = policies.flatMap((policy) => [
+      ...(policy?.allowFrom?.rules ?? []),
+      ...(policy?.allowTo?.rules ?? []),
+    ]);
+    const peers = rules.map(({ peer }) => peerOf(peer));
+    return new Set(peers.flatMap((peer) => (peer.kind === "label" ? `${peer.key}=${peer.value}` : [])));
+  }
+}

@@ -1,0 +1,172 @@
+// Creates, changes and removes users. The viewers of `tsctl cluster viewer` are users too. They are stored in the cluster's
+// object, which earlier versions can read, until one of them is changed.
+import { fieldError, throwIfInvalid } from "#base/errors.ts";
+import { isSameName } from "#base/text/same-name.ts";
+import { existingCluster, store } from "#control-plane/operations/references.ts";
+import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
+import type { CreateUserRequest, UpdateUserRequest } from "#proto/gen/control.ts";
+import { User, type Viewer } from "#proto/gen/types.ts";
+import { type Grant, type TokenDigest, UserSpec } from "#proto/gen/user.ts";
+import { isNot, noSuch } from "#proto/model/reasons.ts";
+import { ROLES, ROOT, type Role, userName } from "#proto/model/user.ts";
+import { GRANT_KINDS, grantFlag, kindOfGrant, normalizeGrant } from "#specs/grants.ts";
+import { Issues } from "#specs/issues.ts";
+
+export const USER_LIMITS = {
+  users: 1_000,
+  stacks: 100,
+  grants: 200,
+  grantLength: 255,
+  lifetimeMs: 3_650 * 86_400_000,
+} as const;
+
+export const USER_NAME = /^[a-zA-Z0-9][\w.@-]{0,62}$/;
+export const DIGEST = /^[0-9a-f]{64}$/;
+const STACK_PATTERN = /^[a-zA-Z0-9*][\w*-]{0,39}$/;
+
+const asUser = ({ name, credential, hasCertificate, createdAt }: Viewer): User =>
+  User.fromPartial({
+    id: `viewer/${name}`,
+    meta: { createdAt, updatedAt: createdAt },
+    spec: { name, role: "viewer" },
+    token: { credential },
+    hasCertificate,
+    issuedAt: createdAt,
+  });
+
+const viewersOf = (state: ReadTx): readonly Viewer[] => state.cluster()?.viewers ?? [];
+
+export const allUsers = (state: ReadTx): User[] => [...state.all("user"), ...viewersOf(state).map(asUser)];
+
+export const userWith = (state: ReadTx, credential: string): User | undefined => {
+  const viewer = viewersOf(state).find((each) => each.credential === credential);
+  return viewer ? asUser(viewer) : state.userByCredential(credential);
+};
+
+/** Throws `not_found`. */
+const resolveUser = (state: ReadTx, name: string): User => {
+  const user = allUsers(state).find((each) => userName(each) === name);
+  if (user !== undefined) return user;
+  throw fieldError("not_found", "user", noSuch("user", name), "See `tsctl user ls`");
+};
+
+const checkGrants = (issues: Issues, grants: readonly Grant[]): void => {
+  for (const { kind, value } of grants) {
+    const known = kindOfGrant(kind);
+    if (known === undefined)
+      issues.add("grants", noSuch("kind of grant", kind), `Use ${Object.keys(GRANT_KINDS).join(", ")}`);
+    else if (value.length > USER_LIMITS.grantLength)
+      issues.add(`--allow-${kind}`, "it is too long", `Use at most ${USER_LIMITS.grantLength} characters`);
+    else
+      issues.check(
+        known.isValid(value),
+        `--allow-${kind}`,
+        isNot(value, "valid"),
+        `Write it like ${known.example}, and see --help`,
+      );
+  }
+};
+
+const checkedSpec = ({ name, role, ...given }: UserSpec, lifetimeMs: number): UserSpec => {
+  const issues = new Issues();
+  const stacks = [...new Set(given.stacks)];
+  const grants = [...new Map(given.grants.map(normalizeGrant).map((grant) => [grantFlag(grant), grant])).values()];
+  const nameRemedy = "Use up to 63 letters, digits and the characters . _ @ -";
+  issues.check(USER_NAME.test(name), "name", isNot(name, "the name of a user"), nameRemedy);
+  issues.check(!isSameName(name, ROOT), "name", `${ROOT} stands for the sockets of the nodes`, "Choose another name");
+  issues.check(ROLES.includes(role as Role), "--role", noSuch("role", role), `Use ${ROLES.join(", ")}`);
+  const stackRemedy = "Use up to 40 letters, digits, - and _, and * for any text";
+  issues.checkEach(stacks, (stack) => STACK_PATTERN.test(stack), "--stack", "the name of a stack", stackRemedy);
+  checkGrants(issues, grants);
+  if (role === "deployer") issues.check(stacks.length > 0, "--stack", "a deployer needs a stack", "Name at least one");
+  else issues.check(grants.length === 0, "--role", "only deployers have grants", "Leave them out, or remove them");
+  if (role === "admin") issues.check(stacks.length === 0, "--stack", "an admin has all stacks", "Use a deployer");
+  for (const [what, { length }] of [["stacks", stacks] as const, ["grants", grants] as const])
+    issues.check(length <= USER_LIMITS[what], what, `there are ${length}`, `Use at most ${USER_LIMITS[what]}`);
+  issues.check(lifetimeMs <= USER_LIMITS.lifetimeMs, "--expires", "it is more than ten years", "Write never instead");
+  throwIfInvalid("The user", issues.list);
+  return { name, role, stacks, grants };
+};
+
+const checkToken = (tx: ReadTx, token: TokenDigest | undefined): TokenDigest => {
+  if (token === undefined || !DIGEST.test(token.credential) || !DIGEST.test(token.caDigest))
+    throw fieldError("invalid", "token", "its digests are no SHA-256 in hex", "Create tokens with tsctl");
+  if (userWith(tx, token.credential) === undefined) return token;
+  throw fieldError("name_conflict", "token", "a user has it already", "Create a new one");
+};
+
+const expiry = (now: number, lifetimeMs: number): Pick<User, "lifetimeMs" | "expiresAt"> => ({
+  lifetimeMs,
+  expiresAt: lifetimeMs === 0 ? 0 : now + lifetimeMs,
+});
+
+/** Must run alone. Throws TswarmError: invalid, name_conflict, exhausted. */
+export const createUser = (tx: Tx, ctx: WriteContext, { spec: given, token, lifetimeMs }: CreateUserRequest): User => {
+  const spec = checkedSpec(given ?? UserSpec.create(), lifetimeMs);
+  const others = allUsers(tx).map(userName);
+  const same = others.find((name) => isSameName(name, spec.name));
+  if (same !== undefined) {
+    const remedy = `Choose another name, or get a new token with \`tsctl user rotate ${same}\``;
+    throw fieldError("name_conflict", "name", `there is a user ${same} already`, remedy);
+  }
+  if (others.length >= USER_LIMITS.users)
+    throw fieldError("exhausted", "user", `there are ${others.length} already`, "Remove those that are not needed");
+  const user = { id: ctx.newId(), spec, token: checkToken(tx, token), issuedAt: ctx.now };
+  return store(tx, "user", User.fromPartial({ ...user, ...expiry(ctx.now, lifetimeMs) }));
+};
+
+/** Throws `not_found` if a removed value is not in the list. */
+const changed = <T>(
+  list: readonly T[],
+  removed: readonly T[],
+  added: readonly T[],
+  flagOf: (item: T) => string,
+): T[] => {
+  const gone = removed.map(flagOf);
+  const missing = gone.find((flag) => !list.some((item) => flagOf(item) === flag));
+  if (missing !== undefined) throw fieldError("not_found", "user", `it has no ${missing}`, "See `tsctl user inspect`");
+  return [...list.filter((item) => !gone.includes(flagOf(item))), ...added];
+};
+
+/** Must run alone. Throws `not_found`. */
+export const removeUser = (tx: Tx, name: string): void => {
+  const { id } = resolveUser(tx, name);
+  const cluster = existingCluster(tx);
+  if (tx.get("user", id) !== undefined) tx.delete("user", id);
+  else tx.put("cluster", { ...cluster, viewers: cluster.viewers.filter((viewer) => viewer.name !== name) });
+};
+
+/** Must run alone. Throws TswarmError: not_found, invalid. */
+export const updateUser = (tx: Tx, ctx: WriteContext, request: UpdateUserRequest): User => {
+  const before = resolveUser(tx, request.name);
+  const former = before.spec!;
+  const { role = former.role, lifetimeMs = before.lifetimeMs, token } = request;
+  const stacks = changed(former.stacks, request.removeStacks, request.addStacks, (stack) => `--stack ${stack}`);
+  const grants = changed(former.grants, request.removeGrants.map(normalizeGrant), request.addGrants, grantFlag);
+  const spec = checkedSpec({ name: former.name, role, stacks, grants }, lifetimeMs);
+  if (role === "viewer" && stacks.length === 0 && former.stacks.length > 0)
+    throw fieldError(
+      "invalid",
+      "--stack-rm",
+      "a viewer without stacks would see the whole cluster",
+      "Add another stack, or remove the user",
+    );
+  // A certificate is no secret.
+  if (before.hasCertificate && token === undefined && role !== "viewer")
+    throw fieldError("invalid", "--role", "it signs in with a certificate", "Give it a token with `tsctl user rotate`");
+  const user: User = {
+    ...before,
+    spec,
+    ...(token && { token: checkToken(tx, token), hasCertificate: false, issuedAt: ctx.now }),
+    ...((token !== undefined || request.lifetimeMs !== undefined) && expiry(ctx.now, lifetimeMs)),
+  };
+  if (tx.get("user", before.id) !== undefined) return store(tx, "user", user);
+  removeUser(tx, former.name);
+  return store(tx, "user", { ...user, id: ctx.newId(), meta: undefined });
+};
+
+/** The user as clients may see it. */
+export const withoutCredential = (user: User): User => ({
+  ...user,
+  token: { credential: "", caDigest: user.token?.caDigest ?? "" },
+});
