@@ -96,8 +96,8 @@ describe("unauthorized calls", () => {
   });
 
   for (const identity of ["no certificate", "certificate of another CA"])
-    it(`${identity}: may only get the CA's certificate`, () => {
-      expect(letIn(identity)).to.deep.equal([`Ca/GetRootCa: ${LET_IN}`]);
+    it(`${identity}: may only get the CA's certificates`, () => {
+      expect(letIn(identity)).to.deep.equal([`Ca/GetRootCa: ${LET_IN}`, `Ca/GetTrustedCas: ${LET_IN}`]);
     });
 
   for (const identity of ["expired certificate", "removed worker", "demoted manager", "removed manager"])
@@ -117,7 +117,8 @@ describe("unauthorized calls", () => {
       "Dispatcher/MoveTasks",
       "Dispatcher/ReportDenial",
     ];
-    expect(paths).to.have.members(["Ca/GetRootCa", "Ca/IssueCertificate", "Floating/Lease", ...ofDispatcher]);
+    const ofCa = ["Ca/GetRootCa", "Ca/GetTrustedCas", "Ca/IssueCertificate"];
+    expect(paths).to.have.members([...ofCa, "Floating/Lease", ...ofDispatcher]);
     const missing = ["StartContainer", "StopContainer", "RestartContainer", "UpdateContainer", "RemoveContainer"];
     missing.push("GetTask", "GetNetwork", "RemoveNetwork", "ConnectNetwork", "DisconnectNetwork");
     expect(ofControl).to.have.members([
