@@ -13,6 +13,7 @@ import type { LanAddress, TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import type { FloatingStatus } from "#proto/gen/floating.ts";
 import type { CgroupFeatures } from "#proto/gen/types.ts";
 import {
+  type BackupSnapshot,
   type CommandResult,
   type DiskWarning,
   type EncryptionKey,
@@ -484,3 +485,10 @@ export const acceptStatuses = (updates: readonly TaskStatusUpdate[]): TaskStatus
     if (status === undefined) return [];
     return [{ taskId, status, addresses: addresses.slice(0, MOST_ADDRESSES).map(acceptAddress) }];
   });
+
+/** The tags of a snapshot decide which others are removed, so a node adds only what the leader can't know. Throws `invalid`. */
+export const acceptSnapshot = (asked: BackupSnapshot, { id, at, bytes, createdAt }: BackupSnapshot): BackupSnapshot => {
+  if (!/^[0-9a-f]{8}$/.test(id))
+    throw fieldError("invalid", "snapshot", `the node has reported the id ${quote(id)}`, "Check its version of restic");
+  return { ...asked, id, bytes, at: time(at), createdAt: time(createdAt) };
+};

@@ -6,6 +6,7 @@ import { sleepWith } from "#base/sleep.ts";
 import { encodeState } from "#control-plane/backup/encode-state.ts";
 import { interrupted, isPassing, openUntil } from "#control-plane/dispatcher/ask-node.ts";
 import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
+import { acceptSnapshot } from "#control-plane/reports/node-report.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { AgentBackupRequest } from "#proto/gen/dispatcher.ts";
 import { type BackupSeries, BackupSnapshot } from "#proto/gen/types.ts";
@@ -62,7 +63,8 @@ const requestFor = (tx: ReadTx, series: BackupSeries): AgentBackupRequest => {
 const saveVolume = async (context: JobContext, series: BackupSeries): Promise<BackupSnapshot> => {
   const { replicated, broker, signal, logger } = context;
   const { state } = replicated;
-  const stream = await openUntil(broker, series.nodeId, { $case: "backup", value: requestFor(state, series) }, signal);
+  const request = requestFor(state, series);
+  const stream = await openUntil(broker, series.nodeId, { $case: "backup", value: request }, signal);
   let stopped: Stopped[] = [];
   const stop = async (): Promise<void> => {
     stopped = await write(context, (tx, ctx) => stopWriters(tx, ctx, tx.get("backup", series.id)!));
@@ -87,7 +89,7 @@ const saveVolume = async (context: JobContext, series: BackupSeries): Promise<Ba
       await until(context, areBack, TASKS_MS, "its tasks do not run again").catch((error) =>
         logger.warn("failed to await the tasks of a saved volume", { series: series.id, error }),
       );
-      return frame.value;
+      return acceptSnapshot(request.snapshot!, frame.value);
     }
   }
   throw interrupted();

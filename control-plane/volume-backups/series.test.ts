@@ -7,6 +7,7 @@ import { QuorumStatusResponse } from "#proto/gen/quorum.ts";
 import { BackupSnapshot, NodeAvailability } from "#proto/gen/types.ts";
 import { isRequested, LATE_AFTER_MS, snapshotFlags, snapshotOf } from "#proto/model/backup.ts";
 import { backupMetrics } from "./metrics.ts";
+import { saveJobs } from "./save-jobs.ts";
 import { afterFailure, afterSuccess, nextAttempt, requestBackups, troubledSeries, updateSeries } from "./series.ts";
 import { stopWriters } from "./stop-writers.ts";
 import { savedCluster, using } from "./testing/saved-cluster.ts";
@@ -107,6 +108,19 @@ describe("the series of backups", () => {
     const [series] = update();
     c.changeNode("n1", (node) => ({ ...node, spec: { ...node.spec, availability: NodeAvailability.PAUSE } }));
     expect(() => c.run((tx) => stopWriters(tx, c.ctx, series))).to.throw("db.1 can't be stopped");
+  });
+
+  it("take from a node's answer only what the leader can't know", async () => {
+    c.run((tx) => requestBackups(tx, 1, ["data"]));
+    const saveWith = (answer) => {
+      const frame = { $case: "saved", value: BackupSnapshot.fromPartial(answer) };
+      const broker = { open: () => ({ frames: [{ frame: { $case: "backup", value: { frame } } }] }) };
+      const replicated = { state: c.state, write: (operation) => ({ value: c.run((tx) => operation(tx, c.ctx)) }) };
+      return saveJobs(c.state, 1)[0].run({ replicated, broker, signal: new AbortController().signal });
+    };
+    expect(await saveWith({ id: "" }).catch(String)).to.include("has reported the id");
+    await saveWith({ id: "0123abcd", series: "cluster", bytes: 7, at: Number.MAX_SAFE_INTEGER, createdAt: 5 });
+    expect(update()[0].last).to.include({ id: "0123abcd", series: "data/db.1", bytes: 7, at: 0, createdAt: 5 });
   });
 
   it("are found again by the tags of their snapshots", () => {
