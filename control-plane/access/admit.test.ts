@@ -2,7 +2,7 @@
 import { expect } from "chai";
 import { serviceItem } from "#control-plane/node-view/items.ts";
 import { DeployStackRequest, ProbeKind, ResolveImage } from "#proto/gen/control.ts";
-import { IngressAddress, ProxyStatus, PullPolicy } from "#proto/gen/types.ts";
+import { IngressAddress, ProxyStatus, PullPolicy, Service } from "#proto/gen/types.ts";
 import { keptName } from "#proto/model/backup.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
 import { digestOf, errorOf, STACKS, stackOf, twoStacks, webOf } from "./testing/two-stacks.ts";
@@ -24,6 +24,11 @@ describe("a deployer", () => {
   };
   const web = () => cluster.state.serviceByName("shop_web");
   const finishUpdate = () => cluster.write((tx) => tx.put("service", { ...web(), updateStatus: undefined }));
+  const report = (fields) =>
+    cluster.write((tx) => {
+      const node = tx.get("node", "m1");
+      tx.put("node", { ...node, description: { ...node.description, ...fields } });
+    });
   const update = (change) => ({ id: web().id, version: web().meta.version, spec: web().spec, ...change });
 
   describe("gets no bind mount", () => {
@@ -70,6 +75,18 @@ describe("a deployer", () => {
         await refusal("deployStack", shop({ mounts: [{ type: "bind", source, target: "/m" }] }));
     });
 
+    it("by leaving out the options of a volume, which its node remembers", async () => {
+      const driverOpts = { type: "none", o: "bind", device: "/srv" };
+      await cluster.deploy(shop({ mounts: [{ type: "volume", source: "shop_host", target: "/m", driverOpts }] }));
+      await refusal("deployStack", shop(withVolume("shop_host")));
+      await cluster.call("ci", "deployStack", shop({}));
+      await report({ volumesWithOptions: ["shop_host"] });
+      await refusal("deployStack", shop(withVolume("shop_{{.Node.Hostname}}")));
+      expect(await refusal("files", start({ volume: "shop_host" }))).to.include("--allow-volume shop_host");
+      await cluster.grant("volume shop_host");
+      await cluster.call("ci", "deployStack", shop(withVolume("shop_host")));
+    });
+
     it("with rights that it has lost since its call began", async () => {
       await cluster.grant("bind /");
       const { handler } = cluster.users.control.admit("deployStack", { token: "ci" }, () => {});
@@ -100,9 +117,10 @@ describe("a deployer", () => {
 
     it("of a volume that a stack with a shorter name has left behind", async () => {
       await cluster.addUser("other", { role: "deployer", stacks: ["billing_db"] });
+      await report({ volumeStacks: { billing_db_data: "billing" } });
       await cluster.write((tx) => {
-        const node = tx.get("node", "m1");
-        tx.put("node", { ...node, description: { ...node.description, volumeStacks: { billing_db_data: "billing" } } });
+        const mounts = [{ type: "image", source: "billing_db_data", labels: { [STACK_LABEL]: "billing_db" } }];
+        tx.put("service", Service.fromPartial({ id: "image", spec: named("billing_db", "billing_db_a", { mounts }) }));
       });
       const stack = (source) =>
         stackOf("billing_db", [webOf("billing_db", { image: "registry.example/a", ...withVolume(source) })]);
@@ -155,6 +173,48 @@ describe("a deployer", () => {
       await cluster.grant("host *.example.com");
       await refusal("deployStack", shop({}, routes("/login")));
     });
+
+    it("of a host that another stack serves with a wildcard, unless it was there first", async () => {
+      const routes = (host) => ({ routes: [{ host, port: 80, scheme: "http" }] });
+      await cluster.grant("host *.example.com");
+      await cluster.call("ci", "deployStack", shop({}, routes("us.pay.example.com")));
+      await cluster.deploy(stackOf("billing", [webOf("billing", {}, routes("*.pay.example.com"))]));
+      await refusal("deployStack", shop({}, routes("eu.pay.example.com")));
+      await cluster.call("ci", "deployStack", shop({ args: ["next"] }, routes("us.pay.example.com")));
+    });
+  });
+
+  it("needs a grant for a network with a parent that an admin has put into its stack", async () => {
+    const annotations = { name: "shop_lan", labels: { [STACK_LABEL]: "shop" } };
+    const lan = { driver: "macvlan", ipv4: true, options: { parent: "eth0" }, ipam: [{ subnet: "192.168.9.0/24" }] };
+    await cluster.call("root", "createNetwork", { spec: { annotations, ...lan } });
+    const attached = (more) => shop({}, { task: { networks: [{ target: "shop_lan", ...more }] } });
+    expect(await refusal("deployStack", attached())).to.include("--allow-network shop_lan");
+    await cluster.grant("network shop_lan");
+    await cluster.call("ci", "deployStack", attached());
+    await refusal("deployStack", attached({ ipv4: ["192.168.9.7"] }));
+    await cluster.grant("setting network-options");
+    await cluster.call("ci", "deployStack", attached({ ipv4: ["192.168.9.7"] }));
+  });
+
+  describe("in a cluster whose default is a user namespace", () => {
+    beforeEach(() =>
+      cluster.write((tx) => tx.put("cluster", { ...tx.cluster(), spec: { ...tx.cluster().spec, usernsMode: "auto" } })),
+    );
+
+    it("builds images and creates volumes", async () => {
+      await cluster.call("ci", "node.buildImage", start({ names: ["shop-web"] }));
+      await cluster.call("ci", "createVolume", { name: "shop_new", node: "m1" });
+      expect([cluster.builds.length, cluster.asked.at(-1).$case]).to.deep.equal([1, "volumes"]);
+    });
+
+    it("enters no earlier task, which has none", async () => {
+      const exec = start({ ref: "shop_web.1", command: ["sh"] });
+      expect(await refusal("exec", exec)).to.include("tsctl service update --force shop_web");
+      await cluster.write((tx) => tx.put("task", { ...tx.tasksOfService(web().id)[0], userNamespace: true }));
+      await errorOf(cluster.call("ci", "exec", exec));
+      expect(cluster.asked.at(-1).$case).to.equal("exec");
+    });
   });
 
   it("can't set a label that a policy of another stack trusts", async () => {
@@ -206,6 +266,7 @@ describe("a deployer", () => {
         items: [{ registry: "registry.example", data: Buffer.from(`{"auths":{"${user}":{}}}`) }],
       });
       await cluster.deploy({ ...shop({ image: "registry.example/private:1" }), registryAuth: login("root") });
+      await finishUpdate();
       await cluster.call("ci", "deployStack", shop({ image: "registry.example/private:1", args: ["same image"] }));
       await refusal("deployStack", shop({ image: "registry.example/private-billing:1" }));
       await cluster.call("ci", "deployStack", {
@@ -213,6 +274,8 @@ describe("a deployer", () => {
         registryAuth: login("ci"),
       });
       await cluster.call("ci", "deployStack", shop({ image: "registry.example/private:3" }));
+      await cluster.call("ci", "rollBackStack", { services: { [web().id]: web().specVersion } });
+      expect(web().spec.task.container.image).to.equal("registry.example/private:1");
       expect(cluster.state.fileByName("secret", "registry-auth.registry.example").spec.data.toString()).to.include(
         "root",
       );

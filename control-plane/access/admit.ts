@@ -1,7 +1,9 @@
 // Decides whether a deployer may have an object, and whether it may make the writes of a transaction. All of its changes pass
 // `admitWrites`, whatever command has made them. So no operation needs to know about users.
+
 import { type Issue, issueOf, type Problem, validationError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
+import { getsUserNamespace } from "#control-plane/scheduler/user-namespaces.ts";
 import { kindOfFile } from "#control-plane/state/keys.ts";
 import { TABLE_NAMES } from "#control-plane/state/tables.ts";
 import type { ReadTx, TableName, Tables, Tx } from "#control-plane/state/types.ts";
@@ -22,7 +24,7 @@ import type { GrantKind } from "#specs/grants.ts";
 import { needsGrant, needsRole, needsStack } from "./refusal.ts";
 import { Scope } from "./scope.ts";
 import { shortNameOf } from "./setting-rules.ts";
-import { settingIssues } from "./settings.ts";
+import { type Spec, settingIssues } from "./settings.ts";
 
 type Owned = Service | Network | SharedFile;
 type Kind = "service" | Extract<GrantKind, "network" | "secret" | "config">;
@@ -46,8 +48,6 @@ const nameProblem = (scope: Scope, kind: Kind, name: string, stack: string, exis
   if (kind !== "service") return needsGrant(scope, what, kind, name);
   return { reason: `user ${scope.name} may not ${what}`, remedy: `Begin it with ${stack}_ and no other stack's name` };
 };
-
-type Spec = ServiceSpec | NetworkSpec | SharedFileSpec;
 
 const labelOf = (spec: Spec): string => spec.annotations?.labels[STACK_LABEL] ?? "";
 
@@ -78,9 +78,13 @@ export const fileIssues = (scope: Scope, spec: SharedFileSpec, stack = labelOf(s
 };
 
 /** Why the user may not run its own programs in this task. An admin may have given it more rights than the user has. */
-export const taskIssues = (scope: Scope, { spec: task, serviceName, stack, runsAs }: Task): Issue[] => {
+export const taskIssues = (scope: Scope, { spec: task, serviceName, stack, runsAs, userNamespace }: Task): Issue[] => {
   const spec = ServiceSpec.fromPartial({});
   const name = serviceName || specName(scope.state.get("service", runsAs ?? "")?.spec);
+  if (!userNamespace && getsUserNamespace(scope.state, task) && !scope.isGranted("setting", "host-namespaces")) {
+    const reason = `user ${scope.name} may not enter a task that was started before user namespaces became the default`;
+    return [issueOf("userNamespace", reason, `Replace it: tsctl service update --force ${name}`)];
+  }
   return settingIssues("ServiceSpec", { ...spec, task }, { scope, name, stack, before: { ...spec, task } });
 };
 

@@ -2,7 +2,7 @@
 import { type Issue, issueOf } from "#base/errors.ts";
 import { canonicalName } from "#control-plane/operations/images.ts";
 import { type BuildStart, InfoResponse, type NodeLocalDefinition } from "#proto/gen/node.ts";
-import { ContainerSpec } from "#proto/gen/types.ts";
+import { ServiceSpec } from "#proto/gen/types.ts";
 import { objectName, stackOf } from "#proto/model/object-names.ts";
 import { usedImages, withoutDigest } from "#proto/model/used-images.ts";
 import { withStart } from "#proto/rpc/inputs.ts";
@@ -37,11 +37,11 @@ const networkIssues = ({ scope }: Asking, network: string): Issue[] => {
 
 const limitBuild = (asking: Asking, start: BuildStart): BuildStart => {
   const { scope, state } = asking;
-  const task = { container: ContainerSpec.fromPartial({ ulimits: start.ulimits }) };
+  const spec = ServiceSpec.fromPartial({ task: { container: { ulimits: start.ulimits } } });
   refuseIssues("The build", [
     ...start.names.flatMap((name) => nameIssues(asking, name)),
     ...networkIssues(asking, start.network),
-    ...settingIssues("ServiceSpec", { task }, { scope, name: "", stack: "" }),
+    ...settingIssues("ServiceSpec", spec, { scope, name: "", stack: "" }),
   ]);
   const names = state
     .managers()

@@ -5,7 +5,7 @@ import { resolveNetwork, resolveService, resolveTask } from "#control-plane/oper
 import { kindOfFile } from "#control-plane/state/keys.ts";
 import type { FileKind, ReadTx } from "#control-plane/state/types.ts";
 import type { ControlDefinition, DeployStackRequest } from "#proto/gen/control.ts";
-import { ContainerSpec, Mount, type SharedFile } from "#proto/gen/types.ts";
+import { ServiceSpec, type SharedFile } from "#proto/gen/types.ts";
 import { objectName, stackOf } from "#proto/model/object-names.ts";
 import { fileIssues, networkIssues, refuseIssues, serviceIssues, within } from "./admit.ts";
 import { ownService } from "./reads.ts";
@@ -106,8 +106,8 @@ export const VOLUME_CHANGES = {
   async createVolume(request, next, asking) {
     const { name, driverOpts, labels } = request;
     requireVolume(asking, name);
-    const container = ContainerSpec.fromPartial({ mounts: [Mount.fromPartial({ driverOpts, labels })] });
-    const issues = settingIssues("ServiceSpec", { task: { container } }, { scope: asking.scope, name, stack: "" });
+    const spec = ServiceSpec.fromPartial({ task: { container: { mounts: [{ driverOpts, labels }] } } });
+    const issues = settingIssues("ServiceSpec", spec, { scope: asking.scope, name, stack: "" });
     refuseIssues(
       "The volume",
       issues.map((issue) => ({ ...issue, field: issue.field.replace(/^.*?\]\./, "") })),

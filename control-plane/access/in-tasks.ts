@@ -1,5 +1,6 @@
 // Limits the calls that act in containers. A deployer may do there what it could do by deploying another program. So it is refused
 // in a task to which an admin has given more than the deployer may have.
+
 import { runningTask } from "#control-plane/api/exec.ts";
 import { type ControlDefinition, type Probe, ProbeKind, ProbeResult } from "#proto/gen/control.ts";
 import type { TraceStart } from "#proto/gen/trace.ts";
@@ -12,6 +13,7 @@ import { isFromNode, ownProbes } from "./probes.ts";
 import { ownTask, ownWriter } from "./reads.ts";
 import { needsRole, refusal } from "./refusal.ts";
 import { type Asking, type Limits, requireVolume, resolveOwn } from "./rules.ts";
+import { storedOptionsProblem } from "./setting-rules.ts";
 
 const admitted = ({ scope }: Asking, task: Task): string => {
   refuseIssues(`Task ${task.name}`, within(`${task.name}: `, taskIssues(scope, task)));
@@ -49,6 +51,8 @@ export const IN_TASKS = {
         if (start.request?.$case === "commit") throw refusal("commit", needsRole(asking.scope, "commit containers"));
         if (start.volume === "") return { ...start, ref: enter(asking, start.ref) };
         requireVolume(asking, start.volume);
+        const problem = storedOptionsProblem(asking.scope, start.volume);
+        if (problem !== undefined) throw refusal("volume", problem);
         return start;
       }),
     );

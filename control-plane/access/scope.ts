@@ -3,7 +3,7 @@ import { nameKey } from "#base/text/same-name.ts";
 import { matchesWildcard } from "#base/text/wildcard.ts";
 import { canonicalName, having } from "#control-plane/operations/images.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import type { User } from "#proto/gen/types.ts";
+import type { Mount, User } from "#proto/gen/types.ts";
 import { formerName } from "#proto/model/backup.ts";
 import { STACK_LABEL, stackOf } from "#proto/model/object-names.ts";
 import { usedImages, withoutDigest } from "#proto/model/used-images.ts";
@@ -35,6 +35,7 @@ export class Scope {
   #stacks: ReadonlySet<string> | undefined;
   #volumes: ReadonlyMap<string, ReadonlySet<string>> | undefined;
   #images: ReadonlyMap<string, ReadonlySet<string>> | undefined;
+  #withOptions: readonly string[] | undefined;
   #labels: ReadonlySet<string> | undefined;
 
   constructor(committed: ReadTx, user: User, state = committed) {
@@ -83,6 +84,15 @@ export class Scope {
       names.every((other) => owns(other, other)) &&
       (fixed === name || ![...this.#otherStacks()].some(couldBeOfOthers))
     );
+  }
+
+  /** The volumes with this name that have driver options, or are about to get them. @param name as for `ownsVolume` */
+  volumesWithOptions(name: string): string[] {
+    this.#withOptions ??= [
+      ...[...this.committed.all("node")].flatMap(({ description }) => description?.volumesWithOptions ?? []),
+      ...this.#volumeMounts().flatMap(({ source, driverOpts }) => (Object.keys(driverOpts).length > 0 ? source : [])),
+    ];
+    return this.#withOptions.filter((other) => matchesWildcard(name, other));
   }
 
   /** Whether it has a name such as those that `stack deploy --build` gives: STACK-SERVICE. */
@@ -154,14 +164,18 @@ export class Scope {
     return this.#stacks;
   }
 
+  #volumeMounts(): Mount[] {
+    const mounts = [...this.committed.all("service")].flatMap(({ spec }) => spec?.task?.container?.mounts ?? []);
+    return mounts.filter(({ type }) => type === "volume" || type === "");
+  }
+
   #volumeStacks(): ReadonlyMap<string, ReadonlySet<string>> {
     if (this.#volumes !== undefined) return this.#volumes;
     const stacks = new Map<string, Set<string>>();
     for (const { description } of this.committed.all("node"))
       for (const [volume, stack] of Object.entries(description?.volumeStacks ?? {})) addTo(stacks, volume, stack);
-    for (const { spec } of this.committed.all("service"))
-      for (const { source, labels } of spec?.task?.container?.mounts ?? [])
-        if (labels[STACK_LABEL]) addTo(stacks, source, labels[STACK_LABEL]);
+    for (const { source, labels } of this.#volumeMounts())
+      if (labels[STACK_LABEL]) addTo(stacks, source, labels[STACK_LABEL]);
     this.#volumes = stacks;
     return stacks;
   }

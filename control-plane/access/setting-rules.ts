@@ -20,6 +20,7 @@ import {
   type TaskSpec,
   type Ulimit,
 } from "#proto/gen/types.ts";
+import { wildcardOf } from "#proto/model/certificate.ts";
 import { objectName, STACK_LABEL, stackOf } from "#proto/model/object-names.ts";
 import { DEFAULT_CAPABILITIES } from "#specs/container/capabilities.ts";
 import { plainCapability } from "#specs/container/container.ts";
@@ -188,8 +189,11 @@ export const file =
     fileProblem(scope, kind, name, id);
 
 /** Containers don't get these credentials, and the managers ask no registry with them for a deployer. */
-export const registryAuth: Rule<FileReference> = ({ id, name }, { scope, before }) =>
-  id === before?.task?.container?.registryAuth?.id ? undefined : fileProblem(scope, "secret", name, id);
+export const registryAuth: Rule<FileReference> = ({ id, name }, { scope, before, name: service }) => {
+  const known = [before, scope.committed.serviceByName(service)?.previousSpec];
+  const isKept = known.some((spec) => spec?.task?.container?.registryAuth?.id === id);
+  return isKept ? undefined : fileProblem(scope, "secret", name, id);
+};
 
 const TEMPLATE = /\{\{\s*\.(Service\.Name|Task\.Name|Task\.Slot|Task\.ID|Service\.ID|Node\.ID|Node\.Hostname)\s*\}\}/g;
 
@@ -213,14 +217,24 @@ const volumeProblem = (source: string, { scope, name }: Subject, mayBeGranted: b
     : needsStack(scope, `volume ${source}`, "");
 };
 
+/** A node also applies the options of a volume to mounts without any, and these options can name its own files. */
+export const storedOptionsProblem = (scope: Scope, pattern: string): Problem | undefined => {
+  if (scope.isGranted("setting", "volume-options")) return undefined;
+  const name = scope.volumesWithOptions(pattern).find((volume) => !scope.isGranted("volume", volume));
+  return name ? needsGrant(scope, `use the volume ${name}, which has driver options`, "volume", name) : undefined;
+};
+
 export const savedVolume: Rule<string> = (source, of) => volumeProblem(source, of, false);
 
 export const mount: Rule<Mount> = ({ type, source, readOnly }, of) => {
   if (type === "tmpfs") return undefined;
   // The name would only be known on the node, after the managers have checked it.
   if (type === "image") return source.includes("{{") ? needsRole(of.scope, "compute the name of an image") : undefined;
-  if (type === "volume" || type === "")
-    return source === "" ? undefined : at(".source", volumeProblem(source, of, true));
+  if (type === "volume" || type === "") {
+    if (source === "") return undefined;
+    const problem = volumeProblem(source, of, true) ?? storedOptionsProblem(of.scope, volumePattern(source, of.name)!);
+    return at(".source", problem);
+  }
   // Not the paths below it, because the user's containers could make each of them a symbolic link.
   const granted = of.scope.grants("bind");
   if (type === "bind" && (granted.includes(source) || (readOnly && granted.includes(`${source}:ro`)))) return undefined;
@@ -231,6 +245,7 @@ export const mount: Rule<Mount> = ({ type, source, readOnly }, of) => {
 export const shortNameOf = ({ name, stack }: Pick<Subject, "name" | "stack">): string =>
   name.startsWith(`${stack}_`) ? name.slice(stack.length + 1) : name;
 
+export const PLAIN_DRIVERS: readonly string[] = ["overlay", "bridge"];
 const PINS = ["ipv4", "ipv6", "mac", "linkLocal"] as const;
 
 export const attachment: Rule<NetworkAttachmentConfig> = (config, of) => {
@@ -238,7 +253,10 @@ export const attachment: Rule<NetworkAttachmentConfig> = (config, of) => {
   const network = attempt(() => resolveNetwork(scope.state, config.target));
   const name = network ? objectName(network) : config.target;
   const driver = network?.spec?.driver;
-  if (driver === "none" || (network ? scope.hasStack(stackOf(network)) : scope.ownsName(name))) return undefined;
+  const isOwn = network ? scope.hasStack(stackOf(network)) : scope.ownsName(name);
+  // An admin may have put a network into the stack that leads to the LAN of the nodes.
+  const isPlain = !driver || PLAIN_DRIVERS.includes(driver) || scope.isGranted("setting", "network-options");
+  if (driver === "none" || (isOwn && isPlain)) return undefined;
   // No pattern should include the node's own network by accident.
   const isGranted = driver === "host" ? scope.grants("network").includes(name) : scope.isGranted("network", name);
   if (!isGranted) return needsGrant(scope, `use the network ${name}`, "network", name);
@@ -273,11 +291,13 @@ export const port: Rule<PortConfig> = ({ published, range, protocol: number }, {
   return needsGrant(scope, `publish the port ${text}`, "port", text);
 };
 
-/** A longer path would take requests from another stack. So a pattern does not include the hosts of others. */
+/** A longer path or a more exact host would take requests from another stack. So a pattern does not include the hosts of others. */
 const hasHost = (scope: Scope, host: string): boolean => {
   const granted = scope.grants("host");
   if (granted.includes(host)) return true;
-  const isFree = scope.state.servicesByHost(host).every((service) => scope.hasStack(stackOf(service)));
+  const isNew = scope.committed.servicesByHost(host).length === 0;
+  const serving = scope.committed.servicesByHost(isNew ? (wildcardOf(host) ?? host) : host);
+  const isFree = serving.every((service) => scope.hasStack(stackOf(service)));
   return isFree && granted.some((pattern) => matchesWildcard(pattern, host));
 };
 

@@ -1,7 +1,9 @@
 // The settings that a deployer may use. This is a list of what is allowed: a setting without a row is refused.
 // The rows are held against the baseline profile of Kubernetes' Pod Security Standards, see docs/design/access.md.
+
 import { type Issue, issueOf, type Problem } from "#base/errors.ts";
 import { ownValue } from "#base/own-value.ts";
+import type { NetworkSpec, ServiceSpec, SharedFileSpec } from "#proto/gen/types.ts";
 import type { SpecName } from "#proto/versions.ts";
 import { needsRole } from "./refusal.ts";
 import * as is from "./setting-rules.ts";
@@ -138,7 +140,7 @@ const SERVICE: Rows = {
 const NETWORK: Rows = {
   ...free("internal attachable ipv4 ipv6 policyDefault dockerSettings"),
   ...within("annotations", free("name labels")),
-  driver: is.oneOf(["overlay", "bridge"], "network-options"),
+  driver: is.oneOf(is.PLAIN_DRIVERS, "network-options"),
   options: is.networkOptions,
   // The subnet of a bridge becomes a route of the node, and policies recognise peers by their subnets.
   ipam: is.onlyWith("network-options"),
@@ -185,6 +187,8 @@ function* problemsOf(path: string, field: string, value: unknown, of: is.Subject
     yield* problemsOf(`${path}.${name}`, field === "" ? name : `${field}.${name}`, inner, of);
 }
 
+export type Spec = ServiceSpec | NetworkSpec | SharedFileSpec;
+
 /** What the user may not have in a spec. It may be one of a request, or a stored one. */
-export const settingIssues = (name: SpecName, spec: object, of: is.Subject): Issue[] =>
+export const settingIssues = (name: SpecName, spec: Spec, of: is.Subject): Issue[] =>
   [...problemsOf(name, "", spec, of)].map(([field, { reason, remedy }]) => issueOf(field, reason, remedy));

@@ -66,6 +66,7 @@ export class View {
       volumeOwners: all.volumeOwners.filter(({ volume }) => scope.ownsVolume(volume)),
       volumeUses: ofOwnVolumes(all.volumeUses),
       volumeStacks: ofOwnVolumes(all.volumeStacks),
+      volumesWithOptions: all.volumesWithOptions.filter((name) => scope.ownsVolume(name)),
       hostPorts: [],
       portErrors: [],
       proxy: all.proxy && { ...all.proxy, routeErrors: {} },

@@ -148,7 +148,9 @@ const SERVICE = kindsOf("service", [
     text: "The node with a volume of a service was removed, so the service starts without that data.",
     find: ({ before, after }) => {
       const lost = after?.lostData;
-      if (before === undefined || lost === undefined || sameData(lost, before.lostData)) return undefined;
+      // A restore of one of several volumes changes the record too.
+      const isKnown = lost?.at === before?.lostData?.at && lost?.node === before?.lostData?.node;
+      if (before === undefined || lost === undefined || isKnown) return undefined;
       return `volume ${lost.volumes.join(", ")} was on ${lost.node}`;
     },
   },

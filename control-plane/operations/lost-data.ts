@@ -6,6 +6,7 @@ import { volumesOfService, volumesOn } from "#control-plane/scheduler/volumes.ts
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { Node, Service, Task } from "#proto/gen/types.ts";
 import { isUnfinished } from "#proto/model/backup.ts";
+import { withLoss } from "#proto/model/lost-data.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { isGlobal } from "#proto/model/service.ts";
 import { byAge, hasEnded, isAssigned } from "#proto/model/task.ts";
@@ -51,8 +52,12 @@ export const giveUpVolumes = (tx: Tx, ctx: WriteContext, node: Node): string[] =
   for (const service of [...tx.all("service")]) {
     const lost = service.pendingDelete || isGlobal(service.spec) ? [] : lostBy(service);
     if (lost.length === 0) continue;
-    const slots = [...new Set([...(service.lostData?.slots ?? []), ...usersOf(service).map(({ slot }) => slot)])];
-    tx.put("service", { ...service, lostData: { node: name, volumes: lost, at: ctx.now, slots } });
+    const users = usersOf(service);
+    const losses = lost.flatMap((volume) => {
+      const owners = users.filter((task) => volumesOn(task).includes(volume));
+      return owners.length === 0 ? { volume, slot: 0 } : owners.map(({ slot }) => ({ volume, slot }));
+    });
+    tx.put("service", { ...service, lostData: withLoss(service.lostData, { node: name, at: ctx.now }, losses) });
     const copies = [...tx.all("node")].filter(({ description }) =>
       lost.some((volume) => description?.volumes.includes(volume)),
     );

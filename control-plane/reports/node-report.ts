@@ -349,6 +349,9 @@ export const acceptDescription = (given: NodeDescription): AcceptedDescription =
     volumes: read.list("volumes", given.volumes, MAX_REPORTED.volumes, (name) =>
       isVolumeName(name) ? name : undefined,
     ),
+    volumesWithOptions: read.list("volumesWithOptions", given.volumesWithOptions, MAX_REPORTED.volumes, (name) =>
+      isVolumeName(name) ? name : undefined,
+    ),
     volumeUses: read.map("volumeUses", given.volumeUses, 1_000, time),
     volumeStacks: read.map("volumeStacks", given.volumeStacks, MAX_REPORTED.volumes, (stack) => oneLine(stack, 64)),
     componentErrors: read.list("componentErrors", given.componentErrors, 50, (error) => oneLine(error, 512)),

@@ -7,6 +7,7 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import { usersOf } from "#control-plane/volume-moves/users.ts";
 import { type BackupPolicy, type BackupSeries, Node, type Service, Task, type VolumeOwner } from "#proto/gen/types.ts";
 import { seriesOf } from "#proto/model/backup.ts";
+import { isLostCopy } from "#proto/model/lost-data.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { isLive } from "#proto/model/task.ts";
 import { expandText, newBudget } from "#specs/templates.ts";
@@ -68,10 +69,8 @@ export const servicesWith = (tx: ReadTx, owned: Owned): Service[] =>
   );
 
 /** Whether this volume has taken the place of one that was on a removed node. */
-export const hasLost = (service: Service, owned: Owned): boolean => {
-  const { volumes = [], slots = [] } = service.lostData ?? {};
-  return volumes.includes(owned.volume) && (slots.length === 0 || slots.includes(taskFor(service, owned).slot));
-};
+export const hasLost = (service: Service, owned: Owned): boolean =>
+  isLostCopy(service.lostData, { volume: owned.volume, slot: taskFor(service, owned).slot });
 
 export type ServicePolicy = { readonly service: Service; readonly policy: BackupPolicy };
 

@@ -10,6 +10,7 @@ import { allCopies, type Copy, currentCopies, servicesWith, taskFor } from "#con
 import type { RestoreVolumeRequest } from "#proto/gen/control.ts";
 import { type BackupSnapshot, type Node, RestorePhase, VolumeRestore } from "#proto/gen/types.ts";
 import { isUnfinished, keptName, seriesOf, seriesText } from "#proto/model/backup.ts";
+import { withLoss } from "#proto/model/lost-data.ts";
 import { isReady } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { isGlobal } from "#proto/model/service.ts";
@@ -152,9 +153,8 @@ export const beginRestore = (
 const noteLoss = (tx: Tx, { now }: WriteContext, restore: VolumeRestore): void => {
   if (!restore.isRecovery || restore.snapshot === "") return;
   for (const service of servicesWith(tx, restore)) {
-    const volumes = [...new Set([...(service.lostData?.volumes ?? []), restore.volume])];
-    const slots = [...new Set([...(service.lostData?.slots ?? []), taskFor(service, restore).slot])];
-    tx.put("service", { ...service, lostData: { node: "a lost node", volumes, at: now, slots } });
+    const copy = { volume: restore.volume, slot: taskFor(service, restore).slot };
+    tx.put("service", { ...service, lostData: withLoss(service.lostData, { node: "a lost node", at: now }, [copy]) });
   }
 };
 

@@ -16,6 +16,7 @@ import { nextFailure } from "#control-plane/volume-backups/series.ts";
 import { RestorePhase, type Service, type Task, type VolumeRestore } from "#proto/gen/types.ts";
 import { isRestoreOver, isUnfinished } from "#proto/model/backup.ts";
 import { keepersOf } from "#proto/model/container-volumes.ts";
+import { withoutLoss } from "#proto/model/lost-data.ts";
 import { isLost, isReady, isSilent, isTakenForDead } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { isJob } from "#proto/model/service.ts";
@@ -87,14 +88,8 @@ export const withoutReplaced = (restore: VolumeRestore, isDone: (nodeId: string)
   return { ...restore, replacedNodeIds, phase };
 };
 
-/** The record can't say that one of several replicas has got back one of several volumes. It then stays whole. */
-const remainingLoss = (service: Service, restore: VolumeRestore): Service["lostData"] => {
-  const before = service.lostData!;
-  const volumes = before.volumes.filter((name) => name !== restore.volume);
-  const slots = before.slots.filter((slot) => slot !== taskFor(service, restore).slot);
-  if (slots.length === 0) return volumes.length === 0 ? undefined : { ...before, volumes };
-  return volumes.length === 0 ? { ...before, slots } : before;
-};
+const remainingLoss = (service: Service, restore: VolumeRestore): Service["lostData"] =>
+  withoutLoss(service.lostData!, { volume: restore.volume, slot: taskFor(service, restore).slot });
 
 /** The one write after which tasks get the restored volume. */
 export const switchToRestored = (tx: Tx, restore: VolumeRestore): VolumeRestore => {

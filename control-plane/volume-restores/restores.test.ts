@@ -1,5 +1,6 @@
 import { expect } from "chai";
-import { applyNodeSession } from "#control-plane/operations/nodes.ts";
+import { giveUpVolumes } from "#control-plane/operations/lost-data.ts";
+import { applyNodeSession, removeNode } from "#control-plane/operations/nodes.ts";
 import { savedCluster, using } from "#control-plane/volume-backups/testing/saved-cluster.ts";
 import { RestoreVolumeRequest } from "#proto/gen/control.ts";
 import { BackupSnapshot, NodeState, RestorePhase, ServiceMode } from "#proto/gen/types.ts";
@@ -164,10 +165,29 @@ describe("the restore of a volume", () => {
     stop("data/db.2");
     expect(c.nodesOf("db")).to.deep.equal(["n1"]);
     c.run((tx) =>
-      tx.put("service", { ...c.service("db"), lostData: { node: "n9", volumes: ["data"], at: 1, slots: [1, 2] } }),
+      tx.put("service", {
+        ...c.service("db"),
+        lostData: { node: "n9", volumes: ["data"], at: 1, slots: [1, 2], copies: [] },
+      }),
     );
     step("data/db.2", switchToRestored);
     expect(c.service("db").lostData.slots).to.deep.equal([1]);
+  });
+
+  it("ends the loss of each replica's own volume, after the removal of two nodes", () => {
+    c.create("kv", using(["kv{{.Task.Slot}}"], { replicas: 2 }));
+    c.settle();
+    const nodes = c.nodesOf("kv");
+    for (const [i, id] of nodes.entries()) c.report(id, { [`kv${i + 1}`]: `kv.${i + 1}` });
+    for (const ref of nodes)
+      c.run((tx) => giveUpVolumes(tx, c.ctx, removeNode(tx, c.ctx, { ref, force: true, members: [] })));
+    const left = [1, 2].map((slot) => {
+      const [name, { volumes }] = [`kv${slot}`, c.service("kv").lostData];
+      begin({ name, node: "n1" }, [snapshot("aaaa1111", name, "kv", slot)]);
+      finish(`${name}/kv.${slot}`, { data: "db.1", [name]: `kv.${slot}` });
+      return volumes;
+    });
+    expect([...left, c.service("kv").lostData]).to.deep.equal([["kv1", "kv2"], ["kv2"], undefined]);
   });
 });
 

@@ -43,7 +43,7 @@ export type SystemDescription = Omit<NodeDescription, "componentErrors">;
 
 export type DescribeNodeOptions = {
   readonly images: ImageStore;
-  readonly volumes: Pick<Volumes, "names" | "uses" | "owners" | "stacks">;
+  readonly volumes: Pick<Volumes, "names" | "uses" | "owners" | "traits">;
   readonly config: Pick<AgentConfig, "hostname" | "labels" | "genericResources" | "transitRange">;
   /** The pid of the first process of each container. */
   readonly containers: readonly number[];
@@ -87,7 +87,7 @@ export const describeNode = ({
     // Managers keep networks out of the default transit range by themselves.
     routes: hostRoutes(null, (ifname) => isOwnLink(host.inputs.view, ifname)).concat(config.transitRange ?? []),
     addresses: [...host.addresses()],
-    volumeStacks: volumes.stacks(volumeNames),
+    ...volumes.traits(volumeNames),
     volumeOwners: volumes.owners(volumeNames),
     capabilities: {
       ...capabilities,

@@ -16,6 +16,7 @@ export const limitLists = <T extends Omit<NodeDescription, "componentErrors">>(d
   ...description,
   images: firstOf(description.images.map((image) => ({ ...image, names: image.names.slice(0, MOST_NAMES) }))),
   volumes: firstOf(description.volumes),
+  volumesWithOptions: firstOf(description.volumesWithOptions ?? []),
   volumeUses: Object.fromEntries(firstOf(Object.entries(description.volumeUses))),
   volumeStacks: Object.fromEntries(firstOf(Object.entries(description.volumeStacks ?? {}))),
   ...(description.volumeOwners && { volumeOwners: firstOf(description.volumeOwners) }),

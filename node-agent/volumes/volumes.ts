@@ -43,7 +43,7 @@ import {
 import { type CreateVolumeRequest, Volume } from "#proto/gen/control.ts";
 import type { AgentRestoreRequest } from "#proto/gen/dispatcher.ts";
 import type { WatchVolumesResponse } from "#proto/gen/node.ts";
-import type { BackupSnapshot, Task, VolumeOwner } from "#proto/gen/types.ts";
+import type { BackupSnapshot, NodeDescription, Task, VolumeOwner } from "#proto/gen/types.ts";
 import { ownerName } from "#proto/model/backup.ts";
 import { ANONYMOUS_LABEL } from "#proto/model/container-volumes.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
@@ -69,8 +69,8 @@ export type Volumes = TaskVolumes & {
   uses(names: readonly string[]): Record<string, number>;
   /** The replicas whose data is in these volumes. */
   owners(names: readonly string[]): VolumeOwner[];
-  /** The stacks of those of the volumes that have the label of one. */
-  stacks(names: readonly string[]): Record<string, string>;
+  /** What decides which deployers may use these volumes. */
+  traits(names: readonly string[]): Pick<NodeDescription, "volumeStacks" | "volumesWithOptions">;
   /** Without the fields about this node. */
   list(options: { readonly size: boolean }): Promise<Volume[]>;
   /** Returns an existing volume, unless other options are requested. */
@@ -179,12 +179,14 @@ const createTransfers = (options: RestoreOptions & { runDir: string }): Pick<Vol
   };
 };
 
-const stacksOf = (dir: string, names: readonly string[]): Record<string, string> =>
-  Object.fromEntries(
-    readable(dir, names)
-      .map((name) => [name, attempt(() => readSpec(join(dir, name))?.labels[STACK_LABEL])])
-      .filter(([, stack]) => stack),
-  );
+const traitsOf = (dir: string, names: readonly string[]): ReturnType<Volumes["traits"]> => {
+  const specs = readable(dir, names).map((name) => ({ name, ...attempt(() => readSpec(join(dir, name))) }));
+  const stacks = specs.map(({ name, labels }) => [name, labels?.[STACK_LABEL]]);
+  return {
+    volumeStacks: Object.fromEntries(stacks.filter(([, stack]) => stack)),
+    volumesWithOptions: specs.flatMap(({ name, driverOpts = {} }) => (hasOptions(driverOpts) ? name : [])),
+  };
+};
 
 export const openVolumes = (options: TaskVolumesOptions): Volumes => {
   const { tasks, hasEnded, onChange, logger } = options;
@@ -254,7 +256,7 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
     watch: changes.watch,
     ...createTransfers({ dir, runDir: options.runDir, untilUnused, onChange: announce }),
     uses: (all) => Object.fromEntries(readable(dir, all).map((name) => [name, lastUse(join(dir, name))])),
-    stacks: (all) => stacksOf(dir, all),
+    traits: (all) => traitsOf(dir, all),
     owners: (all) =>
       readable(dir, all).flatMap((volume) => ownersOf(join(dir, volume)).map((owner) => ({ volume, ...owner }))),
     async list({ size }) {

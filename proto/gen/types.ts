@@ -411,6 +411,8 @@ export interface NodeDescription {
     | undefined;
   /** volume -> the stack in its labels */
   volumeStacks: { [key: string]: string };
+  /** their driver options also apply to mounts without any */
+  volumesWithOptions: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1348,6 +1350,15 @@ export interface LostData {
   at: number;
   /** the replicas that have lost them; empty: unknown */
   slots: number[];
+  /** empty in records of earlier versions: each of `slots` has lost each of `volumes` */
+  copies: LostCopy[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface LostCopy {
+  volume: string;
+  /** 0: unknown */
+  slot: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2691,6 +2702,7 @@ function createBaseNodeDescription(): NodeDescription {
     addresses: [],
     volumeOwners: [],
     volumeStacks: {},
+    volumesWithOptions: [],
   };
 }
 
@@ -2774,6 +2786,9 @@ export const NodeDescription: MessageFns<NodeDescription> = {
     globalThis.Object.entries(message.volumeStacks).forEach(([key, value]: [string, string]) => {
       NodeDescription_VolumeStacksEntry.encode({ key: key as any, value }, writer.uint32(234).fork()).join();
     });
+    for (const v of message.volumesWithOptions) {
+      writer.uint32(242).string(v!);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -3018,6 +3033,14 @@ export const NodeDescription: MessageFns<NodeDescription> = {
             }
             continue;
           }
+          case 30: {
+            if (tag !== 242) {
+              break;
+            }
+
+            message.volumesWithOptions.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3115,6 +3138,7 @@ export const NodeDescription: MessageFns<NodeDescription> = {
       },
       {},
     );
+    message.volumesWithOptions = object.volumesWithOptions?.map((e) => e) || [];
     return message;
   },
 };
@@ -12155,7 +12179,7 @@ export const Service: MessageFns<Service> = {
 };
 
 function createBaseLostData(): LostData {
-  return { node: "", volumes: [], at: 0, slots: [] };
+  return { node: "", volumes: [], at: 0, slots: [], copies: [] };
 }
 
 export const LostData: MessageFns<LostData> = {
@@ -12175,6 +12199,9 @@ export const LostData: MessageFns<LostData> = {
         writer.uint32(v);
       }
       writer.join();
+    }
+    for (const v of message.copies) {
+      LostCopy.encode(v!, writer.uint32(42).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -12242,6 +12269,14 @@ export const LostData: MessageFns<LostData> = {
 
             break;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.copies.push(LostCopy.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -12275,6 +12310,94 @@ export const LostData: MessageFns<LostData> = {
     message.volumes = object.volumes?.map((e) => e) || [];
     message.at = object.at ?? 0;
     message.slots = object.slots?.map((e) => e) || [];
+    message.copies = object.copies?.map((e) => LostCopy.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseLostCopy(): LostCopy {
+  return { volume: "", slot: 0 };
+}
+
+export const LostCopy: MessageFns<LostCopy> = {
+  encode(message: LostCopy, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.volume !== "") {
+      writer.uint32(10).string(message.volume);
+    }
+    if (message.slot !== 0) {
+      writer.uint32(16).uint32(message.slot);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LostCopy {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLostCopy();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.volume = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.slot = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<LostCopy>): LostCopy {
+    return LostCopy.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<LostCopy>): LostCopy {
+    const message = createBaseLostCopy();
+    message.volume = object.volume ?? "";
+    message.slot = object.slot ?? 0;
     return message;
   },
 };

@@ -229,7 +229,10 @@ networks: { ${SHARED} }`;
 
   it("are refused when they reach for a node or another stack", async () => {
     const create = "tsctl service create --name shop_x --label com.docker.stack.namespace=shop --network shop_default";
+    at(`volume create --opt type=none --opt o=bind --opt device=${dir} shop_host`);
+    await eventually("the node has reported the volume", 30_000, () => at("node inspect node1").includes("shop_host"));
     for (const [command, words] of [
+      [`${create} --mount src=shop_host,dst=/host localhost/busybox:1`, "--allow-volume shop_host"],
       ["tsctl exec billing_db.1 id", "--stack-add billing"],
       ["tsctl service logs billing_db", "--stack-add billing"],
       ["tsctl stack rm billing", "--stack-add billing"],

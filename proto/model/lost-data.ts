@@ -1,0 +1,35 @@
+// Which replicas of a service have lost which volumes.
+import type { LostCopy, LostData } from "#proto/gen/types.ts";
+
+const copiesOf = (lost: LostData | undefined): LostCopy[] => {
+  const { copies = [], volumes = [], slots = [] } = lost ?? {};
+  if (copies.length > 0) return copies;
+  return volumes.flatMap((volume) => (slots.length === 0 ? [0] : slots).map((slot) => ({ volume, slot })));
+};
+
+const covers = (known: LostCopy, { volume, slot }: LostCopy): boolean =>
+  known.volume === volume && (known.slot === 0 || known.slot === slot);
+
+type Origin = Pick<LostData, "node" | "at">;
+
+const recordOf = ({ node, at }: Origin, copies: LostCopy[]): LostData | undefined => {
+  const volumes = [...new Set(copies.map(({ volume }) => volume))];
+  const slots = [...new Set(copies.map(({ slot }) => slot))];
+  return copies.length === 0 ? undefined : { node, at, volumes, slots: slots.includes(0) ? [] : slots, copies };
+};
+
+export const isLostCopy = (lost: LostData | undefined, copy: LostCopy): boolean =>
+  copiesOf(lost).some((known) => covers(known, copy));
+
+export const withLoss = (
+  before: LostData | undefined,
+  origin: Origin,
+  copies: readonly LostCopy[],
+): LostData | undefined =>
+  recordOf(origin, [...copiesOf(before), ...copies.filter((copy) => !isLostCopy(before, copy))]);
+
+export const withoutLoss = (before: LostData, restored: LostCopy): LostData | undefined =>
+  recordOf(
+    before,
+    copiesOf(before).filter((known) => !covers(known, restored)),
+  );
