@@ -62,7 +62,12 @@ export const readToken = (text: string, field: string): string => {
   const token = text.trim();
   if (isUserToken(token)) return token;
   const reason = token === "" ? "it is empty" : "it is not the token of a user";
-  throw fieldError("invalid", field, reason, "Use what `tsctl user create` has printed. It begins with TSWUSR-");
+  throw fieldError(
+    "invalid",
+    field,
+    reason,
+    "Use the whole line that `tsctl user create` has printed. It begins with TSWUSR-",
+  );
 };
 
 type Variables = Readonly<Record<string, string | undefined>>;

@@ -217,6 +217,14 @@ describe("a deployer", () => {
     });
   });
 
+  it("is told a remedy that works", async () => {
+    const ports = [9000, 9001, 9002, 9004].map((published) => ({ published, target: 80 }));
+    expect(await refusal("deployStack", shop({}, { ports }))).to.include("--allow-port 9000-9002");
+    const files = [{ annotations: { name: "billing_password" }, secret: true, data: Buffer.from("x") }];
+    expect(await refusal("deployStack", { ...shop({}), files })).to.include("Choose another name");
+    expect(await refusal("removeVolume", { name: "billing_data" })).not.to.include("no stack");
+  });
+
   it("can't set a label that a policy of another stack trusts", async () => {
     const policy = { allowFrom: { rules: [{ peer: "label:role=payments" }] } };
     await cluster.deploy(stackOf("billing", [webOf("billing", {}, { task: { policy } })]));

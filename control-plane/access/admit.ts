@@ -21,7 +21,7 @@ import { objectName, STACK_LABEL, specName, stackOf } from "#proto/model/object-
 import { ANY_INGRESS } from "#proto/model/service.ts";
 import { isStandalone } from "#proto/model/task.ts";
 import type { GrantKind } from "#specs/grants.ts";
-import { needsGrant, needsRole, needsStack } from "./refusal.ts";
+import { needsGrant, needsRole, needsStack, needsVolume } from "./refusal.ts";
 import { Scope } from "./scope.ts";
 import { shortNameOf } from "./setting-rules.ts";
 import { type Spec, settingIssues } from "./settings.ts";
@@ -41,8 +41,8 @@ const nameProblem = (scope: Scope, kind: Kind, name: string, stack: string, exis
       remedy: `Use a stack file, or add --label ${STACK_LABEL}=${own}`,
     };
   if (!scope.hasStack(stack)) return needsStack(scope, `stack ${stack}`, stack);
-  if (existing !== undefined)
-    return scope.hasStack(stackOf(existing)) ? undefined : needsStack(scope, `${kind} ${name}`, stackOf(existing));
+  if (existing !== undefined && scope.hasStack(stackOf(existing))) return undefined;
+  if (existing !== undefined) return { ...needsStack(scope, `${kind} ${name}`, ""), remedy: "Choose another name" };
   if (scope.ownsName(name) || (kind !== "service" && scope.isGranted(kind, name))) return undefined;
   const what = `create the ${kind} ${name}, because that name does not belong to stack ${stack}`;
   if (kind !== "service") return needsGrant(scope, what, kind, name);
@@ -57,7 +57,7 @@ export const serviceIssues = (scope: Scope, spec: ServiceSpec, stack = labelOf(s
   const existing = scope.committed.serviceByName(name);
   return [
     ...asIssues("annotations.name", nameProblem(scope, "service", name, stack, existing)),
-    ...settingIssues("ServiceSpec", spec, { scope, name, stack, before: existing?.spec }),
+    ...settingIssues("ServiceSpec", spec, { scope, name, stack, before: existing?.spec, ports: spec.ports }),
   ];
 };
 
@@ -114,7 +114,7 @@ const ofOwned = <T extends Owned>(
 
 const ofVolume = (scope: Scope, { before, after }: Write<"backup" | "restore">): Issue[] => {
   const { volume } = (after ?? before)!;
-  return scope.ownsVolume(volume) ? [] : asIssues("volume", needsStack(scope, `volume ${volume}`, ""));
+  return scope.ownsVolume(volume) ? [] : asIssues("volume", needsVolume(scope, volume));
 };
 
 /** Deployers write no other tables. */

@@ -6,6 +6,7 @@ import type {
   FilesStart,
   KillContainerRequest,
   RestoreVolumeRequest,
+  RunInServiceRequest,
 } from "#proto/gen/control.ts";
 import type { BuildStart, RemoveImageRequest, TagImageRequest } from "#proto/gen/node.ts";
 import { withStart } from "#proto/rpc/inputs.ts";
@@ -44,6 +45,11 @@ const AUDITED: Readonly<Record<string, Audited>> = {
   startBackups: change(({ volumes }: { volumes: string[] }) => `back up ${volumes.join(", ") || "everything"}`),
   restoreVolume: change(({ name, snapshot, cancel }: RestoreVolumeRequest) =>
     cancel ? `cancel the restore of volume ${name}` : `restore volume ${name} from snapshot ${snapshot}`,
+  ),
+  // Further arguments may be passwords.
+  runInService: change(
+    ({ service, entrypoint, args }: RunInServiceRequest) =>
+      `run ${(entrypoint || args[0])?.split(/\s/, 1)[0] ?? "a container"} with the settings of ${service}`,
   ),
   killContainer: change(({ ref, signal }: KillContainerRequest) => `send ${signal || "SIGKILL"} to ${ref}`),
   loadImage: change(() => "load images"),

@@ -139,13 +139,32 @@ describe("users", () => {
     await cluster.call("admin", "node.login", { registry: "https://bob:hunter2@registry.example" });
     const own = await events("admin", "type", "user");
     expect(
-      own.filter(({ action }) => action !== "create").map(({ action, reason }) => `${action} ${reason}`),
+      own
+        .filter(({ action, reason }) => action !== "create" && !reason.startsWith("failed"))
+        .map(({ action, reason }) => `${action} ${reason}`),
     ).to.deep.equal([
       "change create volume shop_new",
       "refuse RemoveVolume: volume: volume billing_data is not in the stacks of user ci",
       "change send SIGKILL to shop_web.1",
       "change log in to registry.example",
     ]);
+  });
+
+  it("leave an event for `service run`, and a second one for a change that fails", async () => {
+    await codeOf("ci", "runInService", { service: "shop_web", args: ["psql", "hunter2"] });
+    await codeOf("ci", "restoreVolume", { name: "shop_data", snapshot: "0123abcd" });
+    const reasons = (await events("admin", "user", "ci")).flatMap(({ type, reason }) =>
+      type === "user" ? reason : [],
+    );
+    expect(reasons).to.include("run psql with the settings of shop_web");
+    expect(reasons.at(-1)).to.include("failed to restore volume shop_data from snapshot 0123abcd: ");
+  });
+
+  it("get a secret of the cluster's settings only with a warning", async () => {
+    const backup = { repository: "/backups", secret: "restic", schedule: "" };
+    await cluster.write((tx) => tx.put("cluster", { ...tx.cluster(), spec: { ...tx.cluster().spec, backup } }));
+    const { warnings } = await cluster.grant("secret res*", "secret other");
+    expect(warnings.map((text) => text.includes("all backups"))).to.deep.equal([true]);
   });
 
   it("lose their token with the CA that it names, whatever their client checks", async () => {

@@ -13,7 +13,7 @@ import type { MethodDefinition, RpcDefinition } from "#proto/rpc/definition.ts";
 import type { Handlers, RpcContext, UserAccess, UserClaim } from "#proto/rpc/server.ts";
 import { admitWrites } from "./admit.ts";
 import type { Audit } from "./audit.ts";
-import { eventOfCall, isRefusalRecorded } from "./audited-calls.ts";
+import { type CallEvent, eventOfCall, isRefusalRecorded } from "./audited-calls.ts";
 import { createAuthenticator, followUser, presentUser, type TokenCheck, userOfToken } from "./authenticate.ts";
 import { needsGrant, needsRole, refusal } from "./refusal.ts";
 import type { Asking, Rows } from "./rules.ts";
@@ -88,14 +88,35 @@ const checkRole = (row: AnyRow | undefined, user: User, method: MethodDefinition
   if (!hasRole(user, role)) throw refusal("user", needsRole({ name }, `call ${method.name}`, role));
 };
 
-/** A handler that first waits for `step`. */
-const after = (step: () => Promise<void>, handler: Handler, { responseStream }: MethodDefinition): Handler =>
-  responseStream
-    ? async function* (request, context) {
-        await step();
-        yield* handler(request, context) as AsyncIterable<unknown>;
-      }
-    : (request, context) => step().then(() => handler(request, context));
+const REJECTIONS: readonly TswarmError["code"][] = ["invalid", "not_found", "conflict", "name_conflict", "unsupported"];
+
+/** A handler that first stores its event. The event of a change would pass for its success, so a failure gets another one. */
+const audited = (
+  note: (action: string, reason: string) => Promise<void>,
+  { action, reason }: CallEvent,
+  handler: Handler,
+  { responseStream }: MethodDefinition,
+): Handler => {
+  const fail = async (error: unknown): Promise<never> => {
+    const { code } = TswarmError.from(error);
+    // Other failures may have been applied, or have an event of their own.
+    if (action === "change" && REJECTIONS.includes(code)) await note(action, `failed to ${reason}: ${code}`);
+    throw error;
+  };
+  if (!responseStream)
+    return (request, context) =>
+      note(action, reason)
+        .then(() => handler(request, context))
+        .catch(fail);
+  return async function* (request, context) {
+    await note(action, reason);
+    try {
+      yield* handler(request, context) as AsyncIterable<unknown>;
+    } catch (error) {
+      await fail(error);
+    }
+  };
+};
 
 /** Returns a function that makes the `UserAccess` of a service. All services share the limits of a user. */
 export const createGate = ({ replicated, clock, audit, connections }: GateOptions) => {
@@ -137,7 +158,7 @@ export const createGate = ({ replicated, clock, audit, connections }: GateOption
         await inTurn(method.requestStream ? {} : request, { party: `user ${userName(user)}`, signal: call.signal });
       const [input, event] = await eventOfCall(name, request);
       const plain = (handlers as Readonly<Record<string, Handler>>)[name]!;
-      const handler = event ? after(() => audit.note(call, user, event.action, event.reason), plain, method) : plain;
+      const handler = event ? audited((...what) => audit.note(call, user, ...what), event, plain, method) : plain;
       if (hasRole(user, "admin")) return () => handler(input, call);
       const [, limit] = row as Exclude<AnyRow, string>;
       const views = renewedViews(state, clock, user, !isDeployer && claim.viewer === undefined);

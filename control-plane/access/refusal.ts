@@ -22,6 +22,11 @@ export const needsStack = (scope: Named, what: string, stack: string): Problem =
     stack === "" ? "Only admins can use what belongs to no stack" : byAdmin(scope, `--stack-add ${shellWord(stack)}`),
 });
 
+export const needsVolume = (scope: Named, volume: string): Problem => ({
+  ...needsStack(scope, `volume ${volume}`, ""),
+  remedy: "Ask an admin. The names of a stack's own volumes begin with that of the stack and _",
+});
+
 export const needsRole = ({ name }: Named, what: string, role: Role = "admin"): Problem => ({
   reason: `user ${name} may not ${what}`,
   remedy: `That needs the role ${role}`,

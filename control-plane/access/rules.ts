@@ -7,7 +7,7 @@ import { objectName, stackOf } from "#proto/model/object-names.ts";
 import type { Role } from "#proto/model/user.ts";
 import type { RpcDefinition } from "#proto/rpc/definition.ts";
 import type { Handlers } from "#proto/rpc/server.ts";
-import { needsStack, refusal } from "./refusal.ts";
+import { needsStack, needsVolume, refusal } from "./refusal.ts";
 import type { Scope } from "./scope.ts";
 import type { View } from "./view.ts";
 
@@ -70,5 +70,5 @@ export const requireStack = ({ scope }: Asking, stack: string): void => {
 };
 
 export const requireVolume = ({ scope }: Asking, name: string): void => {
-  if (name.includes("*") || !scope.ownsVolume(name)) throw refusal("volume", needsStack(scope, `volume ${name}`, ""));
+  if (name.includes("*") || !scope.ownsVolume(name)) throw refusal("volume", needsVolume(scope, name));
 };

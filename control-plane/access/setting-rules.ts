@@ -25,7 +25,7 @@ import { objectName, STACK_LABEL, stackOf } from "#proto/model/object-names.ts";
 import { DEFAULT_CAPABILITIES } from "#specs/container/capabilities.ts";
 import { plainCapability } from "#specs/container/container.ts";
 import { parsePortGrant, RANDOM_PORTS, SETTING_GRANTS, type SettingGrant } from "#specs/grants.ts";
-import { needsGrant, needsRole, needsStack } from "./refusal.ts";
+import { needsGrant, needsRole, needsStack, needsVolume } from "./refusal.ts";
 import type { Scope } from "./scope.ts";
 
 /** The object whose settings are checked. */
@@ -35,6 +35,8 @@ export type Subject = {
   readonly stack: string;
   /** The stored spec of a service. */
   readonly before?: ServiceSpec | undefined;
+  /** All that the service wants. */
+  readonly ports?: readonly PortConfig[];
 };
 
 /** `field` follows that of the setting, such as ".source". */
@@ -212,9 +214,7 @@ const volumeProblem = (source: string, { scope, name }: Subject, mayBeGranted: b
       remedy: "Use only plain fields such as {{.Task.Slot}} and {{.Node.Hostname}}",
     };
   if (scope.ownsVolume(pattern) || (mayBeGranted && scope.isGranted("volume", pattern))) return undefined;
-  return mayBeGranted
-    ? needsGrant(scope, `use the volume ${source}`, "volume", pattern)
-    : needsStack(scope, `volume ${source}`, "");
+  return mayBeGranted ? needsGrant(scope, `use the volume ${source}`, "volume", pattern) : needsVolume(scope, source);
 };
 
 /** A node also applies the options of a volume to mounts without any, and these options can name its own files. */
@@ -277,7 +277,7 @@ export const attachment: Rule<NetworkAttachmentConfig> = (config, of) => {
 
 const PROTOCOLS: Partial<Record<PortProtocol, string>> = { [PortProtocol.UDP]: "udp", [PortProtocol.SCTP]: "sctp" };
 
-export const port: Rule<PortConfig> = ({ published, range, protocol: number }, { scope }) => {
+export const port: Rule<PortConfig> = ({ published, range, protocol: number }, { scope, ports = [] }) => {
   const { first, last } = published === 0 && range ? range : { first: published, last: published };
   const granted = scope.grants("port");
   if (first === 0)
@@ -287,7 +287,11 @@ export const port: Rule<PortConfig> = ({ published, range, protocol: number }, {
   const protocol = PROTOCOLS[number] ?? "tcp";
   const ranges = granted.flatMap((text) => parsePortGrant(text) ?? []);
   if (ranges.some((one) => one.protocol === protocol && one.first <= first && last <= one.last)) return undefined;
-  const text = `${first === last ? first : `${first}-${last}`}${protocol === "tcp" ? "" : `/${protocol}`}`;
+  // A range in a stack file arrives as single ports, and gets one message.
+  const wanted = new Set(ports.flatMap((other) => (other.protocol === number ? other.published : [])));
+  let end = last;
+  while (wanted.has(end + 1)) end++;
+  const text = `${first === end ? first : `${first}-${end}`}${protocol === "tcp" ? "" : `/${protocol}`}`;
   return needsGrant(scope, `publish the port ${text}`, "port", text);
 };
 

@@ -9,7 +9,11 @@ import { listSome } from "./list-some.ts";
 /** These only count inside of the container's own namespaces and limits. */
 const MILD_CAPABILITIES = ["NET_ADMIN", "IPC_LOCK", "NET_BROADCAST"];
 
-const riskOf = ({ kind, value }: Grant): string | undefined => {
+const riskOf = (state: ReadTx, { kind, value }: Grant): string | undefined => {
+  const { backup, acme } = state.cluster()?.spec ?? {};
+  const covers = (secret = ""): boolean => kind === "secret" && secret !== "" && matchesWildcard(value, secret);
+  if (covers(backup?.secret)) return "lets the user read all backups, which can have the keys of the cluster";
+  if (covers(acme?.dnsSecret)) return "gives the user the credentials of the DNS provider";
   if (kind === "setting" || (kind === "cap" && !MILD_CAPABILITIES.includes(value)))
     return "may give the user power over nodes and other stacks";
   if (kind === "bind") return "gives the user the rights of the node's root on these files and sockets";
@@ -23,5 +27,9 @@ export const userWarnings = (state: ReadTx, stacks: UserSpec["stacks"], grants: 
     const covered = pattern.includes("*") ? existing.filter((stack) => matchesWildcard(pattern, stack)) : [];
     return covered.length === 0 ? [] : `${pattern} includes the existing stacks ${listSome(covered)}`;
   });
-  return [...ofPatterns, ...grants.flatMap((grant) => (riskOf(grant) ? `${grantFlag(grant)} ${riskOf(grant)}` : []))];
+  const ofGrants = grants.flatMap((grant) => {
+    const risk = riskOf(state, grant);
+    return risk === undefined ? [] : `${grantFlag(grant)} ${risk}`;
+  });
+  return [...ofPatterns, ...ofGrants];
 };

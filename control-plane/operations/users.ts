@@ -79,7 +79,13 @@ const checkedSpec = ({ name, role, ...given }: UserSpec, lifetimeMs: number): Us
   issues.checkEach(stacks, (stack) => STACK_PATTERN.test(stack), "--stack", "the name of a stack", stackRemedy);
   checkGrants(issues, grants);
   if (role === "deployer") issues.check(stacks.length > 0, "--stack", "a deployer needs a stack", "Name at least one");
-  else issues.check(grants.length === 0, "--role", "only deployers have grants", "Leave them out, or remove them");
+  else
+    issues.check(
+      grants.length === 0,
+      "--role",
+      "only deployers have grants",
+      "Leave them out. Remove those that `tsctl user inspect` shows with flags such as --allow-port-rm",
+    );
   if (role === "admin") issues.check(stacks.length === 0, "--stack", "an admin has all stacks", "Use a deployer");
   for (const [what, { length }] of [["stacks", stacks] as const, ["grants", grants] as const])
     issues.check(length <= USER_LIMITS[what], what, `there are ${length}`, `Use at most ${USER_LIMITS[what]}`);

@@ -96,3 +96,11 @@ describe("record of a job with a schedule", () => {
     expect(all).to.deep.equal([false, true, false, true]);
   });
 });
+
+describe("the record of an unhealthy task", () => {
+  it("dates from its first failed check, and not from its start", () => {
+    const health = { state: HealthState.HEALTH_UNHEALTHY, failingSince: 9_000 };
+    const task = Task.fromPartial({ status: { state: TaskState.TASK_RUNNING, at: 1_000, health } });
+    expect(taskRecord(task)).to.include({ state: "unhealthy", since: 9_000 });
+  });
+});

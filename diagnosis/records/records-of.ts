@@ -296,7 +296,7 @@ export const taskRecord = (task: Task) => {
       task.attachments.map(({ networkId, ipv4, ipv6 }) => [networkId, (ipv4 || ipv6).split("/")[0]!]),
     ),
     /** ms; last change of the state */
-    since: statusTime(task),
+    since: (shownState(task) === "unhealthy" && task.status?.health?.failingSince) || statusTime(task),
     /** ms */
     createdAt: task.meta?.createdAt ?? 0,
     /** ms; the restart policy delays the task until then */

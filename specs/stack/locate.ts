@@ -74,6 +74,8 @@ const below = (value: Value, path: string): Value => {
 
 const inService = ({ at, lists }: StackService, field: string): Value => {
   const [, list = "", index, rest = ""] = /^([^[]*)\[(\d+)\]\.?(.*)$/.exec(field) ?? [];
+  // A service gets these from the volumes that it mounts.
+  if (list === "backups") return below(at, "volumes");
   const items = lists.get(list);
   if (items === undefined) {
     const path = translate(field, SERVICE_KEYS);
