@@ -394,6 +394,19 @@ describe("leader loop", () => {
     expect(created("new")).to.be.greaterThan(0);
   });
 
+  it("creates no more tasks for a service that was removed in the meantime, because its networks may be gone", async () => {
+    const { clock, proposed, loop, write, deploy } = setup(50);
+    loop.start();
+    deploy(250, { container: { image: "localhost/app:1", env: { value: "old".repeat(3_000) } } });
+    await clock.pass(60);
+    write((tx) => tx.put("service", { ...tx.get("service", "web"), pendingDelete: true }));
+    await clock.pass(1_000);
+    const created = proposed
+      .flatMap(({ changes }) => changes)
+      .filter(({ table, ifVersion }) => table === "task" && ifVersion === 0);
+    expect(created.length).to.be.within(1, 249);
+  });
+
   it("skips a service that makes it fail, and continues with the others", async () => {
     const { state, clock, loop, write, deploy } = setup();
     const running = (id: string) => state.tasksOfService(id).filter((task) => task.nodeId !== "").length;

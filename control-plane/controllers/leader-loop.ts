@@ -147,7 +147,7 @@ export const createLeaderLoop = ({ replicated, prefetch, clock, logger }: Leader
       for (const command of commands) {
         await replicated.notAlone();
         if (started !== generation) return;
-        // The other commands took a while, and the user has updated a service in the meantime.
+        // The other commands took a while, and the user has updated or removed a service in the meantime.
         if (!isCurrent(command, decidedFor)) {
           conflict = true;
           continue;
@@ -186,12 +186,18 @@ export const createLeaderLoop = ({ replicated, prefetch, clock, logger }: Leader
     }
   };
 
+  /** A service that is being removed has none, because it no longer keeps its networks from being removed. */
+  const versionOf = (id: string): number | undefined => {
+    const service = state.get("service", id);
+    return service?.pendingDelete ? undefined : service?.specVersion;
+  };
+
   /** The spec versions of the services to which the tasks in these commands belong. */
   const specVersions = (commands: readonly Command[]): Map<string, number | undefined> =>
-    new Map(commands.flatMap(servicesOf).map((id) => [id, state.get("service", id)?.specVersion]));
+    new Map(commands.flatMap(servicesOf).map((id) => [id, versionOf(id)]));
 
   const isCurrent = (command: Command, versions: ReadonlyMap<string, number | undefined>): boolean =>
-    servicesOf(command).every((id) => state.get("service", id)?.specVersion === versions.get(id));
+    servicesOf(command).every((id) => versionOf(id) === versions.get(id));
 
   /** Runs the controllers over one transaction. Only `propose` makes their writes effective. */
   const decide = (ctx: WriteContext, { dirty, tasks, capacityChanged }: Work): Command[] => {
