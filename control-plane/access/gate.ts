@@ -37,7 +37,7 @@ const limitsFor = (state: State, clock: Clock, scope: Scope): Limits => ({
   // The rights of the moment count, because a request may have waited for a registry.
   admit(tx) {
     const user = presentUser(tx, scope.user.token!.credential, clock.now());
-    if (!hasRole(user, "deployer")) throw refusal("user", needsRole(scope, "change anything", "deployer"));
+    if (!hasRole(user, "deployer")) throw refusal("user", needsRole({ user }, "change anything", "deployer"));
     admitWrites(tx, state, user);
   },
   images: {
@@ -81,11 +81,10 @@ const countCalls = (): ((user: User, over: AbortSignal) => void) => {
 };
 
 const checkRole = (row: AnyRow | undefined, user: User, method: MethodDefinition): void => {
-  const name = userName(user);
   if (row === undefined || row === "manager")
     throw fieldError("forbidden", "token", `no user may call ${method.name}`, "Run the command as root on the node");
   const role = row === "admin" ? row : row[0];
-  if (!hasRole(user, role)) throw refusal("user", needsRole({ name }, `call ${method.name}`, role));
+  if (!hasRole(user, role)) throw refusal("user", needsRole({ user }, `call ${method.name}`, role));
 };
 
 const REJECTIONS: readonly TswarmError["code"][] = ["invalid", "not_found", "conflict", "name_conflict", "unsupported"];
@@ -150,7 +149,7 @@ export const createGate = ({ replicated, clock, audit, connections }: GateOption
       if (needsLeader(name)) await barrier();
       const [caller, signedIn] = usersOf(claim) as [User, User?];
       if (signedIn && !hasRole(caller, "admin"))
-        throw refusal("user", needsRole({ name: userName(caller) }, "serve the dashboard to others"));
+        throw refusal("user", needsRole({ user: caller }, "serve the dashboard to others"));
       const user = claim.viewer === undefined ? caller : asViewer(signedIn ?? caller);
       checkRole(row, user, method);
       const isDeployer = user.spec!.role === "deployer";

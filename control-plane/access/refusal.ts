@@ -1,7 +1,7 @@
 // The words in which a user is refused. A refusal says what an admin would have to give.
 import { fieldError, type Problem, type TswarmError } from "#base/errors.ts";
 import { shellWord } from "#base/text/shell-word.ts";
-import type { Role } from "#proto/model/user.ts";
+import { type Role, userName } from "#proto/model/user.ts";
 import { type GrantKind, grantFlag } from "#specs/grants.ts";
 import type { Scope } from "./scope.ts";
 
@@ -27,9 +27,9 @@ export const needsVolume = (scope: Named, volume: string): Problem => ({
   remedy: "Ask an admin. The names of a stack's own volumes begin with that of the stack and _",
 });
 
-export const needsRole = ({ name }: Named, what: string, role: Role = "admin"): Problem => ({
-  reason: `user ${name} may not ${what}`,
-  remedy: `That needs the role ${role}`,
+export const needsRole = ({ user }: Pick<Scope, "user">, what: string, role: Role = "admin"): Problem => ({
+  reason: `user ${userName(user)} may not ${what}`,
+  remedy: `That needs the role ${role} instead of ${user.spec!.role}`,
 });
 
 export const refusal = (field: string, { reason, remedy }: Problem): TswarmError =>
