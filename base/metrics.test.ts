@@ -10,6 +10,21 @@ describe("metrics", () => {
     app_duration_seconds: { type: "histogram", help: "Durations." },
   } as const satisfies MetricDefinitions;
 
+  it("can be histograms with a label", () => {
+    const durations = createHistogram([1]);
+    durations.add(2);
+    const text = formatMetrics(
+      { d: { type: "histogram", label: "of", help: "D." } },
+      { d: { web: durations.counts() } },
+    );
+    expect(text.trim().split("\n").slice(2)).to.deep.equal([
+      'd_bucket{of="web",le="1"} 0',
+      'd_bucket{of="web",le="+Inf"} 1',
+      'd_sum{of="web"} 2',
+      'd_count{of="web"} 1',
+    ]);
+  });
+
   it("have the text format of Prometheus", () => {
     const durations = createHistogram([0.1, 1]);
     for (const seconds of [0.1, 0.25, 5, 0]) durations.add(seconds);

@@ -11,11 +11,10 @@ export type MetricDefinition = {
 };
 export type MetricDefinitions = Readonly<Record<string, MetricDefinition>>;
 
-type ValueOf<D extends MetricDefinition> = D extends { readonly type: "histogram" }
-  ? HistogramCounts
-  : D extends { readonly label: string }
-    ? Readonly<Record<string, number>>
-    : number;
+type Single<D extends MetricDefinition> = D extends { readonly type: "histogram" } ? HistogramCounts : number;
+type ValueOf<D extends MetricDefinition> = D extends { readonly label: string }
+  ? Readonly<Record<string, Single<D>>>
+  : Single<D>;
 
 /** The value of each metric. Undefined: the metric does not apply at present, and is left out. */
 export type MetricValues<D extends MetricDefinitions> = { readonly [Name in keyof D]: ValueOf<D[Name]> | undefined };
@@ -32,17 +31,22 @@ export const toOpenMetrics = (text: string): string =>
 const escapeLabel = (text: string): string =>
   text.replaceAll("\\", "\\\\").replaceAll('"', '\\"').replaceAll("\n", "\\n");
 
-const histogramLines = (name: string, { limits, counts, sum }: HistogramCounts): string[] => {
+/** @param labels each as name="value" */
+const seriesLines = (name: string, labels: readonly string[], value: number | HistogramCounts): string[] => {
+  const own = labels.length === 0 ? "" : `{${labels}}`;
+  if (typeof value === "number") return [`${name}${own} ${value}`];
+  const { limits, counts, sum } = value;
   let total = 0;
-  const buckets = counts.map((count, i) => `${name}_bucket{le="${limits[i] ?? "+Inf"}"} ${(total += count)}`);
-  return [...buckets, `${name}_sum ${sum}`, `${name}_count ${total}`];
+  const buckets = counts.map(
+    (count, i) => `${name}_bucket{${[...labels, `le="${limits[i] ?? "+Inf"}"`]}} ${(total += count)}`,
+  );
+  return [...buckets, `${name}_sum${own} ${sum}`, `${name}_count${own} ${total}`];
 };
 
-const linesOf = (name: string, { label }: MetricDefinition, value: ValueOf<MetricDefinition>): string[] => {
-  if (typeof value === "number") return [`${name} ${value}`];
-  if (label === undefined) return histogramLines(name, value as HistogramCounts);
-  return Object.entries(value).map(([key, count]) => `${name}{${label}="${escapeLabel(key)}"} ${count}`);
-};
+const linesOf = (name: string, { label }: MetricDefinition, value: ValueOf<MetricDefinition>): string[] =>
+  label === undefined
+    ? seriesLines(name, [], value)
+    : Object.entries(value).flatMap(([key, each]) => seriesLines(name, [`${label}="${escapeLabel(key)}"`], each));
 
 export const formatMetrics = <D extends MetricDefinitions>(definitions: D, values: MetricValues<D>): string =>
   Object.entries(definitions)
