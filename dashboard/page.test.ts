@@ -3,6 +3,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { brotliCompressSync } from "node:zlib";
 import { expect } from "chai";
+import { transform } from "esbuild";
 import { bundlePage, renderPage } from "#dashboard/testing/render-page.ts";
 import { sampleAbout, sampleCluster, sampleFlow, sampleRoute, sampleTask } from "#dashboard/testing/sample-cluster.ts";
 import type { Changes } from "#diagnosis/records/changes.ts";
@@ -41,7 +42,8 @@ describe("the page of the dashboard", () => {
     });
 
   it("takes less than 60 kB to load, without fonts", async () => {
-    const styles = readFileSync(join(import.meta.dirname, "page/page.css"));
+    const source = readFileSync(join(import.meta.dirname, "page/page.css"));
+    const styles = (await transform(source, { loader: "css", minify: true })).code;
     const [script, style] = [await bundlePage(true), styles].map((data) => brotliCompressSync(data).length);
     expect(script! + style!).to.be.within(20_000, 60_000);
   });

@@ -144,6 +144,7 @@ const startNetwork = ({ config, logger, supervisor, descriptionChanges, membersh
   const network = startNetworkParts({
     runDir,
     proxyDir: join(sharedFilesDir(runDir), "proxy"),
+    hostname: config.hostname,
     logger,
     supervisor,
     pidOf: table.pidOf,
@@ -303,6 +304,14 @@ const prepareStreams = (
     tracer,
     meter,
     flowMeter,
+    load: {
+      view: kept.current,
+      meter,
+      proxy: network.proxy,
+      namespaceOf: network.networking.namespaceOf,
+      clock: realClock,
+    },
+    requests: network.requests,
     disk: { images, builder, volumes, containers, tasksDir, neededByServices },
     supplyImage,
     describe: descriptionChanges.publish,

@@ -26,6 +26,7 @@ import { Issues } from "./issues.ts";
 import { checkName } from "./names.ts";
 import { valueAt } from "./settings/spec-path.ts";
 import { SETTINGS } from "./settings/table.ts";
+import { trafficDefaults } from "./settings/traffic.ts";
 import { checkTemplates } from "./templates.ts";
 
 /** Docker's default (swarmkit api/defaults/service.go). */
@@ -64,6 +65,7 @@ export const withDefaults = (spec: ServiceSpec): ServiceSpec => {
     ports: spec.ports.map(givenPort).map(portDefaults),
     routes: spec.routes.map(routeDefaults),
     backups: policiesInUse(spec),
+    ...trafficDefaults(spec),
     ...((spec.loadBalancing === "random" || spec.loadBalancing === "") && { loadBalancing: undefined }),
     schedule: spec.schedule && isNoSchedule(spec.schedule) ? undefined : spec.schedule,
     task: {
@@ -106,14 +108,16 @@ const checkReservations = (
 };
 
 /** Each task has a copy of its spec, and one with expanded templates, in the log and in the snapshots of all managers. */
-const checkSizeOfTasks = (issues: Issues, { replicas, task }: ServiceSpec, expanded: ContainerSpec): void => {
+const checkSizeOfTasks = (issues: Issues, spec: ServiceSpec, expanded: ContainerSpec): void => {
+  const { task, autoscale } = spec;
+  const replicas = autoscale?.max ?? spec.replicas;
   if (replicas <= 1) return;
   const expandedBytes = expanded === task!.container ? 0 : ContainerSpec.encode(expanded).finish().length;
   const bytes = TaskSpec.encode(task!).finish().length + expandedBytes;
   const most = Math.floor(MAX_TASKS_BYTES / bytes);
   issues.check(
     replicas <= most,
-    "replicas",
+    autoscale ? "autoscale.max" : "replicas",
     `${replicas} tasks with ${bytes} bytes of settings each are too large for the managers`,
     `Use at most ${most}, or move large values into a config`,
   );

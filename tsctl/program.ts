@@ -102,12 +102,15 @@ import { policySuggest } from "#tsctl/policy/suggest.ts";
 import { portForward } from "#tsctl/port-forward.ts";
 import { rootCommand } from "#tsctl/root-command.ts";
 import { routeCa } from "#tsctl/route/ca.ts";
+import { routeLogs } from "#tsctl/route/logs.ts";
 import { routeLs } from "#tsctl/route/ls.ts";
 import { routeRenew } from "#tsctl/route/renew.ts";
+import { routeStats } from "#tsctl/route/stats.ts";
 import { serviceCreate } from "#tsctl/service/create.ts";
 import { serviceInspect } from "#tsctl/service/inspect.ts";
 import { serviceLogs } from "#tsctl/service/logs.ts";
 import { serviceLs } from "#tsctl/service/ls.ts";
+import { servicePromote } from "#tsctl/service/promote.ts";
 import { servicePs } from "#tsctl/service/ps.ts";
 import { serviceRm } from "#tsctl/service/rm.ts";
 import { serviceRollback } from "#tsctl/service/rollback.ts";
@@ -187,6 +190,7 @@ export const NOUNS: readonly Noun[] = [
       serviceScale,
       serviceUpdate,
       serviceRollback,
+      servicePromote,
       serviceWait,
       serviceRm,
     ],
@@ -261,9 +265,9 @@ export const NOUNS: readonly Noun[] = [
   },
   {
     name: "route",
-    text: "Show the HTTP routes of services, and their certificates",
+    text: "Show the HTTP routes of services, with their requests and certificates",
     group: "Networks and images:",
-    verbs: [routeLs, routeCa, routeRenew],
+    verbs: [routeLs, routeLogs, routeStats, routeCa, routeRenew],
   },
   {
     name: "policy",

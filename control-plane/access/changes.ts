@@ -61,6 +61,7 @@ export const SERVICES = {
     if (request.spec && !request.rollback) refuseIssues("The service", serviceIssues(asking.scope, request.spec));
     return next({ ...request, id });
   },
+  promoteService: async (request, next, asking) => next({ ...request, id: ownService(asking, request.id).id }),
   removeService: async ({ ref }, next, asking) =>
     next({ ref: idToRemove(asking, "service", ref, (state) => resolveService(state, ref)) }),
   runInService: async (request, next, asking) => next({ ...request, service: ownService(asking, request.service).id }),

@@ -218,6 +218,7 @@ describe("users", () => {
           "accepted",
         ]);
       }
+      expect(await codeOf("viewer", "requestLogs", { withQuery: true })).to.equal("forbidden");
       expect((await cluster.call("viewer", "getFile", { ref: "shop_settings" })).file.spec.data).to.have.length(0);
     });
 

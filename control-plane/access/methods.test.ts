@@ -49,6 +49,7 @@ const requestsAbout = (stack, state) => {
     removeStack: { name: stack },
     createService: { spec: webOf(stack, {}, { annotations }) },
     updateService: { id: service.id, version: service.meta.version, spec: { ...service.spec, replicas: 2 } },
+    promoteService: { id: service.id },
     removeService: { ref: `${stack}_web` },
     runInService: { service: `${stack}_web`, args: ["sh"] },
     createNetwork: { spec: { annotations, driver: "overlay", ipv4: true } },
@@ -76,7 +77,7 @@ const requestsAbout = (stack, state) => {
 };
 
 /** Of these, the answer must show the stack. For the others it is enough that they are not refused. */
-const LISTS = /\.(list(?!Snapshots|Users)\w+|getNode|watch|events|stats|flows|doctor)$/;
+const LISTS = /\.(list(?!Snapshots|Users)\w+|getNode|watch|events|stats|flows|doctor|requestLogs|getRouteStats)$/;
 const isList = (method) => method === "quorum.status" || (method.startsWith("control.") && LISTS.test(method));
 
 const withMore = async () => {

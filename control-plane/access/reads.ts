@@ -103,6 +103,10 @@ export const OBJECTS = {
     };
   },
   listFaults: async (request, next, { view }) => ({ faults: (await next(request)).faults.filter(view.hasFault) }),
+  async getRouteStats(request, next, { view }) {
+    const { routes, warnings } = await next(request);
+    return { routes: routes.filter(({ serviceId }) => view.hasEnd(serviceId)), warnings };
+  },
   async listRoutes(request, next, { view, scope }) {
     const serviceIds = request.serviceIds.map((id) => (view.hasEnd(id) ? id : ""));
     const answer = await next({ ...request, serviceIds });
@@ -146,6 +150,13 @@ export const STREAMS = {
     }
   },
   logs: (request, next, asking) => next({ ...request, ref: ownWriter(asking, request.ref).id }),
+  async *requestLogs(request, next, asking) {
+    const { scope, isDeployer } = asking;
+    if (request.withQuery && !isDeployer) throw refusal("--query", needsRole(scope, "see query strings", "deployer"));
+    // The nodes select by stack, so that the requests of others don't use up the tail.
+    for await (const answer of next({ ...request, stacks: scope.user.spec!.stacks }))
+      yield { ...answer, requests: answer.requests.filter(({ serviceId }) => asking.view.hasEnd(serviceId)) };
+  },
   async *stats(request, next, asking) {
     const { hasEnd } = asking.view;
     for await (const answer of next({ ...request, refs: request.refs.map((ref) => ownWriter(asking, ref).id) }))

@@ -104,7 +104,9 @@ const TASK: Rows = {
 };
 
 const SERVICE: Rows = {
-  ...free("replicas serviceMode maxConcurrent endpointMode loadBalancing silentNodeMs"),
+  ...free("replicas serviceMode maxConcurrent endpointMode loadBalancing silentNodeMs requestLog"),
+  ...within("canary", free("sharePercent forMs maxErrorsPercent promote")),
+  ...within("autoscale", free("min max cpuPercent requests")),
   // admit.ts decides on the name and the stack of an object.
   ...within("annotations", { name: is.free, labels: is.labels }),
   task: is.userNamespace,

@@ -14,6 +14,7 @@ import { streamFlows } from "#control-plane/api/flows.ts";
 import { followService } from "#control-plane/api/follow-service.ts";
 import { streamLogs } from "#control-plane/api/logs.ts";
 import { streamProbes } from "#control-plane/api/probe.ts";
+import { getRouteStats, streamRequestLogs } from "#control-plane/api/requests.ts";
 import type { ImageResolver } from "#control-plane/api/resolve-images.ts";
 import { resolveImages } from "#control-plane/api/resolve-images.ts";
 import { streamStats } from "#control-plane/api/stats.ts";
@@ -106,6 +107,8 @@ export const createControlService = (options: ControlOptions): Handlers<ControlD
     trace: traceHandler(state, broker, clock),
     disk: (request, context) => streamDisk(state, broker, request, context),
     stats: (request, context) => streamStats(state, broker, request, context),
+    requestLogs: (request, { signal }) => streamRequestLogs({ state, broker }, request, signal),
+    getRouteStats: (request, { signal }) => getRouteStats({ state, broker }, request, signal),
     flows: (request, context) => streamFlows(state, broker, clock, request, context),
 
     // These look into running tasks. Viewers and workers have none of them.

@@ -8,7 +8,10 @@ describe("encoding of node views", () => {
     const put = Array.from({ length: 300 }, (_, i) =>
       Assignment.fromPartial({
         key: `endpoint/net/t${i}`,
-        item: { $case: "endpoint", value: { taskId: `t${i}`, vtep: "192.0.2.1", drained: i === 1, unreadyFor: "" } },
+        item: {
+          $case: "endpoint",
+          value: { taskId: `t${i}`, vtep: "192.0.2.1", drained: i === 1, unreadyFor: "", canaryShare: 0 },
+        },
       }),
     );
     const packed = Buffer.alloc(0);

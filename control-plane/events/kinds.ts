@@ -6,6 +6,7 @@ import { sameData } from "#base/same-data.ts";
 import { kindOfFile } from "#control-plane/state/keys.ts";
 import type { TableName } from "#control-plane/state/types.ts";
 import type { Event } from "#proto/gen/control.ts";
+import type { CanaryStatus } from "#proto/gen/traffic.ts";
 import { MovePhase, NodeState, RestorePhase, type Service, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { eventReason } from "#proto/model/event-info.ts";
 import { isDisconnected, nodeRole, stateOf } from "#proto/model/node.ts";
@@ -81,6 +82,12 @@ const updateReason = (change: Change<"service">): Reason => {
 const isRemoved = ({ before, after }: Change<"service" | "network">): boolean =>
   before !== undefined && !before.pendingDelete && (after === undefined || after.pendingDelete);
 
+/** The status of the canary, if this field of it has got a new value. */
+const canaryGets = (field: keyof CanaryStatus, { before, after }: Change<"service">): CanaryStatus | undefined => {
+  const canary = after?.updateStatus?.canary;
+  return before && canary?.[field] && canary[field] !== before.updateStatus?.canary?.[field] ? canary : undefined;
+};
+
 const SERVICE = kindsOf("service", [
   {
     action: "create",
@@ -98,6 +105,29 @@ const SERVICE = kindsOf("service", [
     find: (change) => {
       const started = updateBecomes(UpdateState.UPDATE_UPDATING)(change);
       return started === undefined || isUpdate(change) ? undefined : started;
+    },
+  },
+  {
+    action: "canary_started",
+    text: "The tasks of a canary run, and get their share of the traffic.",
+    find: (change) => (canaryGets("observedSince", change) ? change.after!.updateStatus!.message : undefined),
+  },
+  {
+    action: "canary_undecided",
+    text: "A canary has no verdict, because measurements are missing or don't suffice.",
+    find: (change) => canaryGets("undecided", change)?.undecided,
+  },
+  {
+    action: "canary_promoted",
+    text: "A canary has passed, or a user has promoted it. The update goes on to the replicas.",
+    find: (change) => canaryGets("promotedAt", change)?.verdict,
+  },
+  {
+    action: "autoscale",
+    text: "The managers have changed the number of replicas, because of the load.",
+    find: ({ before, after }) => {
+      const { scaledAt, decision } = after?.autoscaleStatus ?? {};
+      return before && scaledAt && scaledAt !== before.autoscaleStatus?.scaledAt ? decision : undefined;
     },
   },
   {

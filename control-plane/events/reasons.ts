@@ -96,6 +96,7 @@ export const stopReason = (state: ReadTx, task: Task): string => {
   const eviction = evictionReason(state, task);
   if (eviction !== undefined) return eviction;
   if (task.desiredState === TaskState.TASK_REMOVE) return "its service has fewer replicas";
+  if (task.isCanary) return "its canary has ended";
   if (task.specVersion !== service.specVersion) return "its service was updated";
   const next = isRebalanced(task) ? state.get("node", task.moveTo) : undefined;
   if (next !== undefined) return `it moves to ${nodeName(next)}`;

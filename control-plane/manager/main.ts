@@ -52,6 +52,7 @@ import { followLeadership, type Leadership } from "#control-plane/replicated/lea
 import { createReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { callerAddress, comesFrom } from "#control-plane/reports/node-report.ts";
 import { createState } from "#control-plane/state/state.ts";
+import { followTraffic } from "#control-plane/traffic/follow-traffic.ts";
 import { followBackups } from "#control-plane/volume-backups/runner.ts";
 import { followVolumeMoves } from "#control-plane/volume-moves/mover.ts";
 import { readCluster } from "#diagnosis/sources/read-cluster.ts";
@@ -207,6 +208,7 @@ const main = async (): Promise<void> => {
       followCaRotation({ replicated, dispatcher, clock: realClock, logger }),
       followRekey({ replicated, dispatcher, clock: realClock, logger }),
       followCertificates({ replicated, dispatcher, clock: realClock, logger }),
+      followTraffic({ replicated, broker: dispatcher.broker, clock: realClock, logger }),
       followVolumeMoves({ replicated, dispatcher, clock: realClock, logger }),
       followBackups({ replicated, broker: dispatcher.broker, log, clock: realClock, logger }),
       eventBus,

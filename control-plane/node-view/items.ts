@@ -13,6 +13,7 @@ import {
   type TaskSpec,
   TaskState,
 } from "#proto/gen/types.ts";
+import { shareOfTask } from "#proto/model/canary.ts";
 import { listedAddress } from "#proto/model/listed-addresses.ts";
 import { isGone, isReady, isTakenForDead } from "#proto/model/node.ts";
 import { STACK_LABEL, specName } from "#proto/model/object-names.ts";
@@ -125,14 +126,16 @@ export const endpointItem = (state: ReadTx, networkId: string, taskId: string): 
   return shared({ $case: "endpoint", value: { ...endpoint, mac } });
 };
 
-type Served = Pick<Endpoint, "serviceId" | "slot" | "taskName" | "unreadyFor">;
+type Served = Pick<Endpoint, "serviceId" | "slot" | "taskName" | "unreadyFor" | "canaryShare">;
 const NONE_SERVED: Served = { serviceId: "", slot: 0, taskName: "" };
 
 /** The service for which a task accepts connections on this network, or its own name there. */
 const servedBy = (state: ReadTx, networkId: string, task: Task): Served | undefined => {
   if (hasOwnName(state, networkId, task)) return { serviceId: task.id, slot: 0, taskName: "" };
   const { serviceId, slot, name: taskName } = task;
-  return servesNetwork(state, networkId, serviceId) ? { serviceId, slot, taskName } : undefined;
+  if (!servesNetwork(state, networkId, serviceId)) return undefined;
+  const canaryShare = shareOfTask(state.get("service", serviceId), task);
+  return { serviceId, slot, taskName, ...(canaryShare !== undefined && { canaryShare }) };
 };
 
 /** The members of a clustered program must find each other in order to become healthy. */

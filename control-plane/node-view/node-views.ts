@@ -9,6 +9,7 @@ import { isOnMesh } from "#control-plane/state/keys.ts";
 import type { ReadTx, StateBatch, StateEvent } from "#control-plane/state/types.ts";
 import { NetworkItems } from "#proto/gen/dispatcher.ts";
 import type { Node, Service, Task } from "#proto/gen/types.ts";
+import { canaryShare } from "#proto/model/canary.ts";
 import { isGone, isReady } from "#proto/model/node.ts";
 import { fileKey, type ShortKey, taskKey, type ViewItem, type ViewKey } from "#proto/node-view/keys.ts";
 import { createFaultItems, type RemainingMs } from "./fault-items.ts";
@@ -441,6 +442,7 @@ const changesBackends = (service: Service, previous: Service | undefined): boole
   if (previous === undefined || service.pendingDelete !== previous.pendingDelete) return true;
   if (isOnMesh(service) !== isOnMesh(previous)) return true;
   if (service.acceptsWhileStarting !== previous.acceptsWhileStarting) return true;
+  if (canaryShare(service) !== canaryShare(previous)) return true;
   const [now, before] = [networksOfService(service), networksOfService(previous)];
   return now.size !== before.size || [...now].some((id) => !before.has(id));
 };

@@ -6,7 +6,7 @@ import { deriveMac } from "#net/model/mac.ts";
 import type { Assignment } from "#proto/gen/dispatcher.ts";
 import type { ServedCertificate } from "#proto/gen/route_view.ts";
 import { NodeAvailability, type Service } from "#proto/gen/types.ts";
-import { specName } from "#proto/model/object-names.ts";
+import { specName, stackOf } from "#proto/model/object-names.ts";
 import { certificateIdOf, isRouted, proxyIdOf, routesOf } from "#proto/model/route.ts";
 import { readUsers } from "#specs/route/htpasswd.ts";
 import { memberItem, shared } from "./items.ts";
@@ -16,7 +16,17 @@ const isIngress = (state: ReadTx, networkId: string): boolean => state.ingressNe
 export const routesItem = (state: ReadTx, networkId: string, serviceId: string): Assignment | undefined => {
   const service = state.get("service", serviceId);
   if (service?.spec === undefined || !isRouted(service) || !isIngress(state, networkId)) return undefined;
-  return shared({ $case: "routes", value: { serviceId, name: specName(service.spec), routes: service.spec.routes } });
+  const { routes, requestLog, task } = service.spec;
+  const stack = stackOf(service);
+  const forwarding = requestLog && { logging: task?.container?.logging, withQuery: requestLog === "query" };
+  const value = {
+    serviceId,
+    name: specName(service.spec),
+    routes,
+    ...(stack && { stack }),
+    ...(forwarding && { forwarding }),
+  };
+  return shared({ $case: "routes", value });
 };
 
 /** The ids of the certificates and lists of users that the routes of a service need. */

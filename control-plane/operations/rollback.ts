@@ -96,6 +96,9 @@ export const statusAfter = (
   next: ServiceSpec,
   { changed, now }: { readonly changed: boolean; readonly now: number },
 ): UpdateStatus | undefined => {
+  const canary = service.updateStatus?.canary;
+  if (changed && canary?.promotedAt && isRotation(service, next))
+    return { ...begin(UpdateState.UPDATE_UPDATING, now), canary };
   if (changed) return begin(UpdateState.UPDATE_UPDATING, now);
   // By changing the service, the user has accepted the automatic rollback: clear its status.
   if (stateOf(service) === UpdateState.UPDATE_ROLLBACK_COMPLETED) return undefined;

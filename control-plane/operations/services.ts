@@ -56,6 +56,7 @@ import { checkRoutable, refuseRouteConflicts, routeWarnings } from "./routes/che
 import { resolveUsers } from "./routes/users.ts";
 import { type PinnedSpec, pinImages } from "./service-images.ts";
 import { silenceWarnings } from "./silence-warnings.ts";
+import { refuseUnsharedTraffic, withinAutoscale } from "./traffic.ts";
 import { volumeWarnings } from "./volume-warnings.ts";
 
 const DEFAULT_NETWORK = "bridge";
@@ -254,7 +255,7 @@ const storedSpec = (
   answers: RegistryAnswers | undefined,
   now: number,
 ): PinnedSpec => {
-  const checked = withFullPeers(tx, checkServiceSpec(given));
+  const checked = withFullPeers(tx, withinAutoscale(checkServiceSpec(given), before?.spec));
   refusePrivileged(tx, checked.task!);
   const { spec, imagePlatforms } = pinImages(tx, checked, before, answers);
   const task = spec.task!;
@@ -420,6 +421,7 @@ export const updateService = (
     ...allocateServicePorts(tx, spec, service.ports, service.id),
     updateStatus: status(),
   };
+  if (!input.rollback) refuseUnsharedTraffic(service, updated);
   // A rollback must be possible whatever the tasks are like that it replaces.
   const enforced = (of: Service): unknown => [liveSettings(of), of.spec?.task?.networks];
   checkServiceEnforceable(tx, updated, !(input.rollback && changed) && !sameData(enforced(updated), enforced(service)));

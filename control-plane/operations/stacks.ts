@@ -21,6 +21,7 @@ import type {
   SharedFile,
   SharedFileSpec,
 } from "#proto/gen/types.ts";
+import { withAutoscaledCount } from "#proto/model/autoscale.ts";
 import { nodeNameOr, objectName, STACK_LABEL, specName, stackOf } from "#proto/model/object-names.ts";
 import { isNot } from "#proto/model/reasons.ts";
 import { isLive } from "#proto/model/task.ts";
@@ -169,7 +170,7 @@ const deployService = (
     ...given,
     id: existing.id,
     version: existing.meta?.version ?? 0,
-    spec: kept,
+    spec: withAutoscaledCount(kept, before.replicas),
     rollback: false,
   });
   if (!sameData(next, existing)) tx.put("service", next);

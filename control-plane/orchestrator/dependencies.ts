@@ -4,6 +4,7 @@
 
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Dependency, type Service, type Task, TaskState } from "#proto/gen/types.ts";
+import { hasCanary } from "#proto/model/canary.ts";
 import { isPaused } from "#proto/model/service.ts";
 import { isLive, isRunning, observed } from "#proto/model/task.ts";
 import { wantedSlots } from "./modes.ts";
@@ -31,7 +32,7 @@ const obstacleOf = (
   const slots = [...slotsOf({ tx, service }, tx.tasksOfService(service.id)).values()];
   // An outdated task is about to be stopped, unless its update does not proceed.
   const paused = isPaused(updateStateOf(service));
-  const keepsOutdated = service.waitsFor !== "" || paused;
+  const keepsOutdated = service.waitsFor !== "" || paused || hasCanary(service);
   // A database with the former password would refuse the new tasks.
   const secrets = dependent.spec?.task?.container?.secrets ?? [];
   const hasOtherSecret = ({ spec }: Task): boolean =>

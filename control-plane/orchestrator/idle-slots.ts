@@ -32,7 +32,7 @@ const settingsOf = (tx: Tx, service: Service): unknown => ({
 const kindOf = (pass: Pass, slot: Slot, isUpToDate: boolean): IdleKind | undefined => {
   const { tx, imageWaits } = pass;
   const [task] = slot.live;
-  if (task?.desiredState !== TaskState.TASK_RUNNING || slot.live.length > 1) return undefined;
+  if (task?.desiredState !== TaskState.TASK_RUNNING || slot.live.length > 1 || task.isCanary) return undefined;
   if (isAssigned(task) && (isGivenUp(tx, task) || leavesNode(pass, task))) return undefined;
   if (isSilent(tx.get("node", task.nodeId))) return undefined;
   if (slot.tasks.some((each) => isLeaving(each) || imageWaits?.has(each.id))) return undefined;
@@ -107,7 +107,7 @@ export class ServiceSlots implements OmittedSlots {
 const mayScaleDown = (tx: Tx, service: Service, { active, size }: ServiceSlots): boolean => {
   const room = (service.spec?.replicas ?? 0) - size;
   if (active.size <= room) return false;
-  const tasks = [...active].map((id) => tx.get("task", id)!);
+  const tasks = [...active].map((id) => tx.get("task", id)!).filter(({ isCanary }) => !isCanary);
   const slots = [...slotsOf({ tx, service }, tasks).values()];
   return slots.filter((slot) => isOccupied(slot) || slot.tasks.some(isWanted)).length > room;
 };

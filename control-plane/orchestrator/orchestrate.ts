@@ -1,9 +1,11 @@
 // The orchestrator creates, replaces and removes tasks, and sets their desired state. It has no memory of its own:
 // everything it needs is in the tasks, their history and service.update_status, so a new leader continues where the old
 // one stopped.
+
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type Service, type Task, TaskState } from "#proto/gen/types.ts";
 import { isGlobal } from "#proto/model/service.ts";
+import { endCanary, runCanary } from "./canary.ts";
 import { awaitDependencies } from "./dependencies.ts";
 import { drain } from "./drain.ts";
 import type { IdleSlots } from "./idle-slots.ts";
@@ -157,7 +159,9 @@ const orchestrateService = (id: string, outer: TaskPass): Pass | undefined => {
   restartTasks(first);
   const service = awaitDependencies(outer, startDueRun(first));
   if (service.waitsFor !== "" && tasks().length === 0) return;
-  const pass = service === known ? first : passFor(service);
+  const awaited = service === known ? first : passFor(service);
+  const tried = runCanary(awaited);
+  const pass = tried === service ? awaited : passFor(tried);
   for (const stage of STAGES) if (!isFull()) stage(pass);
   reapHistory(pass);
   promote(pass);
@@ -166,7 +170,7 @@ const orchestrateService = (id: string, outer: TaskPass): Pass | undefined => {
 };
 
 /** Run in this order. Each stage sees the writes of the earlier ones. */
-const STAGES: readonly ((pass: Pass) => void)[] = [drain, scale, update, replaceHeld, endRun];
+const STAGES: readonly ((pass: Pass) => void)[] = [drain, scale, update, endCanary, replaceHeld, endRun];
 
 const endAll = ({ tx, tasks, isFull }: TaskPass): void => {
   for (const task of tasks()) {

@@ -1,6 +1,8 @@
 // The deployment of a stack may replace a network by a new one. Previous specs of services still refer to the former one.
+
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Network, NetworkAttachmentConfig, Service, ServiceSpec } from "#proto/gen/types.ts";
+import { withAutoscaledCount } from "#proto/model/autoscale.ts";
 
 /** The network with this id, or the one that has replaced it. Undefined if it was removed. */
 const presentNetwork = (tx: ReadTx, id: string): Network | undefined => {
@@ -11,7 +13,7 @@ const presentNetwork = (tx: ReadTx, id: string): Network | undefined => {
 
 /**
  * Returns the service's previous spec for a rollback of this service alone: on networks that were replaced, it stays
- * attached as it is now, together with the other services. Undefined if there is no previous spec, or if one of its
+ * attached as it is now, together with the other services. It keeps an autoscaled count too. Undefined if there is no previous spec, or if one of its
  * networks was removed.
  */
 export const previousOnPresentNetworks = (tx: ReadTx, { spec, previousSpec }: Service): ServiceSpec | undefined => {
@@ -25,5 +27,5 @@ export const previousOnPresentNetworks = (tx: ReadTx, { spec, previousSpec }: Se
     const moved = now ?? { ...config, target: network.id, ipv4: [], ipv6: [] };
     networks.push(network.id === config.target ? config : moved);
   }
-  return { ...previousSpec, task: { ...previousSpec.task, networks } };
+  return withAutoscaledCount({ ...previousSpec, task: { ...previousSpec.task, networks } }, spec?.replicas);
 };

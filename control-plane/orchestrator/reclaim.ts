@@ -47,6 +47,8 @@ const hasSucceeded = ({ service }: Pass, task: Task): boolean =>
 
 /** The task can't be kept, whenever its node returns: a later one has done its work, or has used its data. */
 const isSuperseded = (pass: Pass, { tasks, live }: Slot, task: Task): boolean => {
+  // The slot of a canary may have become that of a replica, or the other way round.
+  if (task.isCanary || live.some(({ isCanary }) => isCanary)) return true;
   if (isJob(pass.service.spec) && (live.length === 0 || !isCurrent(pass, task))) return true;
   const isSuccessor = (other: Task): boolean => createdAt(other) > createdAt(task) && mayHaveStarted(pass, other);
   return tasks.some(isSuccessor) && (isJob(pass.service.spec) || isExclusive(pass.tx, task));

@@ -3,6 +3,7 @@
 
 import { RolloutPhase, type RolloutReason, ServiceRollout, type SlotRollout } from "#proto/gen/control.ts";
 import { type Service, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
+import { hasCanary } from "#proto/model/canary.ts";
 import { isUnanswered } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { isBetweenRuns, isInProgress, isJob, isPaused, isRollback } from "#proto/model/service.ts";
@@ -54,6 +55,7 @@ export const rolloutOf = (target: ServiceInState, tasks: readonly Task[], now: n
   return ServiceRollout.fromPartial({
     phase,
     stableInMs: MAY_CHANGE.includes(phase) ? Math.max(0, newest + updateConfigOf(service).monitorMs - now) : 0,
+    isCanary: hasCanary(service) || undefined,
     desired,
     running: slots.filter((slot) => slot.live.some(isRunning)).length,
     updated: slots.filter((slot) => slot.live.length > 0 && settledSince(slot) !== undefined).length,

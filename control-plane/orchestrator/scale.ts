@@ -2,6 +2,7 @@
 // suitable node. New slots get the lowest free numbers.
 
 import { type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
+import { hasCanary } from "#proto/model/canary.ts";
 import { isUnanswered } from "#proto/model/node.ts";
 import { isBetweenRuns, isGlobal, isJob } from "#proto/model/service.ts";
 import { changedAt, isLive, isLocalVolume, isRecovering, isRunning } from "#proto/model/task.ts";
@@ -9,7 +10,7 @@ import { matchesPlacement } from "#specs/constraint.ts";
 import { nodesFor } from "./modes.ts";
 import type { Pass } from "./pass.ts";
 import { endedByItself } from "./restart.ts";
-import { byNumber, isFinal, isOccupied, isOutdated, type Slot } from "./slot.ts";
+import { byNumber, isCanarySlot, isFinal, isOccupied, isOutdated, type Slot } from "./slot.ts";
 import { createTask, endTask, type TaskBase } from "./write-task.ts";
 
 export const scale = (pass: Pass): void => {
@@ -32,10 +33,11 @@ const scaleReplicated = (pass: Pass): void => {
   }
   if (getsNoTasks(pass)) return;
   const taken = new Set(occupied.map((slot) => slot.number));
+  const additional = new Set([...pass.slots().values()].filter(isCanarySlot).map((slot) => slot.number));
   const version = versionOfNew(pass);
   let free = (service.spec?.maxConcurrent || wanted) - occupied.filter((slot) => slot.live.length > 0).length;
   for (let number = 1; taken.size < wanted && free > 0 && !isFull(); number++) {
-    if (omitted.has(number) || taken.has(number)) continue;
+    if (omitted.has(number) || taken.has(number) || additional.has(number)) continue;
     taken.add(number);
     free--;
     createTask(tx, ctx, service, number, version);
@@ -43,15 +45,17 @@ const scaleReplicated = (pass: Pass): void => {
 };
 
 /**
- * While an update is paused or waits for another service, tasks in new slots are like a running one of the former version. Those
+ * While an update is paused or waits for another service or a canary, tasks in new slots are like a running one of the former version. Those
  * of the new version would fail too, and the service could not be scaled up.
  */
 const versionOfNew = ({ service, slots }: Pass): { readonly from?: TaskBase } => {
-  if (service.updateStatus?.state !== UpdateState.UPDATE_PAUSED && service.waitsFor === "") return {};
-  const [proven] = [...slots().values()]
+  const isHeldBack = service.updateStatus?.state === UpdateState.UPDATE_PAUSED || service.waitsFor !== "";
+  if (!isHeldBack && !hasCanary(service)) return {};
+  const former = [...slots().values()]
     .filter(isOutdated)
     .sort(byNumber)
-    .flatMap(({ live }) => live.filter(isRunning));
+    .flatMap(({ live }) => live);
+  const proven = former.find(isRunning) ?? (hasCanary(service) ? former[0] : undefined);
   return proven === undefined ? {} : { from: { ...proven, attempts: 0, attemptsSince: 0 } };
 };
 

@@ -178,8 +178,12 @@ const isFinished = (tasks: readonly Task[], current: readonly Task[]): boolean =
 
 export const byNumber = (a: Slot, b: Slot): number => a.number - b.number;
 
+/** The slot is an additional one, in which a canary tries the new version. */
+export const isCanarySlot = ({ tasks }: Slot): boolean =>
+  tasks.some((task) => task.isCanary && task.desiredState < TaskState.TASK_SHUTDOWN);
+
 /** The slot counts as a replica of the service. */
-export const isOccupied = (slot: Slot): boolean => slot.live.length > 0 || slot.finished;
+export const isOccupied = (slot: Slot): boolean => (slot.live.length > 0 || slot.finished) && !isCanarySlot(slot);
 
 /** The slot is occupied, but none of its tasks matches the current spec. */
 export const isOutdated = (slot: Slot): boolean =>

@@ -2,7 +2,11 @@
 // and service.update_status, so a new leader continues where the old one stopped. It uses the leader's times from the
 // log, so a wrong clock on a node can't delay an update.
 
-import { removedSecretOfService, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
+import {
+  formerSecretsOf,
+  removedSecretOfService,
+  withPresentSecrets,
+} from "#control-plane/scheduler/present-secrets.ts";
 import {
   FailureAction,
   RestartCondition,
@@ -13,6 +17,7 @@ import {
   UpdateOrder,
   UpdateState,
 } from "#proto/gen/types.ts";
+import { hasCanary } from "#proto/model/canary.ts";
 import { nodeNameOr } from "#proto/model/object-names.ts";
 import { isInProgress, isJob, isPaused, isRollback } from "#proto/model/service.ts";
 import { changedAt, createdAt, isLive, isRunning, observed } from "#proto/model/task.ts";
@@ -60,7 +65,8 @@ export const update = (pass: Pass): void => {
     if (pass.isFull()) return;
     endDuplicates(pass, slot, config);
   }
-  if (service.waitsFor !== "") return void (isInProgress(state) && failsAtDeadline(pass, service, slots));
+  if (service.waitsFor !== "" || hasCanary(service))
+    return void (isInProgress(state) && failsAtDeadline(pass, service, slots));
   if (isPaused(state)) return;
   const moving = isInProgress(state);
   if (!moving && outdated.length === 0) return;
@@ -94,12 +100,14 @@ export const update = (pass: Pass): void => {
 
 /**
  * Halts an update that has made no progress for the time of its deadline, and returns whether it did. Progress is that a new
- * task runs. Its delay and monitor time don't count.
+ * task runs. Its delay and monitor time don't count, and neither does the time for which a canary is observed.
  */
 const failsAtDeadline = (pass: Pass, service: Service, slots: readonly Slot[]): boolean => {
   const { deadlineMs, delayMs, monitorMs } = updateConfigOf(service);
   if (!deadlineMs) return false;
-  const { startedAt, state, message, progressAt: known = 0 } = service.updateStatus!;
+  const { startedAt, state, message, canary } = service.updateStatus!;
+  const dueAt = canary?.observedSince && canary.observedSince + (service.spec?.canary?.forMs ?? 0);
+  const known = Math.max(service.updateStatus!.progressAt ?? 0, canary?.promotedAt || dueAt || 0);
   const good = slots.filter(({ current }) => !current.some((task) => hasFailed(task, startedAt)));
   const arrivedAt = (slot: Slot): number =>
     settledSince(slot) === 0 ? Math.max(...slot.current.map(changedAt)) : (settledSince(slot) ?? 0);
@@ -167,15 +175,15 @@ const adoptSpec = ({ tx, service }: Pass, task: Task): void => {
  * The task was created by this update and ended by itself. A completed task failed only if its policy restarts it. The
  * restart of a node says nothing about the new version.
  */
-const hasFailed = (task: Task, startedAt: number): boolean => {
+export const hasFailed = (task: Task, startedAt: number): boolean => {
   if (!endedByItself(task) || task.status?.nodeRestarted || createdAt(task) < startedAt) return false;
   if (observed(task) !== TaskState.TASK_COMPLETE) return true;
   const condition = task.spec?.restart?.condition ?? RestartCondition.RESTART_ANY;
   return condition !== RestartCondition.RESTART_NONE && condition !== RestartCondition.RESTART_ON_FAILURE;
 };
 
-/** Rolls back to the previous spec if the failure action says so, its networks exist and its routes are free. Otherwise pauses. */
-const haltOrRollBack = (pass: Pass, service: Service, reason: string): void => {
+/** Rolls back to the previous spec if the failure action or a canary says so, its networks exist and its routes are free. Otherwise pauses. */
+export const haltOrRollBack = (pass: Pick<Pass, "tx" | "ctx">, service: Service, reason: string): void => {
   if (isRollback(updateStateOf(service))) {
     // The message of an automatic rollback says what it has opened.
     const { message } = service.updateStatus!;
@@ -184,11 +192,15 @@ const haltOrRollBack = (pass: Pass, service: Service, reason: string): void => {
   }
   const pause = (why: string): Service => setStatus(pass, service, UpdateState.UPDATE_PAUSED, why);
   const previous = previousOnPresentNetworks(pass.tx, service);
-  if (updateConfigOf(service).failureAction !== FailureAction.FAILURE_ROLLBACK || previous === undefined)
-    return void pause(reason);
+  const rollsBack = hasCanary(service) || updateConfigOf(service).failureAction === FailureAction.FAILURE_ROLLBACK;
+  if (!rollsBack || previous === undefined) return void pause(reason);
   if (service.rotated) return void pause(`${reason}; no rollback: it would keep the new version of the secret`);
   const removed = removedSecretOfService(pass.tx, previous, service.spec);
   if (removed !== undefined) return void pause(`${reason}; no rollback: secret ${removed} was removed`);
+  const spared = hasCanary(service) ? pass.tx.tasksOfService(service.id).filter(isRunning) : [];
+  const [suspect] = spared.flatMap((task) => (task.isCanary ? [] : formerSecretsOf(pass.tx, task.spec)));
+  if (suspect !== undefined)
+    return void pause(`${reason}; no rollback: it would give all replicas the new version of secret ${suspect}`);
   const own = new Set([service.id]);
   const spec = withSharedCertificates(pass.tx, { ...previous, task: withPresentSecrets(pass.tx, previous.task) }, own);
   const [conflict] = routeConflicts(pass.tx, spec, own);
@@ -217,7 +229,12 @@ const setMessage = ({ tx }: Pass, service: Service, message: string): Service =>
   return written;
 };
 
-const setStatus = ({ tx, ctx }: Pass, service: Service, state: UpdateState, message: string): Service => {
+const setStatus = (
+  { tx, ctx }: Pick<Pass, "tx" | "ctx">,
+  service: Service,
+  state: UpdateState,
+  message: string,
+): Service => {
   const begins = isInProgress(state);
   const startedAt = begins ? ctx.now : (service.updateStatus?.startedAt ?? ctx.now);
   const completedAt = begins ? 0 : ctx.now;

@@ -12,11 +12,12 @@ import { withoutLiveSettings } from "#specs/policy/live-settings.ts";
 
 /** The task starts at `startAfter` (ms) at the earliest. With `ahead` the agent prepares its container before that. */
 type StartDelay = { readonly startAfter: number; readonly ahead: boolean };
-export type TaskBase = Pick<Task, "spec" | "specVersion" | "attempts" | "attemptsSince">;
+export type TaskBase = Pick<Task, "spec" | "specVersion" | "attempts" | "attemptsSince" | "isCanary">;
 type TaskOptions = {
   readonly from?: TaskBase;
   readonly wait?: StartDelay;
   readonly replacesRunning?: boolean;
+  readonly isCanary?: boolean;
   /** Global services: the only node that may run the task. */
   readonly fixedNodeId?: string;
   /** Rebalancing: the node that should run the task. */
@@ -35,7 +36,7 @@ export const createTask = (
   ctx: WriteContext,
   service: Service,
   slot: number,
-  { from, wait, replacesRunning = false, fixedNodeId = "", moveTo = "" }: TaskOptions = {},
+  { from, wait, replacesRunning = false, fixedNodeId = "", moveTo = "", isCanary = from?.isCanary }: TaskOptions = {},
 ): Task => {
   const annotations = service.spec?.annotations;
   const current = { spec: service.spec?.task, specVersion: service.specVersion, attempts: 0, attemptsSince: 0 };
@@ -65,6 +66,7 @@ export const createTask = (
     startAfter: wait?.startAfter ?? 0,
     replacesRunning,
     moveTo,
+    ...(isCanary && { isCanary }),
     userNamespace: getsUserNamespace(tx, spec) || undefined,
     serviceTraits: {
       isJob: isJob(service.spec),

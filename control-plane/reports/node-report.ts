@@ -11,6 +11,7 @@ import { specialUse } from "#net/ipam/special-use.ts";
 import { canonicalAddress, familyOf, formatIpv4, parseAddress } from "#net/model/cidr.ts";
 import type { LanAddress, TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import type { FloatingStatus } from "#proto/gen/floating.ts";
+import type { ServiceLoad } from "#proto/gen/traffic.ts";
 import type { CgroupFeatures } from "#proto/gen/types.ts";
 import {
   type BackupSnapshot,
@@ -495,3 +496,13 @@ export const acceptSnapshot = (asked: BackupSnapshot, { id, at, bytes, createdAt
     throw fieldError("invalid", "snapshot", `the node has reported the id ${quote(id)}`, "Check its version of restic");
   return { ...asked, id, bytes, at: time(at), createdAt: time(createdAt) };
 };
+
+export const acceptRate = (perSecond: number): number => (perSecond > 0 ? Math.min(perSecond, 1e9) : 0);
+
+export const acceptLoad = (load: ServiceLoad): ServiceLoad => ({
+  ...load,
+  requestsPerSecond: acceptRate(load.requestsPerSecond),
+  error: oneLine(load.error, 256),
+});
+
+export { time as acceptTime };

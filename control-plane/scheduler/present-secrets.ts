@@ -17,6 +17,10 @@ export const withPresentSecrets = <Spec extends TaskSpec | undefined>(tx: Files,
   return { ...spec!, container: { ...container, secrets } };
 };
 
+/** The names of the secrets of which `spec` has a former version. */
+export const formerSecretsOf = (tx: Files, spec: TaskSpec | undefined): string[] =>
+  spec?.container?.secrets.flatMap((secret) => (isFormer(tx, secret) ? secret.name : [])) ?? [];
+
 /** The name of a secret that `spec` uses, that was removed, and that `current` does not use any more. */
 export const removedSecretOf = (tx: Files, spec?: TaskSpec, current?: TaskSpec): string | undefined =>
   spec?.container?.secrets.find(

@@ -1,4 +1,5 @@
 // What the page asks for only while somebody looks at it. All else is in the stream of records.
+import type { RequestsRecord } from "#diagnosis/records/requests.ts";
 
 /** A line of a task's output. `task` is an id, and `at` is in ms. */
 type LogRecord = { readonly task: string; readonly at: number; readonly isStderr: boolean; readonly text: string };
@@ -44,3 +45,6 @@ export type Item = {
 };
 
 export type Inventory = { readonly items: readonly Item[]; readonly warnings: readonly string[] };
+
+/** The last minute of all routes. */
+export type Requests = { readonly routes: readonly RequestsRecord[]; readonly warnings: readonly string[] };

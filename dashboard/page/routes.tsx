@@ -1,4 +1,5 @@
 // One line for each HTTP route, with its certificate.
+
 import { naturalOrder } from "#base/text/natural-order.ts";
 import { ROUTE_KINDS } from "#diagnosis/findings/kinds/routes.ts";
 import type { Cluster } from "#diagnosis/records/cluster.ts";
@@ -14,6 +15,7 @@ import {
 import { count } from "#diagnosis/records/text.ts";
 import { Findings } from "./findings.tsx";
 import { Filter, Head, Missing, matchesFilter } from "./parts.tsx";
+import { RequestsOfRoutes } from "./requests.tsx";
 import { linkTo } from "./route.ts";
 import { findings, now } from "./store.ts";
 import { type Column, Table } from "./table.tsx";
@@ -90,10 +92,13 @@ export const RoutesOfService = ({ cluster, id }: { cluster: Cluster; id: string 
   const rows = rowsOf(cluster).filter(({ serviceId }) => serviceId === id);
   if (rows.length === 0) return null;
   return (
-    <section>
-      <h2>Routes</h2>
-      <Table rows={rows} columns={COLUMNS} />
-    </section>
+    <>
+      <section>
+        <h2>Routes</h2>
+        <Table rows={rows} columns={COLUMNS} />
+      </section>
+      <RequestsOfRoutes routes={rows} />
+    </>
   );
 };
 
@@ -107,6 +112,7 @@ export const Routes = ({ cluster }: { cluster: Cluster }) => {
         <Filter hint="Filter by host, service, issuer" />
       </Head>
       <Table rows={rows} columns={COLUMNS} note={noteOf} />
+      {rows.length > 0 && <RequestsOfRoutes routes={rows} />}
       {all.length === 0 && <Missing>No service has a route.</Missing>}
       {found.length > 0 && (
         <section class="missing">

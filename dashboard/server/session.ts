@@ -1,6 +1,6 @@
 // What one user of the page gets: the stream of data and logs, read with the rights of `cluster`.
 import { randomBytes } from "node:crypto";
-import type { Inventory, Logs, Version } from "#dashboard/model/answers.ts";
+import type { Inventory, Logs, Requests, Version } from "#dashboard/model/answers.ts";
 import type { EventSelection, PastEvents } from "#dashboard/model/events.ts";
 import { type Browsers, createBrowsers } from "#dashboard/server/browsers.ts";
 import { eventsSource } from "#dashboard/server/events-source.ts";
@@ -21,6 +21,7 @@ export type Session = {
   readonly logs: (selection: LogSelection, signal: AbortSignal) => Promise<Logs>;
   /** @param withValues also those that may contain passwords. Viewers never get them. */
   readonly versions: (service: string, withValues: boolean, signal: AbortSignal) => Promise<readonly Version[]>;
+  readonly requests: (signal: AbortSignal) => Promise<Requests>;
   readonly inventory: (kind: string, signal: AbortSignal) => Promise<Inventory>;
   /** The events up to a time in ms. */
   readonly events: (until: number, selection: EventSelection, signal: AbortSignal) => Promise<PastEvents>;
@@ -42,6 +43,7 @@ export const createSession = (cluster: Cluster, user: "operator" | "viewer"): Se
     events: (until, selection, signal) => readPastEvents(cluster, until, selection, signal),
     logs: (selection, signal) =>
       readLogs(cluster, selection, feed.get("service", selection.service)?.desired ?? 1, signal),
+    requests: async (signal) => (await cluster.control()).getRouteStats({ host: "" }, { signal }),
     inventory: async (kind, signal) => readInventory(await cluster.control(), kind, signal),
     async versions(service, withValues, signal) {
       const hidesValues = user === "viewer" || !withValues;

@@ -23,6 +23,7 @@ let bundled: Promise<string> | undefined;
 
 const EMPTY: Readonly<Record<string, object>> = {
   logs: { lines: [], found: 0, searched: 0, warnings: [] },
+  requests: { routes: [], warnings: [] },
   inventory: { items: [], warnings: [] },
 };
 

@@ -142,6 +142,8 @@ const FAULTS: Readonly<Record<string, Changes>> = {
   process_killed: task({ error: "", oomKills: { count: 1, lastAt: NOW, memoryLimit: 0 } }),
   process_killed_earlier: task({ error: "", oomKills: { count: 1, lastAt: 1, memoryLimit: 0 } }),
   run_skipped: service({ skipped: { count: 1, since: 1, reason: "x", code: "run_active" } }),
+  canary_undecided: service({ undecidedCanary: "node-1 sends no measurements" }),
+  load_missing: service({ missingLoad: "node-1 sends no measurements" }),
   data_lost: service({ lostData: { node: "node-4", volumes: ["data"], at: NOW } }),
   data_lost_earlier: service({ lostData: { node: "node-4", volumes: ["data"], at: NOW - 3_600_000 } }),
   service_stuck: service({ hasFailed: true }),

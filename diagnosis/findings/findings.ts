@@ -18,6 +18,7 @@ import { POLICY_KINDS } from "./kinds/policy.ts";
 import { ROUTE_KINDS } from "./kinds/routes.ts";
 import { nodeDuplicated } from "./kinds/second-host.ts";
 import { SERVICE_KINDS } from "./kinds/services.ts";
+import { TRAFFIC_KINDS } from "./kinds/traffic.ts";
 import { WAIT_KINDS } from "./kinds/waits.ts";
 
 /** The kinds that are about networks, and what passes over them. */
@@ -41,6 +42,7 @@ export const KINDS: readonly Kind[] = [
   NETWORKING_KINDS,
   SERVICE_KINDS,
   WAIT_KINDS,
+  TRAFFIC_KINDS,
   BACKUP_KINDS,
   ROUTE_KINDS,
   POLICY_KINDS,

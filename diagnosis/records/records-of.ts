@@ -22,7 +22,9 @@ import {
   UpdateOrder,
   type VolumeRestore,
 } from "#proto/gen/types.ts";
+import { isAutoscaled } from "#proto/model/autoscale.ts";
 import { isFailing, lateAt, seriesText } from "#proto/model/backup.ts";
+import { isObserved } from "#proto/model/canary.ts";
 import { CERTIFICATE_FAILURES, isLocalName } from "#proto/model/certificate.ts";
 import { isAtRest } from "#proto/model/container.ts";
 import { withFields } from "#proto/model/earlier-drift.ts";
@@ -163,6 +165,18 @@ const runsOf = ({ spec, runs, waitsFor }: Service) => {
   };
 };
 
+const trafficOf = (service: Service) => {
+  const { spec, updateStatus, autoscaleStatus } = service;
+  const undecided = isObserved(service) && updateStatus!.canary!.undecided;
+  const missing = isAutoscaled(spec) && autoscaleStatus?.missing;
+  return {
+    /** Why its canary has no verdict. */
+    ...(undecided && { undecidedCanary: undecided }),
+    /** What its autoscaling lacks. */
+    ...(missing && { missingLoad: missing }),
+  };
+};
+
 export const serviceRecord = (service: Service, view: ServiceView) => ({
   name: specName(service.spec),
   /** The name of its stack. May be empty. */
@@ -189,6 +203,7 @@ export const serviceRecord = (service: Service, view: ServiceView) => ({
   /** It is a job with a schedule, and waits for its next run. */
   isBetweenRuns: isBetweenRuns(service),
   ...runsOf(service),
+  ...trafficOf(service),
   /** Set if the node with these volumes was removed. `at` is in ms. */
   ...(service.lostData && {
     lostData: { node: service.lostData.node, volumes: service.lostData.volumes, at: service.lostData.at },

@@ -61,7 +61,7 @@ export const listOurTables = (path: string | null, ns: string, socket: NftSocket
   for (const { map } of objects) {
     if (map === undefined || !(chains.has(map.name) || isBucketMap(map.name))) continue;
     const backends = backendsIn(elementsIn(map));
-    sound &&= backends !== undefined && (isBucketMap(map.name) || new Set(backends).size === backends.length);
+    sound &&= backends !== undefined;
     backendSets.set(map.name, backends ?? []);
   }
   const index = objects.flatMap(({ map, set }) => map ?? set ?? []).filter(({ name }) => INDEX_NAMES.has(name));

@@ -72,6 +72,17 @@ const receive = (fd: number): Packet | undefined => {
 /** Closing a packet socket blocks for milliseconds, so one thread of the pool does it. */
 let closing: Promise<unknown> = Promise.resolve();
 
+export const closePacketSocket = (fd: number): void => {
+  closing = closing.then(() => new Promise((resolve) => close(fd, resolve)));
+};
+
+/** The packets that have passed the filter since the last call, and those of them for which the socket had no room. */
+export const takePacketCounts = (fd: number): { readonly passed: number; readonly dropped: number } => {
+  const counts = Buffer.alloc(8);
+  libc.getsockopt(fd, SOL_PACKET, PACKET.STATISTICS, counts, Uint8Array.of(counts.length, 0, 0, 0));
+  return { passed: counts.readUInt32LE(0), dropped: counts.readUInt32LE(4) };
+};
+
 /** Throws TswarmError, such as `unsupported` for a link that carries neither Ethernet nor plain IP. */
 export const openCaptureSocket = (
   netnsPath: string,
@@ -104,14 +115,8 @@ export const openCaptureSocket = (
     fd,
     isRawIp,
     receive: () => receive(fd),
-    dropped() {
-      const counts = Buffer.alloc(8);
-      libc.getsockopt(fd, SOL_PACKET, PACKET.STATISTICS, counts, Uint8Array.of(counts.length, 0, 0, 0));
-      return counts.readUInt32LE(4);
-    },
+    dropped: () => takePacketCounts(fd).dropped,
     seal: () => attachFilter(fd, keepBytes(0), "end a capture"),
-    close() {
-      closing = closing.then(() => new Promise((resolve) => close(fd, resolve)));
-    },
+    close: () => closePacketSocket(fd),
   };
 };

@@ -27,7 +27,7 @@ export type AgentMetricsOptions = {
   readonly node: Pick<ClusterNode, "info" | "session" | "control">;
   readonly tasks: Pick<TaskRunner, "statuses" | "get" | "interruptedConnections">;
   readonly meter: Pick<Meter, "containers">;
-  readonly network: Pick<NetworkParts, "host" | "dnsServers" | "paths" | "peerWatch" | "proxy">;
+  readonly network: Pick<NetworkParts, "host" | "dnsServers" | "paths" | "peerWatch" | "proxy" | "requests">;
   readonly denials: Pick<Denials, "totals">;
   readonly supervisor: Pick<Supervisor, "errors">;
   readonly health: Pick<NodeHealth, "describe" | "fullestDisk" | "removedImages">;
@@ -60,6 +60,7 @@ export const createAgentMetrics = (options: AgentMetricsOptions): CollectMetrics
     const balanced = [...inputs.view.services.values(), ...inputs.view.published.values()];
     const proxy = network.proxy.status();
     const routed = proxy && (await network.proxy.counts());
+    const ofRoutes = proxy && network.requests.totals();
     const disk = health.fullestDisk();
     const held = options.floating.status()?.addresses ?? [];
     const { user, system } = process.cpuUsage();
@@ -91,6 +92,8 @@ export const createAgentMetrics = (options: AgentMetricsOptions): CollectMetrics
       tswarm_proxy_up: proxy && Number(proxy.error === ""),
       tswarm_proxy_requests_total: routed?.requests,
       tswarm_proxy_server_errors_total: routed?.serverErrors,
+      tswarm_route_response_duration_seconds: ofRoutes?.seconds,
+      tswarm_route_server_errors_total: ofRoutes?.errors,
       tswarm_dns_queries_total: network.dnsServers.queries(),
       tswarm_policy_denied_total: denials.totals("denied"),
       tswarm_policy_audited_total: denials.totals("audited"),

@@ -103,6 +103,16 @@ export const AGENT_METRICS = {
     label: "service",
     help: "Requests for a service that got a status from 500 to 599 at the proxy of this node.",
   },
+  tswarm_route_response_duration_seconds: {
+    type: "histogram",
+    label: "route",
+    help: "Time until the answer began, for the requests of a route at the proxy of this node. Its count is that of the requests.",
+  },
+  tswarm_route_server_errors_total: {
+    type: "counter",
+    label: "route",
+    help: "Requests for a route that got a status from 500 at the proxy of this node.",
+  },
   tswarm_dns_queries_total: {
     type: "counter",
     label: "outcome",

@@ -32,9 +32,9 @@ const onlyGained = (service: ServiceEndpoint, before: ServiceEndpoint): boolean 
   if (before.backends.length === 0 || service.vip4 !== before.vip4 || service.vip6 !== before.vip6) return false;
   if (service.backends.length === before.backends.length) return false;
   const addresses = new Map(service.backends.map((b) => [b.taskId, b]));
-  return before.backends.every(({ taskId, ipv4, ipv6 }) => {
+  return before.backends.every(({ taskId, ipv4, ipv6, canaryShare }) => {
     const now = addresses.get(taskId);
-    return now?.ipv4 === ipv4 && now.ipv6 === ipv6;
+    return now?.ipv4 === ipv4 && now.ipv6 === ipv6 && now.canaryShare === canaryShare;
   });
 };
 

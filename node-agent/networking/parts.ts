@@ -1,4 +1,5 @@
 // Starts and stops the parts of the agent's networking, each after those that it needs.
+
 import { join } from "node:path";
 import { realClock, systemRandom } from "#base/node/system.ts";
 import type { Supervisor } from "#base/supervisor.ts";
@@ -22,9 +23,11 @@ import { createPeerWatch } from "#node-agent/networking/peers/peer-watch.ts";
 import { proxyOn, proxyReports, withFailingRequests } from "#node-agent/networking/proxy-on-host.ts";
 import { withResolverNotices } from "#node-agent/networking/resolver-notices.ts";
 import { resumeDnsServers } from "#node-agent/networking/resume-dns-servers.ts";
+import { RequestLog } from "#node-agent/proxy/requests/request-log.ts";
 
 type Options = NetworkingOptions & {
   readonly proxyDir: string;
+  readonly hostname: string;
   readonly supervisor: Supervisor;
   readonly denials: Pick<Denials, "follow" | "read" | "addLookup">;
   readonly resolvedNames: Map<string, ResolvedNames>;
@@ -86,7 +89,8 @@ export const startNetworkParts = (options: Options) => {
     onDeniedName: denials.addLookup,
   });
   host.doctor.include({ dnsProblems: dnsServers.problems, pathProblems: paths.problems });
-  const nodeProxy = proxyOn(host, netnsPath, options);
+  const requests = new RequestLog({ hostname: options.hostname, clock: realClock, logger });
+  const nodeProxy = proxyOn(host, netnsPath, options, requests);
   const doctor = withResolverNotices(
     withFailingRequests(withPaths(host.doctor, paths), nodeProxy),
     dnsServers.forwarders,
@@ -103,7 +107,7 @@ export const startNetworkParts = (options: Options) => {
     await Promise.all([dnsServers.suspend(), nodeProxy.stop()]);
     await host.stop();
   };
-  return { capabilities, lan, host, peerWatch, paths, dnsServers, doctor, proxy, networking, stop };
+  return { capabilities, lan, host, peerWatch, paths, dnsServers, doctor, proxy, requests, networking, stop };
 };
 
 export type NetworkParts = ReturnType<typeof startNetworkParts>;

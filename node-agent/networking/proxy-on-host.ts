@@ -1,4 +1,5 @@
 // Connects the proxy to the networking of this host.
+
 import type { Logger } from "#base/log.ts";
 import { realClock } from "#base/node/system.ts";
 import type { Doctor } from "#node-agent/networking/doctor.ts";
@@ -6,6 +7,7 @@ import type { HostReconciler } from "#node-agent/networking/host-reconciler.ts";
 import { proxyTaskOf } from "#node-agent/proxy/attachment.ts";
 import { NodeProxy } from "#node-agent/proxy/node-proxy.ts";
 import { transitAliases } from "#node-agent/proxy/own-clients.ts";
+import type { RequestLog } from "#node-agent/proxy/requests/request-log.ts";
 import { ingressOf } from "#node-agent/session/view.ts";
 import { type PortConfig, PortProtocol, type ProxyStatus } from "#proto/gen/types.ts";
 import { PROXY_PORTS } from "#proto/model/route.ts";
@@ -20,11 +22,13 @@ export const proxyOn = (
   { inputs, applyFor, applyView }: HostReconciler,
   netnsPath: (taskId: string) => string,
   { proxyDir, logger, onChange }: Options,
+  requests: RequestLog,
 ): NodeProxy => {
   const proxy = new NodeProxy({
     folder: proxyDir,
     clock: realClock,
     logger,
+    requests,
     loadDriver: () => import("#node-agent/proxy/haproxy/haproxy.ts"),
     async attach() {
       const task = proxyTaskOf(inputs.view, inputs.self.nodeId)!;
@@ -73,6 +77,8 @@ export const proxyReports = (proxy: NodeProxy, host: HostReconciler, logger: Log
       routeErrors: Object.fromEntries(Object.entries(status.routeErrors).slice(0, MOST_ROUTE_ERRORS)),
     };
   },
+  counters: proxy.counters.bind(proxy),
+  countAttempts: proxy.countAttempts.bind(proxy),
   beginShutdown: (): void => proxy.beginShutdown(),
   /** By the names of services. Empty if the proxy does not answer. */
   async counts(): Promise<Record<"requests" | "serverErrors", Record<string, number>>> {

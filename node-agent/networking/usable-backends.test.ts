@@ -5,9 +5,12 @@ import { Assignments } from "#proto/gen/dispatcher.ts";
 import { HealthState, Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
 
 /** The service web has the tasks a and b on this node and c on another. The standalone container lone runs here. */
-const setup = () => {
+const setup = (canaries: string[] = []) => {
   const endpoint = (taskId: string, serviceId: string, n: number) => ({
-    item: { $case: "endpoint", value: { taskId, serviceId, ipv4: `10.0.0.${n}` } },
+    item: {
+      $case: "endpoint",
+      value: { taskId, serviceId, ipv4: `10.0.0.${n}`, canaryShare: canaries.includes(taskId) ? 0 : undefined },
+    },
   });
   const web = [endpoint("a", "web", 1), endpoint("b", "web", 2), endpoint("c", "web", 3)];
   const item = ($case: string, serviceId: string) => ({ item: { $case, value: { serviceId } } });
@@ -39,6 +42,12 @@ describe("usable backends", () => {
     const { view, backends } = setup();
     expect(backends.filter(view)).to.equal(view);
     expect(backends.hasChanged(view, "new")).to.equal(false);
+  });
+
+  it("include silent replicas if only a canary answers", () => {
+    const { view, silent, backends } = setup(["a", "b"]);
+    silent.push({ networkId: "net", address: "10.0.0.3" });
+    expect(backendsIn(backends.filter(view))).to.include("net web: a,b,c");
   });
 
   it("lack a dead task of this node until it runs again", () => {

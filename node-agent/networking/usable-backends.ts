@@ -6,6 +6,7 @@ import { backendsKey, ingressOf, type View } from "#node-agent/session/view.ts";
 import { acceptsWhileStarting } from "#node-agent/task/drain.ts";
 import type { Backend, PublishedService, ServiceEndpoint } from "#proto/gen/dispatcher.ts";
 import { HealthState, type Task, TaskState, type TaskStatus } from "#proto/gen/types.ts";
+import { isOfCanary } from "#proto/model/canary.ts";
 import { isStartingUp } from "#proto/model/task.ts";
 import { endpointKey, fullKey } from "#proto/node-view/keys.ts";
 
@@ -29,14 +30,14 @@ type Excluded = {
 
 type Service = ServiceEndpoint | PublishedService;
 
-/** Silent backends are kept if there are no others, because they may only refuse pings. */
+/** Silent backends are kept if no replica answers, because they may only refuse pings. */
 const usableOf = (
   { networkId, backends }: Pick<Service, "networkId" | "backends">,
   { dead, silent }: Excluded,
 ): Backend[] => {
   const alive = backends.filter(({ taskId }) => !dead.has(taskId));
   const answering = alive.filter(({ ipv4, ipv6 }) => !silent.has(addressOn(networkId, ipv4 || ipv6)));
-  return answering.length > 0 ? answering : alive;
+  return answering.some((backend) => !isOfCanary(backend)) ? answering : alive;
 };
 
 /** Returns a function that filters views. Unchanged parts stay the same objects, because users of views compare them. */

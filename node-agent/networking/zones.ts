@@ -10,6 +10,7 @@ import { PROTOCOLS } from "#node-agent/networking/desired-networks.ts";
 import { backendsKey, type View } from "#node-agent/session/view.ts";
 import type { Backend, ServiceEndpoint } from "#proto/gen/dispatcher.ts";
 import type { Network, NetworkAttachment, Task } from "#proto/gen/types.ts";
+import { isOfCanary } from "#proto/model/canary.ts";
 import { shortContainerId } from "#proto/model/container-id.ts";
 import { specName } from "#proto/model/object-names.ts";
 
@@ -156,11 +157,13 @@ export class Zones {
     const { tasks, networks, backends } = this.#view;
     const local = isLocal(networks.get(endpoint.networkId));
     const isReachable = ({ taskId }: Backend): boolean => !local || tasks.has(taskId);
+    // Clients of `tasks.S` would give a canary more than its share.
+    const listed = endpoint.backends.filter((backend) => !isOfCanary(backend));
     // This node may know better than the managers that a backend can't serve (usable-backends.ts).
-    const usable = new Set(endpoint.backends.map(({ taskId }) => taskId));
+    const usable = new Set(listed.map(({ taskId }) => taskId));
     const excluded = [...(backends.get(key)?.values() ?? [])].filter(({ taskId }) => !usable.has(taskId));
     const others = [...excluded, ...(unready?.values() ?? [])];
-    const service = toService(endpoint, endpoint.backends.filter(isReachable), others.filter(isReachable));
+    const service = toService(endpoint, listed.filter(isReachable), others.filter(isReachable));
     this.#converted.set(endpoint, { service, unready });
     return service;
   }

@@ -35,7 +35,13 @@ const proxied = (view: View, networkId: string, routed: RoutedService, aliases: 
   const { serviceId, name } = routed;
   const routes = routed.routes.map((route) => ({ ...route, allowFrom: withAliases(route.allowFrom, aliases) }));
   const backends = [...(view.backends.get(backendsKey(networkId, serviceId)) ?? NONE).values()];
-  return { name, routes, backends: backends.map(({ taskId, ipv4, ipv6 }) => ({ taskId, address: ipv4 || ipv6 })) };
+  const tasks = backends.map(({ taskId, taskName, ipv4, ipv6, canaryShare }) => ({
+    taskId,
+    name: taskName,
+    address: ipv4 || ipv6,
+    ...(canaryShare !== undefined && { canaryShare }),
+  }));
+  return { name, routes, backends: tasks };
 };
 
 /**

@@ -1,4 +1,5 @@
 // Runs the proxy of this node while the cluster has routes, and keeps it up to date with the node view.
+
 import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
@@ -15,10 +16,12 @@ import type {
   RunningProxy,
   ServiceCounters,
 } from "#node-agent/proxy/haproxy/types.ts";
+import type { RequestLog } from "#node-agent/proxy/requests/request-log.ts";
 import { emptyView, type View } from "#node-agent/session/view.ts";
 import type { FailingRequests } from "#proto/gen/control.ts";
 import type { Endpoint } from "#proto/gen/dispatcher.ts";
 import type { ProxyStatus } from "#proto/gen/types.ts";
+import { noSides, type Sides } from "#proto/model/canary.ts";
 import { PROXY_PORTS } from "#proto/model/route.ts";
 
 export type ProxyDriver = {
@@ -36,6 +39,7 @@ export type NodeProxyOptions = {
   readonly attach: () => Promise<string>;
   /** Only after `attach`. */
   readonly aliases: () => readonly Alias[];
+  readonly requests?: Pick<RequestLog, "add" | "update">;
   /** Called when the result of `process` has changed. */
   readonly onProcess: () => void;
   /** Called when the result of `status` has changed. */
@@ -100,12 +104,23 @@ export class NodeProxy {
     return this.#running?.counters() ?? [];
   }
 
+  /** As in `RunningProxy`. It goes on when the proxy is opened again. */
+  countAttempts(serviceId: string): () => Promise<Sides> {
+    let counted: RunningProxy | undefined;
+    let take: (() => Promise<Sides>) | undefined;
+    return async () => {
+      if (counted !== this.#running) [counted, take] = [this.#running, this.#running?.countAttempts(serviceId)];
+      return take?.() ?? noSides();
+    };
+  }
+
   async failingRequests(): Promise<FailingRequests[]> {
     return this.#running?.failingRequests() ?? [];
   }
 
   update(view: View, nodeId: string): void {
     this.#view = view;
+    this.#options.requests?.update(view);
     this.#endpoint = proxyEndpointOf(view, nodeId);
     const { clock, logger } = this.#options;
     this.#awaitAddress(this.#endpoint === undefined && view.routes.size > 0);
@@ -137,6 +152,7 @@ export class NodeProxy {
 
   /** Ends the proxy, and deletes its keys. */
   remove(): Promise<void> {
+    this.#options.requests?.update(emptyView);
     this.#awaitAddress(false);
     this.#endpoint = undefined;
     this.#setStatus(undefined);
@@ -179,7 +195,7 @@ export class NodeProxy {
   }
 
   async #run(signal: AbortSignal): Promise<void> {
-    const { folder, logger, loadDriver, attach } = this.#options;
+    const { folder, logger, loadDriver, attach, requests } = this.#options;
     await this.#removal;
     try {
       const [{ openProxy }, namespace] = await Promise.all([loadDriver(), attach()]);
@@ -189,7 +205,10 @@ export class NodeProxy {
       this.#aliases = this.#options.aliases();
       const settings = this.#settings(view);
       const all = { ...proxyChanges(undefined, view, this.#endpoint!.networkId, this.#aliases), settings };
-      this.#running = await openProxy({ namespace, folder: this.#driverFolder, logger }, all);
+      this.#running = await openProxy(
+        { namespace, folder: this.#driverFolder, logger, onRequests: requests?.add.bind(requests) },
+        all,
+      );
       this.#isDown = false;
       await this.#follow(this.#running, view, settings, signal);
     } catch (error) {

@@ -124,7 +124,7 @@ export const applyAssignments = (view: View, message: Assignments): View => {
   const changed = { backends: new Set<string>(), unready: new Set<string>() };
   const setBackend = (item: Item | undefined, present: boolean): void => {
     if (item?.$case !== "endpoint") return;
-    const { networkId, serviceId, unreadyFor, taskId, slot, taskName, ipv4, ipv6 } = item.value;
+    const { networkId, serviceId, unreadyFor, taskId, slot, taskName, ipv4, ipv6, canaryShare } = item.value;
     if (!serviceId && !unreadyFor) return;
     const kind = serviceId ? "backends" : "unready";
     const key = backendsKey(networkId, serviceId || unreadyFor!);
@@ -134,7 +134,8 @@ export const applyAssignments = (view: View, message: Assignments): View => {
     const isCopy = previous !== undefined && changed[kind].has(key);
     const backends = isCopy ? (previous as Map<string, Backend>) : new Map(previous);
     changed[kind].add(key);
-    if (present) backends.set(taskId, { taskId, slot, taskName, ipv4, ipv6 });
+    if (present)
+      backends.set(taskId, { taskId, slot, taskName, ipv4, ipv6, ...(canaryShare !== undefined && { canaryShare }) });
     else backends.delete(taskId);
     if (backends.size > 0) byService.set(key, backends);
     else byService.delete(key);

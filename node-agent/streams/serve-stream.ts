@@ -21,6 +21,7 @@ import { serveTunnel } from "#node-agent/streams/tunnel.ts";
 import { serveMove } from "#node-agent/streams/volume-move.ts";
 import { manageVolumes } from "#node-agent/streams/volumes.ts";
 import { manageDisk } from "#node-agent/usage/disk.ts";
+import { serveLoad } from "#node-agent/usage/load.ts";
 import { type AgentFrame, type ClientFrame, DispatcherDefinition, type StreamRequest } from "#proto/gen/dispatcher.ts";
 import { createClient } from "#proto/rpc/client.ts";
 import { toErrorDetail } from "#proto/rpc/error-detail.ts";
@@ -87,6 +88,10 @@ export const answer = async (
   else if (request?.$case === "files") await serveFiles(request.value, context, out, input, signal);
   else if (request?.$case === "stats") await context.meter.serve(request.value, out, signal);
   else if (request?.$case === "flows") await context.flowMeter.serve(out, signal);
+  else if (request?.$case === "load") await serveLoad(request.value, context.load, out, signal);
+  else if (request?.$case === "requestLogs") await context.requests.serve(request.value, out, signal);
+  else if (request?.$case === "routeStats")
+    out.push({ frame: { $case: "routeStats", value: context.requests.lastMinute(request.value) } });
   else if (request?.$case === "capture") await serveCapture(request.value, context, out, input);
   else if (request?.$case === "tunnel") await serveTunnel(request.value, context, out, input);
   else if (request?.$case === "debug")

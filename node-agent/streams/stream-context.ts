@@ -6,10 +6,12 @@ import type { Registry } from "#node-agent/images/registry.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
 import type { ImageSupply } from "#node-agent/images/supply.ts";
 import type { Doctor } from "#node-agent/networking/doctor.ts";
+import type { RequestLog } from "#node-agent/proxy/requests/request-log.ts";
 import type { TaskRunner } from "#node-agent/reconcile/task-runner.ts";
 import type { Runtime } from "#node-agent/runtime/runtime.ts";
 import type { Tracer } from "#node-agent/streams/tracer.ts";
 import type { DiskOptions } from "#node-agent/usage/disk.ts";
+import type { LoadSources } from "#node-agent/usage/load.ts";
 import type { Meter } from "#node-agent/usage/meter.ts";
 import type { Volumes } from "#node-agent/volumes/volumes.ts";
 import type { ProbeRequest } from "#proto/gen/control.ts";
@@ -44,6 +46,8 @@ export type StreamContext = {
   readonly tracer: Tracer;
   readonly meter: Meter;
   readonly flowMeter: FlowMeter;
+  readonly load: LoadSources;
+  readonly requests: Pick<RequestLog, "serve" | "lastMinute">;
   readonly disk: DiskOptions;
   /** Sends the node's description again. Resolves when the managers have it. */
   readonly describe: () => Promise<void>;

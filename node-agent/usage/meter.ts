@@ -34,6 +34,8 @@ export type Meter = {
   readonly keepHistory: Component;
   /** The counters of all containers by task id. Those of ended ones stay as long as the node remembers their tasks. */
   containers(): Promise<ReadonlyMap<string, Counters>>;
+  /** The same for the running containers of a service. */
+  ofService(serviceId: string): Promise<ReadonlyMap<string, Counters>>;
 };
 
 export type MeterOptions = CounterSource & {
@@ -126,6 +128,7 @@ export const createMeter = ({ tasks, tasksDir, runtime, clock, logger }: MeterOp
   };
 
   return {
+    ofService: async (serviceId) => (await read({ ...ALL_CONTAINERS, serviceIds: [serviceId] })).counters,
     async containers() {
       const ended = tasks.statuses().flatMap(({ taskId }) => {
         const used = tasks.get(taskId)?.used;

@@ -21,6 +21,7 @@ import { Arrival, Series, SeriesResult } from "./series.ts";
 import { StationQuery, StationState } from "./station.ts";
 import { CaptureInput, CaptureOutput, DebugRequest, DebugResponse, TunnelInput, TunnelOutput } from "./tools.ts";
 import { TraceInput, TraceOutput } from "./trace.ts";
+import { RequestLogsRequest, RequestLogsResponse, RouteStatsRequest, RouteStatsResponse } from "./traffic.ts";
 import {
   BackupSeries,
   BackupSnapshot,
@@ -643,7 +644,11 @@ export interface ServiceRollout {
   /** The most restarts of a replica that is not running, and that its restart policy would restart without end. */
   restarts: number;
   /** that of the first slot that has one */
-  progress?: string | undefined;
+  progress?:
+    | string
+    | undefined;
+  /** a canary holds the update back, and `message` says how far it is */
+  isCanary?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -690,6 +695,17 @@ export interface RemoveServiceRequest {
 
 export interface RemoveServiceResponse {
   id: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface PromoteServiceRequest {
+  id: string;
+  specVersion: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface PromoteServiceResponse {
+  service: Service | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -7998,6 +8014,9 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
     if (message.progress !== undefined) {
       writer.uint32(162).string(message.progress);
     }
+    if (message.isCanary !== undefined) {
+      writer.uint32(240).bool(message.isCanary);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -8126,6 +8145,14 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
             message.progress = reader.string();
             continue;
           }
+          case 30: {
+            if (tag !== 240) {
+              break;
+            }
+
+            message.isCanary = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8168,6 +8195,7 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
     message.failing = object.failing ?? 0;
     message.restarts = object.restarts ?? 0;
     message.progress = object.progress ?? undefined;
+    message.isCanary = object.isCanary ?? undefined;
     return message;
   },
 };
@@ -8777,6 +8805,170 @@ export const RemoveServiceResponse: MessageFns<RemoveServiceResponse> = {
   fromPartial(object: DeepPartial<RemoveServiceResponse>): RemoveServiceResponse {
     const message = createBaseRemoveServiceResponse();
     message.id = object.id ?? "";
+    return message;
+  },
+};
+
+function createBasePromoteServiceRequest(): PromoteServiceRequest {
+  return { id: "", specVersion: 0 };
+}
+
+export const PromoteServiceRequest: MessageFns<PromoteServiceRequest> = {
+  encode(message: PromoteServiceRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== "") {
+      writer.uint32(10).string(message.id);
+    }
+    if (message.specVersion !== 0) {
+      writer.uint32(16).uint64(message.specVersion);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PromoteServiceRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePromoteServiceRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.specVersion = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PromoteServiceRequest>): PromoteServiceRequest {
+    return PromoteServiceRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PromoteServiceRequest>): PromoteServiceRequest {
+    const message = createBasePromoteServiceRequest();
+    message.id = object.id ?? "";
+    message.specVersion = object.specVersion ?? 0;
+    return message;
+  },
+};
+
+function createBasePromoteServiceResponse(): PromoteServiceResponse {
+  return { service: undefined };
+}
+
+export const PromoteServiceResponse: MessageFns<PromoteServiceResponse> = {
+  encode(message: PromoteServiceResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.service !== undefined) {
+      Service.encode(message.service, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PromoteServiceResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePromoteServiceResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.service = Service.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PromoteServiceResponse>): PromoteServiceResponse {
+    return PromoteServiceResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PromoteServiceResponse>): PromoteServiceResponse {
+    const message = createBasePromoteServiceResponse();
+    message.service = (object.service !== undefined && object.service !== null)
+      ? Service.fromPartial(object.service)
+      : undefined;
     return message;
   },
 };
@@ -24914,6 +25106,14 @@ export const ControlDefinition = {
       responseStream: false,
       options: {},
     },
+    promoteService: {
+      name: "PromoteService",
+      requestType: PromoteServiceRequest as typeof PromoteServiceRequest,
+      requestStream: false,
+      responseType: PromoteServiceResponse as typeof PromoteServiceResponse,
+      responseStream: false,
+      options: {},
+    },
     removeService: {
       name: "RemoveService",
       requestType: RemoveServiceRequest as typeof RemoveServiceRequest,
@@ -25376,6 +25576,22 @@ export const ControlDefinition = {
       requestStream: false,
       responseType: ListRoutesResponse as typeof ListRoutesResponse,
       responseStream: false,
+      options: {},
+    },
+    getRouteStats: {
+      name: "GetRouteStats",
+      requestType: RouteStatsRequest as typeof RouteStatsRequest,
+      requestStream: false,
+      responseType: RouteStatsResponse as typeof RouteStatsResponse,
+      responseStream: false,
+      options: {},
+    },
+    requestLogs: {
+      name: "RequestLogs",
+      requestType: RequestLogsRequest as typeof RequestLogsRequest,
+      requestStream: false,
+      responseType: RequestLogsResponse as typeof RequestLogsResponse,
+      responseStream: true,
       options: {},
     },
     renewCertificates: {

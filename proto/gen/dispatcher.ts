@@ -51,6 +51,14 @@ import {
 } from "./tools.ts";
 import { AgentTraceRequest, TraceOutput } from "./trace.ts";
 import {
+  LoadReport,
+  LoadRequest,
+  NodeRouteStats,
+  RequestLogsRequest,
+  RequestLogsResponse,
+  RouteStatsRequest,
+} from "./traffic.ts";
+import {
   BackupSnapshot,
   EncryptionKey,
   Network,
@@ -392,7 +400,11 @@ export interface Endpoint {
     | boolean
     | undefined;
   /** Instead of `service_id`, if the task should run but starts or is unhealthy. It then has only its own names and `peers.S`. */
-  unreadyFor?: string | undefined;
+  unreadyFor?:
+    | string
+    | undefined;
+  /** Of the task of a canary: the percentage of the service's traffic that all these tasks get together */
+  canaryShare?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -431,6 +443,8 @@ export interface Backend {
   ipv4: string;
   ipv6: string;
   taskName: string;
+  /** as in Endpoint */
+  canaryShare?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -460,6 +474,9 @@ export interface StreamRequest {
     | { $case: "move"; value: AgentMoveRequest }
     | { $case: "backup"; value: AgentBackupRequest }
     | { $case: "restore"; value: AgentRestoreRequest }
+    | { $case: "load"; value: LoadRequest }
+    | { $case: "requestLogs"; value: RequestLogsRequest }
+    | { $case: "routeStats"; value: RouteStatsRequest }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -685,6 +702,9 @@ export interface AgentFrame {
     | { $case: "debug"; value: AgentDebug }
     | { $case: "move"; value: MoveFrame }
     | { $case: "backup"; value: BackupFrame }
+    | { $case: "load"; value: LoadReport }
+    | { $case: "requestLogs"; value: RequestLogsResponse }
+    | { $case: "routeStats"; value: NodeRouteStats }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -3765,6 +3785,9 @@ export const Endpoint: MessageFns<Endpoint> = {
     if (message.unreadyFor !== undefined) {
       writer.uint32(98).string(message.unreadyFor);
     }
+    if (message.canaryShare !== undefined) {
+      writer.uint32(104).uint32(message.canaryShare);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -3885,6 +3908,14 @@ export const Endpoint: MessageFns<Endpoint> = {
             message.unreadyFor = reader.string();
             continue;
           }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.canaryShare = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3926,6 +3957,7 @@ export const Endpoint: MessageFns<Endpoint> = {
     message.taskName = object.taskName ?? "";
     message.drained = object.drained ?? undefined;
     message.unreadyFor = object.unreadyFor ?? undefined;
+    message.canaryShare = object.canaryShare ?? undefined;
     return message;
   },
 };
@@ -4168,6 +4200,9 @@ export const Backend: MessageFns<Backend> = {
     if (message.taskName !== "") {
       writer.uint32(42).string(message.taskName);
     }
+    if (message.canaryShare !== undefined) {
+      writer.uint32(48).uint32(message.canaryShare);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -4232,6 +4267,14 @@ export const Backend: MessageFns<Backend> = {
             message.taskName = reader.string();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.canaryShare = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4266,6 +4309,7 @@ export const Backend: MessageFns<Backend> = {
     message.ipv4 = object.ipv4 ?? "";
     message.ipv6 = object.ipv6 ?? "";
     message.taskName = object.taskName ?? "";
+    message.canaryShare = object.canaryShare ?? undefined;
     return message;
   },
 };
@@ -4345,6 +4389,15 @@ export const StreamRequest: MessageFns<StreamRequest> = {
         break;
       case "restore":
         AgentRestoreRequest.encode(message.request.value, writer.uint32(282).fork()).join();
+        break;
+      case "load":
+        LoadRequest.encode(message.request.value, writer.uint32(290).fork()).join();
+        break;
+      case "requestLogs":
+        RequestLogsRequest.encode(message.request.value, writer.uint32(298).fork()).join();
+        break;
+      case "routeStats":
+        RouteStatsRequest.encode(message.request.value, writer.uint32(306).fork()).join();
         break;
     }
     if (message._unknownFields !== undefined) {
@@ -4555,6 +4608,30 @@ export const StreamRequest: MessageFns<StreamRequest> = {
             message.request = { $case: "restore", value: AgentRestoreRequest.decode(reader, reader.uint32()) };
             continue;
           }
+          case 36: {
+            if (tag !== 290) {
+              break;
+            }
+
+            message.request = { $case: "load", value: LoadRequest.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 37: {
+            if (tag !== 298) {
+              break;
+            }
+
+            message.request = { $case: "requestLogs", value: RequestLogsRequest.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 38: {
+            if (tag !== 306) {
+              break;
+            }
+
+            message.request = { $case: "routeStats", value: RouteStatsRequest.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4715,6 +4792,24 @@ export const StreamRequest: MessageFns<StreamRequest> = {
       case "restore": {
         if (object.request?.value !== undefined && object.request?.value !== null) {
           message.request = { $case: "restore", value: AgentRestoreRequest.fromPartial(object.request.value) };
+        }
+        break;
+      }
+      case "load": {
+        if (object.request?.value !== undefined && object.request?.value !== null) {
+          message.request = { $case: "load", value: LoadRequest.fromPartial(object.request.value) };
+        }
+        break;
+      }
+      case "requestLogs": {
+        if (object.request?.value !== undefined && object.request?.value !== null) {
+          message.request = { $case: "requestLogs", value: RequestLogsRequest.fromPartial(object.request.value) };
+        }
+        break;
+      }
+      case "routeStats": {
+        if (object.request?.value !== undefined && object.request?.value !== null) {
+          message.request = { $case: "routeStats", value: RouteStatsRequest.fromPartial(object.request.value) };
         }
         break;
       }
@@ -7010,6 +7105,15 @@ export const AgentFrame: MessageFns<AgentFrame> = {
       case "backup":
         BackupFrame.encode(message.frame.value, writer.uint32(274).fork()).join();
         break;
+      case "load":
+        LoadReport.encode(message.frame.value, writer.uint32(290).fork()).join();
+        break;
+      case "requestLogs":
+        RequestLogsResponse.encode(message.frame.value, writer.uint32(298).fork()).join();
+        break;
+      case "routeStats":
+        NodeRouteStats.encode(message.frame.value, writer.uint32(306).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -7203,6 +7307,30 @@ export const AgentFrame: MessageFns<AgentFrame> = {
             message.frame = { $case: "backup", value: BackupFrame.decode(reader, reader.uint32()) };
             continue;
           }
+          case 36: {
+            if (tag !== 290) {
+              break;
+            }
+
+            message.frame = { $case: "load", value: LoadReport.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 37: {
+            if (tag !== 298) {
+              break;
+            }
+
+            message.frame = { $case: "requestLogs", value: RequestLogsResponse.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 38: {
+            if (tag !== 306) {
+              break;
+            }
+
+            message.frame = { $case: "routeStats", value: NodeRouteStats.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7356,6 +7484,24 @@ export const AgentFrame: MessageFns<AgentFrame> = {
       case "backup": {
         if (object.frame?.value !== undefined && object.frame?.value !== null) {
           message.frame = { $case: "backup", value: BackupFrame.fromPartial(object.frame.value) };
+        }
+        break;
+      }
+      case "load": {
+        if (object.frame?.value !== undefined && object.frame?.value !== null) {
+          message.frame = { $case: "load", value: LoadReport.fromPartial(object.frame.value) };
+        }
+        break;
+      }
+      case "requestLogs": {
+        if (object.frame?.value !== undefined && object.frame?.value !== null) {
+          message.frame = { $case: "requestLogs", value: RequestLogsResponse.fromPartial(object.frame.value) };
+        }
+        break;
+      }
+      case "routeStats": {
+        if (object.frame?.value !== undefined && object.frame?.value !== null) {
+          message.frame = { $case: "routeStats", value: NodeRouteStats.fromPartial(object.frame.value) };
         }
         break;
       }

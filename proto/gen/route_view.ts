@@ -8,6 +8,7 @@
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import { Challenge } from "./certificate.ts";
 import { Route } from "./route.ts";
+import { LogConfig } from "./types.ts";
 
 export const protobufPackage = "tswarm.v1";
 
@@ -20,6 +21,15 @@ export interface RoutedService {
   serviceId: string;
   name: string;
   routes: Route[];
+  stack?: string | undefined;
+  forwarding?: RequestForwarding | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** See ServiceSpec.request_log. */
+export interface RequestForwarding {
+  logging: LogConfig | undefined;
+  withQuery: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -59,6 +69,12 @@ export const RoutedService: MessageFns<RoutedService> = {
     }
     for (const v of message.routes) {
       Route.encode(v!, writer.uint32(26).fork()).join();
+    }
+    if (message.stack !== undefined) {
+      writer.uint32(34).string(message.stack);
+    }
+    if (message.forwarding !== undefined) {
+      RequestForwarding.encode(message.forwarding, writer.uint32(42).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -108,6 +124,22 @@ export const RoutedService: MessageFns<RoutedService> = {
             message.routes.push(Route.decode(reader, reader.uint32()));
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.stack = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.forwarding = RequestForwarding.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -140,6 +172,99 @@ export const RoutedService: MessageFns<RoutedService> = {
     message.serviceId = object.serviceId ?? "";
     message.name = object.name ?? "";
     message.routes = object.routes?.map((e) => Route.fromPartial(e)) || [];
+    message.stack = object.stack ?? undefined;
+    message.forwarding = (object.forwarding !== undefined && object.forwarding !== null)
+      ? RequestForwarding.fromPartial(object.forwarding)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseRequestForwarding(): RequestForwarding {
+  return { logging: undefined, withQuery: false };
+}
+
+export const RequestForwarding: MessageFns<RequestForwarding> = {
+  encode(message: RequestForwarding, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.logging !== undefined) {
+      LogConfig.encode(message.logging, writer.uint32(10).fork()).join();
+    }
+    if (message.withQuery !== false) {
+      writer.uint32(16).bool(message.withQuery);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RequestForwarding {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRequestForwarding();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.logging = LogConfig.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.withQuery = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RequestForwarding>): RequestForwarding {
+    return RequestForwarding.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RequestForwarding>): RequestForwarding {
+    const message = createBaseRequestForwarding();
+    message.logging = (object.logging !== undefined && object.logging !== null)
+      ? LogConfig.fromPartial(object.logging)
+      : undefined;
+    message.withQuery = object.withQuery ?? false;
     return message;
   },
 };

@@ -12,6 +12,7 @@ import { Faults } from "./fault.ts";
 import { FloatingAddresses, FloatingStatus } from "./floating.ts";
 import { Policy } from "./policy.ts";
 import { AcmeConfig, Route, TrustedProxies } from "./route.ts";
+import { AutoscaleConfig, AutoscaleStatus, CanaryConfig, CanaryStatus } from "./traffic.ts";
 import { TokenDigest, UserSpec } from "./user.ts";
 
 export const protobufPackage = "tswarm.v1";
@@ -1232,6 +1233,12 @@ export interface ServiceSpec {
     | undefined;
   /** of its volumes. A change replaces no task */
   backups: BackupPolicy[];
+  canary?: CanaryConfig | undefined;
+  autoscale?:
+    | AutoscaleConfig
+    | undefined;
+  /** the requests of its routes go to its log driver: "path", or "query" to include query strings; absent: they don't */
+  requestLog?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1251,7 +1258,11 @@ export interface UpdateStatus {
   /** why it was paused or rolled back */
   message: string;
   /** ms; when a new task has last come to run or completed. Only with a deadline */
-  progressAt?: number | undefined;
+  progressAt?:
+    | number
+    | undefined;
+  /** while an update that has begun with a canary is in progress */
+  canary?: CanaryStatus | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1338,6 +1349,7 @@ export interface Service {
     | undefined;
   /** Ids of the networks of others to which a deployer has attached it. There, only its own stack finds it by its short name. */
   privateNameNetworks: string[];
+  autoscaleStatus?: AutoscaleStatus | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1621,6 +1633,10 @@ export interface Task {
   /** `tsctl service run`: the id of the service that this standalone container stands for in network policies */
   runsAs?:
     | string
+    | undefined;
+  /** its slot is an additional one, and does not count as a replica */
+  isCanary?:
+    | boolean
     | undefined;
   /** absent in standalone containers, and in tasks of earlier versions */
   serviceTraits: ServiceTraits | undefined;
@@ -11197,6 +11213,15 @@ export const ServiceSpec: MessageFns<ServiceSpec> = {
     for (const v of message.backups) {
       BackupPolicy.encode(v!, writer.uint32(138).fork()).join();
     }
+    if (message.canary !== undefined) {
+      CanaryConfig.encode(message.canary, writer.uint32(146).fork()).join();
+    }
+    if (message.autoscale !== undefined) {
+      AutoscaleConfig.encode(message.autoscale, writer.uint32(154).fork()).join();
+    }
+    if (message.requestLog !== undefined) {
+      writer.uint32(162).string(message.requestLog);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -11349,6 +11374,30 @@ export const ServiceSpec: MessageFns<ServiceSpec> = {
             message.backups.push(BackupPolicy.decode(reader, reader.uint32()));
             continue;
           }
+          case 18: {
+            if (tag !== 146) {
+              break;
+            }
+
+            message.canary = CanaryConfig.decode(reader, reader.uint32());
+            continue;
+          }
+          case 19: {
+            if (tag !== 154) {
+              break;
+            }
+
+            message.autoscale = AutoscaleConfig.decode(reader, reader.uint32());
+            continue;
+          }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.requestLog = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -11402,6 +11451,13 @@ export const ServiceSpec: MessageFns<ServiceSpec> = {
     message.loadBalancing = object.loadBalancing ?? undefined;
     message.silentNodeMs = object.silentNodeMs ?? undefined;
     message.backups = object.backups?.map((e) => BackupPolicy.fromPartial(e)) || [];
+    message.canary = (object.canary !== undefined && object.canary !== null)
+      ? CanaryConfig.fromPartial(object.canary)
+      : undefined;
+    message.autoscale = (object.autoscale !== undefined && object.autoscale !== null)
+      ? AutoscaleConfig.fromPartial(object.autoscale)
+      : undefined;
+    message.requestLog = object.requestLog ?? undefined;
     return message;
   },
 };
@@ -11526,6 +11582,9 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
     if (message.progressAt !== undefined) {
       writer.uint32(40).uint64(message.progressAt);
     }
+    if (message.canary !== undefined) {
+      CanaryStatus.encode(message.canary, writer.uint32(50).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -11590,6 +11649,14 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
             message.progressAt = longToNumber(reader.uint64());
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.canary = CanaryStatus.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -11624,6 +11691,9 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
     message.completedAt = object.completedAt ?? 0;
     message.message = object.message ?? "";
     message.progressAt = object.progressAt ?? undefined;
+    message.canary = (object.canary !== undefined && object.canary !== null)
+      ? CanaryStatus.fromPartial(object.canary)
+      : undefined;
     return message;
   },
 };
@@ -11951,6 +12021,9 @@ export const Service: MessageFns<Service> = {
     for (const v of message.privateNameNetworks) {
       writer.uint32(258).string(v!);
     }
+    if (message.autoscaleStatus !== undefined) {
+      AutoscaleStatus.encode(message.autoscaleStatus, writer.uint32(266).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -12119,6 +12192,14 @@ export const Service: MessageFns<Service> = {
             message.privateNameNetworks.push(reader.string());
             continue;
           }
+          case 33: {
+            if (tag !== 266) {
+              break;
+            }
+
+            message.autoscaleStatus = AutoscaleStatus.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -12174,6 +12255,9 @@ export const Service: MessageFns<Service> = {
       ? LostData.fromPartial(object.lostData)
       : undefined;
     message.privateNameNetworks = object.privateNameNetworks?.map((e) => e) || [];
+    message.autoscaleStatus = (object.autoscaleStatus !== undefined && object.autoscaleStatus !== null)
+      ? AutoscaleStatus.fromPartial(object.autoscaleStatus)
+      : undefined;
     return message;
   },
 };
@@ -13991,6 +14075,9 @@ export const Task: MessageFns<Task> = {
     if (message.runsAs !== undefined) {
       writer.uint32(650).string(message.runsAs);
     }
+    if (message.isCanary !== undefined) {
+      writer.uint32(656).bool(message.isCanary);
+    }
     if (message.serviceTraits !== undefined) {
       ServiceTraits.encode(message.serviceTraits, writer.uint32(250).fork()).join();
     }
@@ -14314,6 +14401,14 @@ export const Task: MessageFns<Task> = {
             message.runsAs = reader.string();
             continue;
           }
+          case 82: {
+            if (tag !== 656) {
+              break;
+            }
+
+            message.isCanary = reader.bool();
+            continue;
+          }
           case 31: {
             if (tag !== 250) {
               break;
@@ -14398,6 +14493,7 @@ export const Task: MessageFns<Task> = {
     message.revocable = object.revocable ?? undefined;
     message.startRefusal = object.startRefusal ?? undefined;
     message.runsAs = object.runsAs ?? undefined;
+    message.isCanary = object.isCanary ?? undefined;
     message.serviceTraits = (object.serviceTraits !== undefined && object.serviceTraits !== null)
       ? ServiceTraits.fromPartial(object.serviceTraits)
       : undefined;

@@ -59,3 +59,6 @@ export const PROXY_PEER = "system:proxy";
 
 /** How large the headers of a request or an answer may be. The proxy's buffer has 1 KiB more, for those that it adds. */
 export const PROXY_HEADERS = { bytes: 31 * 1_024, count: 256 } as const;
+
+/** With the value 1, a request goes to the canary of its service. */
+export const CANARY_HEADER = "x-tswarm-canary";

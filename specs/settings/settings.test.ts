@@ -83,6 +83,7 @@ const fieldsOf = (text: string): Record<string, unknown> =>
 
 /** Converts the value of a flag to the equivalent value in a stack file. */
 const inStack = ({ field, type }: Setting, text: string): unknown => {
+  if (field === "canary" || field === "autoscale") return fieldsOf(text);
   if (type.shape === "scalar" || type.placeholder === "<size>") return text;
   if (type.placeholder === "<mount>") {
     const { "tmpfs-size": size, "tmpfs-mode": mode, ...rest } = fieldsOf(text);
@@ -116,6 +117,7 @@ const stackValue = (setting: Setting, text: string): unknown => {
   if (setting.field.startsWith("schedule."))
     service.deploy = { mode: "replicated-job", "x-schedule": "@daily", ...service.deploy };
   if (setting.stack === "memswap_limit") service.deploy = { resources: { limits: { memory: "6m" } } };
+  if (setting.field === "requestLog") service.logging = { driver: "journald" };
   const external = { external: true };
   const file = {
     networks: { lan: external },

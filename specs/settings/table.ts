@@ -2,6 +2,7 @@
 // `service update` and `run`, shell completion, the keys of stack files, the fields of Docker's API, the validation by the
 // managers, `inspect --pretty` and docs/reference/settings.md. A new setting needs a field in the spec, a row here, and code
 // in the agent that applies it.
+
 import { EndpointMode, FailureAction, RestartCondition, ServiceMode } from "#proto/gen/types.ts";
 import { coded } from "#proto/model/reasons.ts";
 import { isGlobal, isJob, SERVICE_MODES } from "#proto/model/service.ts";
@@ -83,6 +84,7 @@ import {
   toggle,
 } from "./scalars.ts";
 import { type Setting, setting } from "./setting.ts";
+import { traffic } from "./traffic.ts";
 
 export const DAY_MS = 24 * 3600 * 1000;
 export const MAX_REPLICAS = 10_000;
@@ -978,6 +980,7 @@ export const SETTINGS: readonly Setting[] = [
   ...isolation,
   ...diskLimits,
   ...scheduling,
+  ...traffic,
   ...policy("update"),
   ...policy("rollback"),
 ];

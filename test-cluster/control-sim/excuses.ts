@@ -112,7 +112,7 @@ export class Excuses {
   #checkSurplus(serviceId: string): void {
     const replicas = this.#state.get("service", serviceId)?.spec?.replicas ?? 0;
     const tasks = this.#state.tasksOfService(serviceId);
-    const wanted = tasks.filter(({ desiredState }) => desiredState <= TaskState.TASK_RUNNING);
+    const wanted = tasks.filter(({ desiredState, isCanary }) => desiredState <= TaskState.TASK_RUNNING && !isCanary);
     if (replicas === 0 || new Set(wanted.map(({ slot }) => slot)).size <= replicas) return;
     for (const { id } of tasks) this.#asked.add(id);
   }
@@ -136,6 +136,6 @@ export class Excuses {
     const service = this.#state.get("service", task.serviceId);
     const isOutdated = !isDeepStrictEqual(versionOf(service?.spec?.task), versionOf(task.spec));
     const isDrained = this.#state.get("node", task.nodeId)?.spec?.availability === NodeAvailability.DRAIN;
-    if (service?.pendingDelete || isOutdated || isDrained) this.#asked.add(task.id);
+    if (service?.pendingDelete || isOutdated || isDrained || task.isCanary) this.#asked.add(task.id);
   }
 }

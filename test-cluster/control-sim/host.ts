@@ -27,6 +27,7 @@ import { NodeDescription, type NodeRole, type Task, type TaskStatus } from "#pro
 import { CLUSTER_VERSION } from "#proto/versions.ts";
 import type { SimNet } from "#test-cluster/control-sim/grpc.ts";
 import { simulatedProbes } from "#test-cluster/control-sim/host-probes.ts";
+import { type LoadOf, reportLoad } from "#test-cluster/control-sim/load-reports.ts";
 import { CLUSTER, managerAddress } from "#test-cluster/control-sim/manager.ts";
 import { simulatedProber } from "#test-cluster/control-sim/probe-answers.ts";
 import { clockOf, EPOCH, loggerOf, newActor, type World } from "#test-cluster/control-sim/world.ts";
@@ -122,6 +123,7 @@ export class SimHost {
   /** Addresses to which a firewall drops the probes of this host. */
   readonly blockedProbes = new Set<string>();
   instance: AgentInstance | undefined;
+  loadOf: LoadOf = () => undefined;
   workload: Workload | undefined;
   poweredOff = false;
   /** The agent knows that its node was removed, and is cleaning up. */
@@ -337,6 +339,7 @@ export class SimHost {
         if (stream.request?.$case === "probe") void serveStream(stream, channel, { prober } as StreamContext);
         const describe = async (): Promise<void> => instance.session?.describe();
         const wait = (ms: number) => world.time.wait(ms, instance.actor);
+        void reportLoad((task) => this.loadOf(task), { tasks: runner.holders, wait }, stream, channel);
         this.workload?.serve({ tasks: runner.holders, describe, wait }, stream, channel);
       },
       onRemoved: () => {

@@ -21,6 +21,7 @@ import { testKeys } from "#control-plane/raft-host/testing/keys.ts";
 import { followLeadership, type Leadership } from "#control-plane/replicated/leadership.ts";
 import { createReplicatedState, type ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { createState } from "#control-plane/state/state.ts";
+import { followTraffic } from "#control-plane/traffic/follow-traffic.ts";
 import { followVolumeMoves } from "#control-plane/volume-moves/mover.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { DispatcherDefinition } from "#proto/gen/dispatcher.ts";
@@ -179,6 +180,7 @@ export class SimManager {
         dispatcher,
         managerMembership({ log, state: replicated.state, dispatcher, clock, logger }),
         expireRegistrations({ log, replicated, clock, logger }),
+        followTraffic({ replicated, broker: dispatcher.broker, clock, logger }),
         followVolumeMoves({ replicated, dispatcher, clock, logger }),
       ],
       clock,

@@ -52,6 +52,7 @@ export const progressLines = (rollout: ServiceRollout, verify: string): string[]
   const slots = count > MAX_SLOTS ? [] : Array.from({ length: count }, (_, i) => rollout.slots[i]);
   const lines = slots.map((slot, i) => slotLine(slot, i, count));
   if (count > MAX_SLOTS && rollout.progress) lines.push(`next task: ${escapeLine(rollout.progress)}`);
+  if (rollout.isCanary) lines.push(`canary: ${escapeLine(rollout.message)}`);
   return [overall, ...lines, ...(verify === "" ? [] : [verify])];
 };
 

@@ -42,6 +42,7 @@ const replicasText = (view: ServiceView, { trunc }: { trunc: boolean }, nextRun:
   }
   const paused = service && pausedText(service);
   if (paused !== undefined) return `${count} (${paused})`;
+  if (rollout?.isCanary) return `${count} (canary)`;
   if (completed > 0) return `${count} (${completed} completed)`;
   const reason = rollout?.reasons[0]?.error ?? "";
   if (running > 0 || reason === "") return count;

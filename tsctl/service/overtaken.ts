@@ -2,6 +2,7 @@
 
 import type { SpecChange, StackAction } from "#proto/gen/control.ts";
 import type { Service, ServiceSpec } from "#proto/gen/types.ts";
+import { isAutoscaled } from "#proto/model/autoscale.ts";
 import { serviceChanges, subjectsOf, withoutSecretVersions } from "#specs/spec-changes.ts";
 
 /** What a command has asked of a service. */
@@ -37,7 +38,12 @@ const undoes = (later: SpecChange, own: SpecChange): boolean =>
 /** The settings in which the service no longer is as asked. */
 export const overtakenIn = ({ service, changes, isWhole, wasMissed }: Asked, now: Service): string[] => {
   if (wasMissed) return ["its tasks"];
-  const later = changesBetween(service.spec!, now.spec!);
+  // Of an autoscaled service, only a command that changes nothing else asks for a certain number of replicas.
+  const isCountFree = isAutoscaled(service.spec) && isAutoscaled(now.spec) && (isWhole || changes.length > 1);
+  const later = changesBetween(
+    service.spec!,
+    isCountFree ? { ...now.spec!, replicas: service.spec!.replicas } : now.spec!,
+  );
   const hasOtherTasks = isWhole && now.specVersion !== service.specVersion;
   const fields = later
     .filter((one) => hasOtherTasks || changes.some((own) => undoes(one, own)))

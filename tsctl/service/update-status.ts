@@ -1,4 +1,5 @@
 import { type Service, UpdateState } from "#proto/gen/types.ts";
+import { hasCanary } from "#proto/model/canary.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { isPaused, isRollback } from "#proto/model/service.ts";
 import type { Cli } from "#tsctl/cli.ts";
@@ -29,11 +30,11 @@ export const pausedText = ({ updateStatus }: Service): string | undefined => {
   return isRollback(updateStatus.state) ? "rollback paused" : "update paused";
 };
 
-/** Prints which updates are paused, and which services wait for others. A table of tasks does not show that. */
+/** Prints which updates are paused or have a canary, and which services wait for others. A table of tasks does not show that. */
 export const printHeldUp = (cli: Cli, services: readonly Service[], { quiet, format }: ListOptions): void => {
   if (quiet || format !== undefined) return;
   for (const { spec, waitsFor } of services)
     if (waitsFor !== "") cli.err.write(`${specName(spec)} waits for ${waitsFor}\n`);
-  for (const service of services.filter((s) => pausedText(s) !== undefined))
+  for (const service of services.filter((s) => pausedText(s) !== undefined || hasCanary(s)))
     writeLine(cli.err, `Update of ${specName(service.spec)}: ${describeUpdate(service, cli.now())}`);
 };

@@ -80,6 +80,8 @@ const answersOfAgent = (state, { $case, value }) => {
     stats: () => ({ containers: ofTasks(({ id }) => ({ taskId: id })) }),
     flows: () => ({ flows: ofTasks(flow) }),
     doctor: () => ({ findings: STACKS.map((stack) => ({ network: `${stack}_default` })) }),
+    requestLogs: () => ({ requests: ofTasks(({ serviceId, name }) => ({ serviceId, task: name })) }),
+    routeStats: () => ({}),
     probe: () => ({ outcome: "answered" }),
   };
   return $case in answers ? [AgentFrame.fromPartial({ frame: { $case, value: answers[$case]() } })] : [];

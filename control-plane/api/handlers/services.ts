@@ -10,6 +10,7 @@ import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import { allowMissingImages } from "#control-plane/operations/images.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { lostOptionWarnings } from "#control-plane/operations/routes/checks.ts";
+import { promoteService } from "#control-plane/operations/traffic.ts";
 import { openingWarnings, watchOpenings } from "#control-plane/orchestrator/openings.ts";
 import { rolloutOf } from "#control-plane/orchestrator/rollout.ts";
 import { isSuspended } from "#control-plane/orchestrator/slot.ts";
@@ -119,6 +120,9 @@ export const serviceHandlers = (
       warnings.push(...ops.serviceWarnings(state, written, answers));
       return { service: withVersion(written), warnings };
     },
+    promoteService: async (request, call) => ({
+      service: withVersion(await write(call, (tx, ctx) => promoteService(tx, ctx, request))),
+    }),
     async removeService({ ref }, call) {
       const written = await write(call, (tx, ctx) => ops.removeService(tx, ctx, { ref }));
       return { id: written.id };

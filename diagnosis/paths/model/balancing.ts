@@ -1,7 +1,8 @@
 // Which backends a client gets if the service does not choose at random. The others can't be why it fails. Pure.
 
-import { affinityKey, clientKey, rendezvous } from "#net/model/balancing.ts";
+import { affinityKey, clientKey, rendezvous, withCanary } from "#net/model/balancing.ts";
 import type { Service, Task } from "#proto/gen/types.ts";
+import { canaryShare, shareOfTask } from "#proto/model/canary.ts";
 
 /** `nodeIds`: the nodes that may choose the backend. One without a task uses all. */
 const localFirst = (tasks: readonly Task[], nodeIds: readonly string[]): readonly Task[] =>
@@ -11,25 +12,30 @@ const localFirst = (tasks: readonly Task[], nodeIds: readonly string[]): readonl
 
 const keyOf = ({ slot, name }: Task): string => affinityKey(slot, name);
 
+/** The tasks of the former version and those of a canary, unless it gets no traffic. */
+const versionsOf = (service: Service, tasks: readonly Task[]): [former: Task[], canary: Task[]] => [
+  tasks.filter((task) => shareOfTask(service, task) === undefined),
+  tasks.filter((task) => shareOfTask(service, task)),
+];
+
 /** Those of `tasks` to which the virtual IPs of their service lead a container. */
-export const behindVirtualIps = ({ spec, vips }: Service, tasks: readonly Task[], client: Task): readonly Task[] => {
-  if (spec?.loadBalancing === undefined || tasks.length < 2) return tasks;
+export const behindVirtualIps = (service: Service, tasks: readonly Task[], client: Task): readonly Task[] => {
+  const { spec, vips } = service;
+  if (tasks.length < 2) return tasks;
+  const versions = versionsOf(service, tasks);
   const clientKeys = vips.flatMap(({ networkId }) => clientKey(client.attachments, networkId) || []);
-  if (clientKeys.length === 0) return tasks;
-  if (spec.loadBalancing === "local-first") return localFirst(tasks, [client.nodeId]);
-  const choose = rendezvous(tasks, keyOf);
-  const chosen = clientKeys.map((key) => keyOf(choose(key)!));
+  if (spec?.loadBalancing === undefined || clientKeys.length === 0) return versions.flat();
+  if (spec.loadBalancing === "local-first") return versions.flatMap((same) => localFirst(same, [client.nodeId]));
+  const choose = withCanary(rendezvous(versions[0], keyOf), rendezvous(versions[1], keyOf), canaryShare(service));
+  const chosen = clientKeys.flatMap((key) => choose(key) ?? []).map(keyOf);
   return tasks.filter((task) => chosen.includes(keyOf(task)));
 };
 
 /** Those to which a published port of a node may lead. Under a policy, a container chooses the backend itself. */
-export const behindPort = (
-  { spec }: Service,
-  tasks: readonly Task[],
-  nodeId: string,
-  client?: Task,
-): readonly Task[] =>
-  spec?.loadBalancing === "local-first" ? localFirst(tasks, [nodeId, client?.nodeId ?? nodeId]) : tasks;
+export const behindPort = (service: Service, tasks: readonly Task[], nodeId: string, client?: Task): readonly Task[] =>
+  versionsOf(service, tasks).flatMap((same) =>
+    service.spec?.loadBalancing === "local-first" ? localFirst(same, [nodeId, client?.nodeId ?? nodeId]) : same,
+  );
 
 /** Says why probes have not reached all backends. */
 export const balancingAdvice = (service: Service | undefined, backends: number): string[] => {

@@ -6,7 +6,7 @@
 // in one small transaction, however large the rest of the table is.
 //
 // Which backend has which index does not matter. Indexes are assigned so that few elements change, and two tables are
-// equal when their sets have the same backends.
+// equal when their sets have the same backends equally often. Only the weights of a canary make a backend occur several times.
 //
 // A bucket map is the exception. Its indexes are hashes of clients, so they do matter, and backends occur many times. It has
 // no chain: the rules of published ports refer to it, and these don't change with the backends.
@@ -39,12 +39,16 @@ export type BackendSetChanges = { readonly changes: readonly BackendSetChange[];
  * itself when it already holds exactly these backends.
  */
 export const assignIndexes = (have: IndexedBackends, backends: readonly string[]): IndexedBackends => {
-  const wanted = new Set(backends);
-  const added = new Set(backends);
-  for (const backend of have) added.delete(backend);
-  if (added.size === 0 && wanted.size === have.length) return have;
-  const indexed: (string | undefined)[] = have.map((backend) => (wanted.has(backend) ? backend : undefined));
-  const coming = [...added];
+  const missing = new Map<string, number>();
+  for (const backend of backends) missing.set(backend, (missing.get(backend) ?? 0) + 1);
+  const take = (backend: string): boolean => {
+    const count = missing.get(backend) ?? 0;
+    if (count > 0) missing.set(backend, count - 1);
+    return count > 0;
+  };
+  const indexed = have.map((backend) => (take(backend) ? backend : undefined));
+  const coming = backends.filter(take);
+  if (coming.length === 0 && backends.length === have.length) return have;
   // Fill each gap with a new backend, or else with the last one, so that no gap remains.
   for (let i = 0; i < indexed.length; i++) {
     while (indexed.length > i && indexed.at(-1) === undefined && coming.length === 0) indexed.pop();

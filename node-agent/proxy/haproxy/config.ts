@@ -1,9 +1,12 @@
 // HAProxy's configuration. Routes are entries of maps (see entries.ts), and their tasks are servers of numbered backends. The
 // only text of users is in basic-auth.ts.
-import { PROXY_HEADERS, READY_PATH } from "#proto/model/route.ts";
+
+import { CANARY_HEADER, PROXY_HEADERS, READY_PATH } from "#proto/model/route.ts";
 import { authRules, authScripts, authSections, type UserLists } from "./basic-auth.ts";
 import { behindProxies, direct, isTrusted, type Scheme } from "./forwarded.ts";
+import { logRules, SUCCESSOR } from "./request-lines.ts";
 import { answer, field, found, inFolder, mapPath, ofRoute } from "./syntax.ts";
+import type { ProxiedTask } from "./types.ts";
 
 export const CERTIFICATE_LIST = "certificates.list";
 
@@ -147,6 +150,7 @@ const frontend = (scheme: Scheme, settings: HostSettings & Features): string => 
 frontend ${scheme} from common
   ${bindsOf(scheme, settings)}
   bind abns@${scheme} accept-proxy
+  ${logRules(client.address)}
   http-request allow if { stopping }
   http-request deny deny_status 400 if METH_CONNECT
   http-request del-header upgrade if { req.fhdr(upgrade) -i -m reg '\\bh2c?\\b' }
@@ -195,7 +199,7 @@ ${successor(scheme, GRPC)}`;
 const successor = (scheme: Scheme, suffix: string): string => `
 backend successor-${scheme}${suffix} from common
   http-reuse never
-  server current abns@${scheme} send-proxy-v2${suffix === GRPC ? " proto h2" : ""}`;
+  server ${SUCCESSOR} abns@${scheme} send-proxy-v2${suffix === GRPC ? " proto h2" : ""}`;
 
 const CONNECTIONS = `
   balance roundrobin
@@ -254,22 +258,29 @@ backend ${REJECTIONS} from common
   stick-table type string len 32 size 1m store http_req_cnt
 `;
 
+const CANARY_SERVER = `var(txn.backend),map_str(${mapPath("canaries")})`;
+
 /** With `http-reuse safe`, an HTTP/2 connection serves one client at a time, so a stream that is not read blocks no other client. */
 const FOR_REQUESTS = `from common
   http-reuse safe
+  use-server %[${CANARY_SERVER}] if { req.fhdr(${CANARY_HEADER}) -m str 1 } ${found(CANARY_SERVER)}
   use-server %[var(txn.task)] if ${found("var(txn.task)")}`;
 
-/** All backends of a pool. @param servers addresses with ports, by name */
+/** `target` is an address with a port. */
+export type Server = { readonly target: string; readonly weight: number; readonly task: ProxiedTask };
+
+/** All backends of a pool. @param servers by name */
 export const poolConfig = (
   number: number,
   { passesThrough }: Features,
-  pool?: { readonly protocol: PoolProtocol; readonly servers: ReadonlyMap<string, string> },
+  pool?: { readonly protocol: PoolProtocol; readonly servers: ReadonlyMap<string, Server> },
 ): string => {
   const backends = [...backendsOf(number), ...(passesThrough ? backendsOf(number, "tls") : [])];
   const serversOf = (backend: string): string[] =>
     pool && backendsOf(number, pool.protocol).includes(backend)
       ? [...pool.servers].map(
-          ([name, address]) => `  server ${name} ${address} ${serverOptions(backend, pool.protocol)}\n`,
+          ([name, { target, weight }]) =>
+            `  server ${name} ${target} weight ${weight} ${serverOptions(backend, pool.protocol)}\n`,
         )
       : [];
   return backends

@@ -1,4 +1,5 @@
 // Adds up HAProxy's counters for each service.
+import { addTally, isOfCanary, noSides, type Sides } from "#proto/model/canary.ts";
 import { backendsOf, isPassedThrough, poolOf, REJECTIONS } from "./config.ts";
 import type { Pool } from "./desired.ts";
 import type { Ask } from "./runtime-api.ts";
@@ -10,6 +11,23 @@ const ALL = "-1";
 
 /** Numbers of answers. Of "4xx", only `REJECTIONS` count. `open` requests have not ended, such as WebSockets. */
 export type Answers = Readonly<Record<"all" | "4xx" | "5xx" | "open", number>>;
+
+/** The type in `show stat`, and the column with the name. */
+const ROWS = { backends: [2, 0], servers: [4, 1] } as const;
+
+const readColumns = async (
+  ask: Ask,
+  selection: string,
+  kind: keyof typeof ROWS,
+  columns: readonly string[],
+): Promise<[string, number[]][]> => {
+  const [type, nameAt] = ROWS[kind];
+  const [heading = "", ...lines] = (await ask(`show stat ${selection} ${type} -1`)).split("\n");
+  const indexes = columns.map((name) => heading.split(",").indexOf(name));
+  // Thousands of lines have 200 columns each, of which only some early ones are needed.
+  const rows = lines.map((line) => line.split(",", Math.max(...indexes) + 1));
+  return rows.map((row) => [row[nameAt]!, indexes.map((index) => Number(row[index]))]);
+};
 
 export class Counters {
   readonly #ask: Ask;
@@ -61,11 +79,56 @@ export class Counters {
     );
   }
 
-  async #read(selection: string): Promise<[string, number[]][]> {
-    const [heading = "", ...lines] = (await this.#ask(`show stat ${selection} 2 -1`)).split("\n");
-    const indexes = COLUMNS.map((name) => heading.split(",").indexOf(name));
-    // Thousands of lines have 200 columns each, of which only some early ones are needed.
-    const rows = lines.map((line) => line.split(",", Math.max(...indexes) + 1));
-    return rows.map((row) => [row[0]!, indexes.map((index) => Number(row[index]))]);
+  #read(selection: string): Promise<[string, number[]][]> {
+    return readColumns(this.#ask, selection, "backends", COLUMNS);
+  }
+}
+
+/** The connection has failed, the answer has, or the request was passed on to another task. */
+const UNANSWERED = ["econ", "eresp", "wredis"];
+
+type Totals = Readonly<Record<"begun" | "answers" | "errors" | "unanswered", number>>;
+
+/** @param counts of `COLUMNS` and `UNANSWERED` */
+const totalsOf = ([begun = 0, ...counts]: readonly number[], before: Totals | undefined): Totals => {
+  const sum = (numbers: readonly number[]): number => numbers.reduce((a, b) => a + b);
+  const [classes, [open = 0, ...failures]] = [counts.slice(0, CLASSES.length), counts.slice(CLASSES.length)];
+  // No column has the requests whose clients gave up. Open streams that have their status make the difference too small.
+  const unanswered = Math.max(begun - open - sum(classes), sum(failures), before?.unanswered ?? 0);
+  return { begun, answers: sum(classes), errors: classes.at(-1)!, unanswered };
+};
+
+/** Counts the attempts at single servers, so it includes the failures that clients don't see because of a retry. */
+export class Attempts {
+  readonly #ask: Ask;
+  #previous = new Map<string, Totals>();
+
+  constructor(ask: Ask) {
+    this.#ask = ask;
+  }
+
+  /** Since the previous call. A server counts from the first call that has seen it. */
+  async take(pools: Iterable<[number, Pool]>): Promise<Sides> {
+    const totals = new Map<string, Totals>();
+    const sides = noSides();
+    const columns = [...COLUMNS, ...UNANSWERED];
+    for (const [number, { servers }] of pools) {
+      for (const backend of backendsOf(number))
+        for (const [name, counts] of await readColumns(this.#ask, backend, "servers", columns)) {
+          const known = this.#previous.get(backend + name);
+          // A new process counts from 0.
+          const before = known && known.begun <= counts[0]! ? known : undefined;
+          const [now, task] = [totalsOf(counts, before), servers.get(name)?.task];
+          totals.set(backend + name, now);
+          if (task === undefined || before === undefined) continue;
+          const grown = (key: keyof Totals): number => Math.max(0, now[key] - before[key]);
+          addTally(isOfCanary(task) ? sides.canary : sides.former, {
+            total: grown("answers") + grown("unanswered"),
+            failed: grown("errors") + grown("unanswered"),
+          });
+        }
+    }
+    this.#previous = totals;
+    return sides;
   }
 }

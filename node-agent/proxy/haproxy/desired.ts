@@ -2,11 +2,13 @@
 
 import { sameData } from "#base/same-data.ts";
 import { withPort } from "#base/text/host-port.ts";
+import { canaryWeights } from "#net/model/balancing.ts";
 import { isAddress } from "#net/model/cidr.ts";
 import type { Route } from "#proto/gen/route.ts";
 import type { RouteUser, ServedCertificate } from "#proto/gen/route_view.ts";
+import { isOfCanary } from "#proto/model/canary.ts";
 import { certificateIdOf, routeKey } from "#proto/model/route.ts";
-import type { Features, PoolProtocol } from "./config.ts";
+import { backendsOf, type Features, type PoolProtocol, type Server } from "./config.ts";
 import {
   challengeEntry,
   digest,
@@ -21,6 +23,7 @@ import {
   routeProblem,
   settingsEntries,
 } from "./entries.ts";
+import { plainHost } from "./request-lines.ts";
 import { MAPS, type MapName } from "./syntax.ts";
 import type { ProxiedService, ProxyChanges, ProxySettings } from "./types.ts";
 
@@ -39,21 +42,29 @@ const put = <T>(table: Owned<T>, key: string, owner: string, value: T | undefine
 const assign = <K, V>(map: Map<K, V>, key: K, value: V | undefined): void =>
   void (value === undefined ? map.delete(key) : map.set(key, value));
 
-/** `servers` has addresses with ports, by name. */
+/** `servers` are by name. Those of a canary come last, so they get their weight when the others have theirs. */
 export type Pool = {
   readonly serviceId: string;
   readonly port: number;
   readonly protocol: PoolProtocol;
-  readonly servers: ReadonlyMap<string, string>;
+  readonly servers: ReadonlyMap<string, Server>;
 };
 
 /** A server's name is the value of sticky cookies. It is the same on all nodes, and the task's random id hides the address. */
 const poolFor = (serviceId: string, { backends }: ProxiedService, route: Route): Pool => {
   const [port, protocol] = [route.port, protocolOf(route)];
-  const servers = new Map<string, string>();
-  for (const { taskId, address } of backends.filter((backend) => isAddress(backend.address))) {
-    const target = withPort(address, port);
-    servers.set(digest(`${taskId} ${target}${protocol === "http" ? "" : ` ${protocol}`}`), target);
+  const valid = backends.filter((backend) => isAddress(backend.address));
+  const { canary = [], former = [] } = Object.groupBy(valid, (task) => (isOfCanary(task) ? "canary" : "former"));
+  const weights = canaryWeights(canary[0]?.canaryShare ?? 0, canary.length, former.length);
+  const servers = new Map<string, Server>();
+  for (const task of [...former, ...canary]) {
+    const target = withPort(task.address, port);
+    const weight = isOfCanary(task) ? weights.canary : weights.former;
+    servers.set(digest(`${task.taskId} ${target}${protocol === "http" ? "" : ` ${protocol}`}`), {
+      target,
+      weight,
+      task,
+    });
   }
   return { serviceId, port, protocol, servers };
 };
@@ -143,6 +154,22 @@ export class Desired {
     return sorted.map((id) => this.#certificates.get(id)).find((certificate) => certificate?.pem);
   }
 
+  /** The route that the rules choose. @param host as the client has written it */
+  routeFor(host: string, path: string): PlacedRoute | undefined {
+    let routes = this.#served.get(host);
+    if (routes === undefined) {
+      const name = plainHost(host);
+      routes = this.#served.get(name) ?? this.#served.get(name.replace(/^[^.]+/, "*"));
+    }
+    let longest: PlacedRoute | undefined;
+    for (const placed of routes?.values() ?? []) {
+      const { length } = placed.route.path;
+      const matches = path.startsWith(placed.route.path) && (path.length === length || path[length] === "/");
+      if (matches && length >= (longest?.route.path.length ?? 0)) longest = placed;
+    }
+    return longest;
+  }
+
   /** Route keys with their problems. */
   problems(): [string, string][] {
     return [...this.#problems.values()].flatMap((problems) => [...problems]);
@@ -191,6 +218,8 @@ export class Desired {
     const number = this.#numbers.get(key) ?? this.#free.shift() ?? this.poolCount++;
     this.#numbers.set(key, number);
     assign(this.pools, number, pool);
+    const [canary] = pool?.servers.entries().find(([, { task }]) => isOfCanary(task)) ?? [];
+    this.#setEntries(`pool ${number}`, canary ? [["canaries", backendsOf(number)[0]!, canary]] : []);
     this.#passedThrough[pool?.protocol === "tls" ? "add" : "delete"](number);
     if (pool === undefined) this.#released.add(key);
     this.changed.pools.add(number);

@@ -1,5 +1,6 @@
 // Runs HAProxy for the routes of a node. Changes go through its runtime API. The process is replaced only when it has no spare
 // pool left, when it needs other rules, or after an upgrade. See docs/design/https.md.
+
 import { existsSync, rmSync, statSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
@@ -9,11 +10,12 @@ import { Mutex } from "#base/flow-control/mutex.ts";
 import { type ProcessWatch, watchProcess } from "#base/linux/pidfd.ts";
 import { readTextIfExists } from "#base/node/files.ts";
 import type { FailingRequests } from "#proto/gen/control.ts";
+import type { Sides } from "#proto/model/canary.ts";
 import { routeKey } from "#proto/model/route.ts";
 import { APR1_FILE, APR1_SCRIPT, type UserLists } from "./basic-auth.ts";
 import { Certificates } from "./certificates.ts";
 import { commonConfig, type Features, NO_FEATURES, poolConfig } from "./config.ts";
-import { Counters } from "./counters.ts";
+import { Attempts, Counters } from "./counters.ts";
 import { Desired } from "./desired.ts";
 import { digest, poolsIn } from "./entries.ts";
 import { RequestWatch } from "./failing-requests.ts";
@@ -29,6 +31,8 @@ import {
   retire,
   startProcess,
 } from "./processes.ts";
+import { readRequests } from "./request-lines.ts";
+import { openRequestPipe, type RequestPipe } from "./request-pipe.ts";
 import { type Ask, askAt } from "./runtime-api.ts";
 import { Servers } from "./servers.ts";
 import { MAPS, mapFile } from "./syntax.ts";
@@ -57,6 +61,7 @@ class Haproxy implements RunningProxy {
   readonly #options: ProxyOptions;
   readonly #folder: Folder;
   readonly #output: Output;
+  readonly #requestLog: RequestPipe;
   readonly #certificates: Certificates;
   readonly #servers = new Servers(this.#ask);
   readonly #maps = emptyMaps();
@@ -79,6 +84,11 @@ class Haproxy implements RunningProxy {
     this.#folder = createFolder(options.folder);
     this.#certificates = new Certificates(this.#ask, this.#folder);
     this.#output = followOutput(options.folder, options.logger);
+    const directory = {
+      routeFor: (host: string, path: string) => this.#desired.routeFor(host, path),
+      taskOf: (server: string) => this.#servers.tasks.get(server),
+    };
+    this.#requestLog = openRequestPipe(options.folder, (lines) => options.onRequests?.(readRequests(lines, directory)));
   }
 
   async adopt(): Promise<void> {
@@ -117,6 +127,7 @@ class Haproxy implements RunningProxy {
       if (variant !== this.#variantOf(features) || version !== this.#version || this.#desired.poolCount > capacity)
         await this.#replace(features);
       await this.#apply();
+      this.#requestLog.read();
       this.#deleteServersLater();
       this.#earlySample ??= setTimeout(() => {
         this.#earlySample = undefined;
@@ -136,6 +147,12 @@ class Haproxy implements RunningProxy {
     return this.#mutex.run(() => this.#counters.byService(this.#desired.pools));
   }
 
+  countAttempts(serviceId: string): () => Promise<Sides> {
+    const attempts = new Attempts(this.#ask);
+    const pools = () => this.#desired.pools.entries().filter(([, pool]) => pool.serviceId === serviceId);
+    return () => this.#mutex.run(() => attempts.take(pools()));
+  }
+
   async failingRequests(): Promise<FailingRequests[]> {
     await Promise.race([this.#sample(), sleep(SAMPLE_PATIENCE_MS)]);
     return this.#requests.failing();
@@ -152,6 +169,7 @@ class Haproxy implements RunningProxy {
     clearTimeout(this.#earlySample);
     this.#watch?.close();
     this.#output.close();
+    this.#requestLog.close();
   }
 
   #checkOpen(): void {
@@ -256,6 +274,7 @@ class Haproxy implements RunningProxy {
       version: this.#version,
       variant: this.#variant.digest,
       stderr: this.#output.fd,
+      requestLog: this.#requestLog.fd,
     });
     if (!(await this.#isServing(process))) {
       await kill(process);

@@ -6,6 +6,7 @@ export const MAPS = [
   "trusted",
   "challenges",
   "sources",
+  "canaries",
   "routes",
   "restricted",
   "hosts",

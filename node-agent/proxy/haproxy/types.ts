@@ -1,14 +1,25 @@
 // What the agent asks of the proxy.
+
 import type { Logger } from "#base/log.ts";
 import type { FailingRequests } from "#proto/gen/control.ts";
 import type { Route } from "#proto/gen/route.ts";
 import type { ServedCertificate } from "#proto/gen/route_view.ts";
+import type { LoggedRequest } from "#proto/gen/traffic.ts";
+import type { Sides } from "#proto/model/canary.ts";
+
+export type ProxiedTask = {
+  readonly taskId: string;
+  readonly address: string;
+  readonly name: string;
+  /** As in `Endpoint`. */
+  readonly canaryShare?: number | undefined;
+};
 
 export type ProxiedService = {
   readonly name: string;
   readonly routes: readonly Route[];
   /** The tasks that get requests, each with one address of either family. */
-  readonly backends: readonly { readonly taskId: string; readonly address: string }[];
+  readonly backends: readonly ProxiedTask[];
 };
 
 export type ProxySettings = {
@@ -27,12 +38,23 @@ export type ProxyChanges = {
   readonly certificates?: ReadonlyMap<string, ServedCertificate | undefined>;
 };
 
+/** It is the same object as long as the route does not change. */
+export type ServedRoute = { readonly route: Route; readonly serviceId: string };
+
+/** A request that has ended. It has only what all statistics need, because most are never looked at. */
+export type ServedRequest = Pick<LoggedRequest, "at" | "status" | "durationMs"> & {
+  readonly served: ServedRoute | undefined;
+  readonly task: ProxiedTask | undefined;
+  details(withQuery: boolean): LoggedRequest;
+};
+
 export type ProxyOptions = {
   /** The path of the network namespace, in which it listens on the ports 80 and 443 of all addresses. */
   readonly namespace: string;
   /** On a tmpfs, for the proxy alone. It is created if it is missing. */
   readonly folder: string;
   readonly logger: Logger;
+  readonly onRequests?: (requests: readonly ServedRequest[]) => void;
   /** The time between attempts to free the memory of removed tasks. */
   readonly deleteDelayMs?: number;
 };
@@ -51,6 +73,8 @@ export type RunningProxy = {
   routeErrors(): Record<string, string>;
   /** Since the proxy was opened, or its process was replaced. */
   counters(): Promise<ServiceCounters[]>;
+  /** Returns a function that counts the attempts at the tasks of a service since its previous call. */
+  countAttempts(serviceId: string): () => Promise<Sides>;
   /** The ports of services whose requests keep failing. It does not wait long for a process that hangs. */
   failingRequests(): Promise<FailingRequests[]>;
   /** Resolves with the reason if the process ends. Then close and open the proxy. */

@@ -114,6 +114,23 @@ export const drawDataAction = (random: Random, shop: Shop, hosts: readonly SimHo
   ]);
 };
 
+/** Only for runs in which `web` has a canary. */
+export const drawTrafficAction = (random: Random, shop: Shop, number: number): Action => {
+  const promote: Action = { line: `service promote ${WAIT} shop_web` };
+  const preview: Action = {
+    line: `${UPDATE} --detach --canary share=0%,promote=manual --env-add RELEASE=r${number} shop_web`,
+  };
+  return pick(random, [
+    releaseWeb(shop, `r${number}-refusing`),
+    releaseWeb(shop, `r${number}`, "--canary share=50%,for=10s"),
+    inTurn(preview, pick(random, [promote, ROLLBACK])),
+    preview,
+    promote,
+    { line: `${UPDATE} --canary off shop_web` },
+    { line: `${UPDATE} --autoscale ${pick(random, ["off", "min=3,max=6,cpu=20%", "max=1,cpu=50%"])} shop_web` },
+  ]);
+};
+
 /** @param number makes releases and secrets unique */
 export const drawAction = (random: Random, shop: Shop, hosts: readonly SimHost[], number: number): Action => {
   const host = pick(random, hosts);

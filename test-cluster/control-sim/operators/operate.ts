@@ -9,6 +9,7 @@ import {
   deploy,
   drawAction,
   drawDataAction,
+  drawTrafficAction,
 } from "#test-cluster/control-sim/operators/actions.ts";
 import { describeChange } from "#test-cluster/control-sim/operators/describe-change.ts";
 import { Disk } from "#test-cluster/control-sim/operators/disk.ts";
@@ -60,7 +61,7 @@ class Operation implements Operated {
     const random = seededRandom(seed);
     const managers = pick(random, [1, 1, 3]);
     const reportMs = pick(random, [0, 0, 6_000]);
-    const layout = drawLayout(random);
+    const layout = { ...drawLayout(random), ...(seed % 4 === 2 && { followsTraffic: true, hasHostPort: false }) };
     const cluster = new QuietCluster({ managers, workers: managers === 1 ? 2 : 1 }, seed);
     const { world, hosts, reference } = cluster;
     const shop = new Shop(world, reference.state, cluster.dir, layout);
@@ -122,6 +123,8 @@ class Operation implements Operated {
       else {
         await this.#until(() => this.#commands < OPERATORS);
         if (this.#movesData && chance(random, 0.4)) this.#begin(drawDataAction(random, this.#shop, cluster.hosts));
+        else if (this.#shop.layout.followsTraffic && chance(random, 0.4))
+          this.#begin(drawTrafficAction(random, this.#shop, number));
         else this.#begin(chance(random, 0.1) ? FOLLOW_REMEDY : drawAction(random, this.#shop, cluster.hosts, number));
       }
       await cluster.pass(100 + between(random, 0, pick(random, [0, 1_000, 8_000, 8_000])));

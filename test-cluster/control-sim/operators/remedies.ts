@@ -5,7 +5,7 @@ import type { Outcome } from "#test-cluster/control-sim/operators/terminal.ts";
 export const STATUS: Action = { line: "status --format json" };
 
 /** The remedies that change something. The others only show more. */
-const CHANGES = /^tsctl (service (update|rollback|scale)|node (update|rm)) /;
+const CHANGES = /^tsctl (service (update|rollback|scale|promote)|node (update|rm)) /;
 
 /** The first remedy in the output of `STATUS` that changes something, and that the operator can complete. */
 export const remedyIn = ({ out }: Outcome): Action | undefined => {

@@ -28,6 +28,8 @@ export type Layout = {
   readonly hasSecretFile: boolean;
   /** The volumes of `queue` have the slot in their names. Otherwise only their owners tell them apart. */
   readonly hasSlotNames: boolean;
+  /** `web` has a canary, and is autoscaled. */
+  readonly followsTraffic?: boolean;
 };
 
 export const drawLayout = (random: Random): Layout => ({
@@ -56,6 +58,7 @@ const stackFile = (layout: Layout, release: string, secretFile: string): string 
     },
     web: {
       ...released,
+      ...(layout.followsTraffic && { "x-canary": { for: "2s" }, "x-autoscale": { max: 4, cpu: "50%" } }),
       ports: layout.hasHostPort && layout.order === "stop-first" ? [{ target: 80, published: 8080, mode: "host" }] : [],
       deploy: { replicas: 2, update_config: { ...update_config, order: layout.order } },
     },
@@ -140,6 +143,12 @@ export class Shop {
   workloadOn(host: SimHost, disk: Disk): Workload {
     const written = new Map<string, string[]>();
     this.disks.set(host, disk);
+    host.loadOf = (task) => ({
+      total: 150,
+      failed: releaseOf(task)?.endsWith("-refusing") ? 50 : 0,
+      // The load rises by half a CPU every 15 s.
+      nanoCpus: ((this.#world.time.now / 30_000) * 1e9) / Math.max(this.running(task.serviceName).length, 1),
+    });
     return {
       serve: (...call) => void serveVolumes(disk, ...call),
       volumes: disk.describe,

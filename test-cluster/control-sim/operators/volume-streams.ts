@@ -1,24 +1,15 @@
 // What the agent of a simulated host answers when the leader lists, removes or moves its volumes.
+
 import type { Client } from "@grpc/grpc-js";
 import { TswarmError } from "#base/errors.ts";
-import { createQueue } from "#base/queue.ts";
 import { Volume } from "#proto/gen/control.ts";
-import {
-  type AgentFrame,
-  type AgentMoveRequest,
-  DispatcherDefinition,
-  MoveOffer,
-  type StreamRequest,
-} from "#proto/gen/dispatcher.ts";
-import { createClient } from "#proto/rpc/client.ts";
-import { toErrorDetail } from "#proto/rpc/error-detail.ts";
+import { type AgentMoveRequest, MoveOffer, type StreamRequest } from "#proto/gen/dispatcher.ts";
+import { answerStream, type Send } from "#test-cluster/control-sim/answer-stream.ts";
 import type { Agent } from "#test-cluster/control-sim/host.ts";
 import { type Disk, type DiskVolume, mountsOf } from "#test-cluster/control-sim/operators/disk.ts";
 
 /** A pass is long enough for faults and other commands to meet it. */
 const PASS_MS = 1_500;
-
-type Send = (frame: NonNullable<AgentFrame["frame"]>) => void;
 
 const usersOf = ({ tasks }: Agent, name: string) =>
   tasks().filter((task) => mountsOf(task).some(({ source }) => source === name));
@@ -66,16 +57,5 @@ const answer = async (disk: Disk, agent: Agent, request: StreamRequest["request"
 
 export const serveVolumes = async (disk: Disk, agent: Agent, stream: StreamRequest, channel: Client): Promise<void> => {
   if (!["move", "volumes", "describe"].includes(stream.request?.$case ?? "")) return;
-  const out = createQueue<AgentFrame>();
-  const send: Send = (frame) => out.push({ frame });
-  send({ $case: "streamId", value: stream.streamId });
-  const input = createClient(DispatcherDefinition, channel).serve(out);
-  const reading = (async () => {
-    for await (const _ of input);
-  })().catch(() => {});
-  await answer(disk, agent, stream.request, send).catch((error) =>
-    send({ $case: "error", value: toErrorDetail(error) }),
-  );
-  out.end();
-  await reading;
+  await answerStream(stream, channel, (send) => answer(disk, agent, stream.request, send));
 };

@@ -96,6 +96,12 @@ const CONTROL_PLANE = [
 
 const FEATURES = [
   area(
+    `control-plane/traffic/** control-plane/orchestrator/canary.ts control-plane/api/requests.ts node-agent/usage/load.ts node-agent/proxy/**
+     net/kernel/handshakes.ts net/plan/nat/balanced-sets.ts tsctl/route/{logs,stats}.ts docs/guides/releases.md test-cluster/routes/releases/**`,
+    "e2e/traffic.long",
+  ),
+  area("control-plane/traffic/**", "operators"),
+  area(
     "base/node/{handshake,key-and-chain}.ts control-plane/operations/routes/{certificates,client-verdict}.ts",
     "e2e/own-certificates.long",
   ),

@@ -68,6 +68,7 @@ const MINUTES: Readonly<Record<string, number>> = {
   "e2e/backups.long": 8,
   "e2e/databases.long": 5,
   "e2e/disaster.long": 7,
+  "e2e/traffic.long": 10,
   "e2e/users.long": 5,
   "e2e/volume-moves.long": 5,
   "e2e/findings.long": 4,

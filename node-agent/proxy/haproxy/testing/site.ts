@@ -19,7 +19,7 @@ import type { ServedCertificate } from "#proto/gen/route_view.ts";
 import { openProxy, stopProxy } from "../haproxy.ts";
 import { findProcesses } from "../processes.ts";
 import { askAt } from "../runtime-api.ts";
-import type { ProxiedService, ProxyChanges, ProxySettings, RunningProxy } from "../types.ts";
+import type { ProxiedService, ProxyChanges, ProxySettings, RunningProxy, ServedRequest } from "../types.ts";
 
 export const GRPC_PORT = 9000;
 export type Echo = { url: string; headers: IncomingHttpHeaders; bytes: number };
@@ -30,7 +30,11 @@ type Items<T> = Record<string, T | undefined>;
 export const service = (tasks: (number | string)[], ...routes: Partial<Route>[]): ProxiedService => ({
   name: "web",
   routes: routes.map((route) => Route.fromPartial({ host: "a.test", port: 8000, scheme: "https", ...route })),
-  backends: tasks.map((task) => ({ taskId: `t${task}`, address: typeof task === "number" ? `127.0.0.${task}` : task })),
+  backends: tasks.map((task) => ({
+    taskId: `t${task}`,
+    name: `web.${task}`,
+    address: typeof task === "number" ? `127.0.0.${task}` : task,
+  })),
 });
 
 export const certificate = async (id: string, name = id): Promise<ServedCertificate> => {
@@ -59,11 +63,13 @@ export class Site {
   readonly held: ServerResponse[] = [];
   /** The header Upgrade of each request that has asked for one. */
   readonly upgrades: string[] = [];
+  readonly requests: ServedRequest[] = [];
   proxy!: RunningProxy;
   connections = 0;
 
   readonly #http = createServer({ keepAliveTimeout: 0, maxHeaderSize: 64 << 10 }, (request, response) => {
     if (request.url === "/drop") return void request.socket.end();
+    if (request.url === "/error") response.statusCode = 500;
     const echo: Echo = { url: request.url!, headers: request.headers, bytes: 0 };
     response.setHeader("task", request.socket.localAddress!.split(/[.:]/).at(-1)!);
     request.on("data", (chunk) => (echo.bytes += chunk.length));
@@ -95,7 +101,8 @@ export class Site {
   ): Promise<void> {
     this.proxy?.close();
     const logger = { ...silentLogger, warn: (...line: unknown[]) => this.warnings.push(JSON.stringify(line)) };
-    const options = { namespace: this.netns.path, folder: this.folder, logger, deleteDelayMs };
+    const onRequests = (requests: readonly ServedRequest[]) => this.requests.push(...requests);
+    const options = { onRequests, namespace: this.netns.path, folder: this.folder, logger, deleteDelayMs };
     this.proxy = await openProxy(options, changesOf(services, certificates));
   }
 

@@ -1,0 +1,116 @@
+import { expect } from "chai";
+import { certificate, Site, service, until } from "./testing/site.ts";
+
+describe("the traffic at HAProxy", () => {
+  let site: Site;
+  const URL = "http://a.test/";
+  /** The last task is the canary. */
+  const withCanary = (canaryShare, route = {}, tasks = [2, 3, 4]) => {
+    const web = service(tasks, { scheme: "http", ...route });
+    return { web: { ...web, backends: web.backends.with(-1, { ...web.backends.at(-1), canaryShare }) } };
+  };
+  const answersOfCanary = async (count, ...flags) => {
+    const output = await site.run(["curl", "-si", ...flags, "--connect-to", "::127.0.0.1:", `${URL}?[1-${count}]`]);
+    expect(output.match(/HTTP\/1.1 200/g)).to.have.length(count);
+    return output.match(/^task: 4/gm)?.length ?? 0;
+  };
+
+  beforeEach(() => {
+    site = new Site();
+  });
+  afterEach(() => site.remove());
+
+  it("gives a canary its share, also under the next agent, and that of a replica after its promotion", async () => {
+    await site.open({ web: service([2, 3], { scheme: "http" }) });
+    await site.update(withCanary(0));
+    expect([await answersOfCanary(50), await answersOfCanary(5, "-H", "X-Tswarm-Canary: 1")]).to.deep.equal([0, 5]);
+    await site.update(withCanary(10));
+    expect(await answersOfCanary(400)).to.be.within(36, 44);
+    await site.open(withCanary(undefined));
+    expect(await answersOfCanary(300, "-H", "X-Tswarm-Canary: 1")).to.be.within(90, 110);
+  });
+
+  it("keeps sticky clients on their side", async () => {
+    await site.open(withCanary(50, { sticky: "cookie" }));
+    const cookies = new Map();
+    while (cookies.size < 3) {
+      const { task, head } = await site.curl(URL);
+      cookies.set(task, /tswarm_task=\w+/.exec(head)[0]);
+    }
+    expect([
+      await answersOfCanary(20, "-b", cookies.get(2)),
+      await answersOfCanary(20, "-b", cookies.get(4)),
+    ]).to.deep.equal([0, 20]);
+  });
+
+  it("counts errors and lost answers for each version", async () => {
+    await site.open(withCanary(0));
+    const take = site.proxy.countAttempts("web");
+    await site.curl(`${URL}error`);
+    await take();
+    for (const path of ["", "error", "drop"]) await site.curl(URL + path, "-H", "X-Tswarm-Canary: 1");
+    await site.curl(URL);
+    expect(await take()).to.deep.equal({ canary: { total: 3, failed: 2 }, former: { total: 1, failed: 0 } });
+  });
+
+  it("counts a request as failed if its client has given up before any answer", async () => {
+    await site.open(withCanary(0));
+    const take = site.proxy.countAttempts("web");
+    await take();
+    await site.run(["curl", "-sm", "2", "-H", "X-Tswarm-Canary: 1", "--connect-to", "::127.0.0.1:", `${URL}hold`]);
+    await until(() => site.requests.length === 1);
+    expect((await take()).canary).to.deep.equal({ total: 1, failed: 1 });
+  });
+
+  it("counts the refusals of a canary, although another task answers the client", async () => {
+    site.netns.exec(
+      "nft",
+      "table inet t { chain c { type filter hook input priority 0; ip daddr 127.0.0.4 reject with tcp reset; }; }",
+    );
+    await site.open(withCanary(10));
+    const take = site.proxy.countAttempts("web");
+    await take();
+    expect(await answersOfCanary(90)).to.equal(0);
+    const { canary, former } = await take();
+    expect(former).to.deep.equal({ total: 90, failed: 0 });
+    expect(canary.failed).to.equal(canary.total).and.be.within(8, 12);
+  });
+
+  it("logs each request with its route and task, and keeps the text of clients in its field", async () => {
+    const services = {
+      web: service([2], {}),
+      api: service([3], { path: "/api", stripPath: true }),
+      any: service([4], { host: "*.b.test", scheme: "http" }),
+    };
+    await site.open(services, { "a.test": await certificate("a.test") });
+    await site.curl("http://127.0.0.1/.tswarm/ready");
+    await site.curl("https://unknown.test/");
+    await site.curl("https://a.test/api/x?token=1", "--http2");
+    await site.curl("https://a.test/apis", "--http1.1", "-H", "Host: A.test.:443");
+    await site.curl("http://x.b.test/error", "-d", "a");
+    await site.curl("http://x/é", "-H", "Host: a.test} /forged {");
+    await site.curl(`http://x.b.test/${"a".repeat(5_000)}`);
+    await until(() => site.requests.length === 5);
+    const logged = site.requests.map((request) => request.details(false));
+    expect(
+      logged.map((r) => `${r.client} ${r.method} ${r.host}${r.path.slice(0, 7)} ${r.status} ${r.serviceId} ${r.task}`),
+    ).to.deep.equal([
+      "127.0.0.1 GET a.test/api/x 200 api web.3",
+      "127.0.0.1 GET a.test/apis 200 web web.2",
+      "127.0.0.1 POST x.b.test/error 500 any web.4",
+      "127.0.0.1 GET a.test#7d /forged #7b/%c3%a9 404  ",
+      "127.0.0.1 GET x.b.test/aaaaaa 200 any web.4",
+    ]);
+    expect(site.requests[0].details(true).path).to.equal("/api/x?token=1");
+    expect(logged[0].at).to.be.closeTo(Date.now(), 600_000);
+  });
+
+  it("keeps serving when no agent reads the log, and gives the next one what has fitted", async () => {
+    await site.open(withCanary(0));
+    site.proxy.close();
+    await answersOfCanary(1_500, "--request-target", `/${"a".repeat(900)}`);
+    await site.open(withCanary(0));
+    expect(site.requests.length).to.be.within(500, 1_499);
+    expect([site.requests[0].served.serviceId, site.warnings]).to.deep.equal(["web", []]);
+  });
+});

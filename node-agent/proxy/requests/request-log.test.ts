@@ -1,0 +1,84 @@
+import { createSocket } from "node:dgram";
+import { once } from "node:events";
+import { expect } from "chai";
+import { silentLogger } from "#base/log.ts";
+import { createManualClock } from "#base/testing/manual-clock.ts";
+import { readRequests } from "#node-agent/proxy/haproxy/request-lines.ts";
+import { emptyView } from "#node-agent/session/view.ts";
+import { RoutedService } from "#proto/gen/route_view.ts";
+import { RequestLogsRequest } from "#proto/gen/traffic.ts";
+import { percentile, REQUEST_LOG } from "#proto/model/requests.ts";
+import { RequestLog } from "./request-log.ts";
+
+describe("the request log of a node", () => {
+  const clock = createManualClock();
+  let log: RequestLog;
+  const routed = (stack, more) =>
+    RoutedService.fromPartial({ serviceId: stack, name: `${stack}_web`, stack, routes: [{ host: stack }], ...more });
+  const show = (...services) => log.update({ ...emptyView, routes: new Map(services.entries()) });
+  const directory = { routeFor: (host) => ({ serviceId: host, route: { host, path: "" } }), taskOf() {} };
+  const add = (host, path, status = 200, ms = 3) =>
+    log.add(readRequests([`${clock.now()} ${status} ${ms} 9 512 s 192.0.2.7 GET {${host}} ${path}`], directory));
+  const serve = (request, signal = new AbortController().signal) => {
+    const out = { size: 0, answers: [], push: ({ frame }) => out.answers.push(frame.value) };
+    void log.serve(RequestLogsRequest.fromPartial(request), out, signal);
+    return out;
+  };
+  const paths = (request) => serve({ tail: 2, ...request }).answers[0].requests.map(({ path }) => path);
+  beforeEach(() => {
+    log = new RequestLog({ hostname: "n1", clock, logger: silentLogger });
+    show(routed("shop"), routed("blog"));
+  });
+  afterEach(() => show());
+
+  it("keeps a bounded number, and selects before it takes the tail", () => {
+    add("shop", "/old", 500);
+    add("shop", "/a?key=1", 503);
+    for (let i = 1; i < REQUEST_LOG.kept; i++) add("blog", `/${i}`);
+    expect(paths()).to.deep.equal(["/19998", "/19999"]);
+    for (const selection of [{ host: "shop" }, { statuses: ["404", "5xx"] }, { stacks: ["sh*"] }])
+      expect(paths(selection)).to.deep.equal(["/a"]);
+    expect(paths({ statuses: ["503"], withQuery: true })).to.deep.equal(["/a?key=1"]);
+  });
+
+  it("tells a slow follower what it has missed", () => {
+    const out = serve({ follow: true });
+    for (const size of [1 << 20, 1 << 20, 0]) {
+      out.size = size;
+      add("shop", "/");
+    }
+    expect(out.answers.map(({ requests, skipped }) => [requests.length, skipped])).to.deep.equal([
+      [0, 0],
+      [1, 2],
+    ]);
+  });
+
+  it("has figures of the last minute, and totals until a route is removed", async () => {
+    add("shop", "/", 500);
+    await clock.pass(70_000);
+    for (let ms = 1; ms <= 120; ms++) add("shop", "/", ms % 10 === 0 ? 502 : 404, ms * 10);
+    const [{ requests, errors, requestsPerSecond, durations }] = log.lastMinute({ host: "" }).routes;
+    const counts = new Map(Object.entries(durations).map(([ms, count]) => [Number(ms), count]));
+    expect([
+      requests,
+      errors,
+      Math.round(requestsPerSecond),
+      percentile(counts, 50),
+      percentile(counts, 99),
+    ]).to.deep.equal([120, 12, 2, 600, 1_200]);
+    expect(log.totals().errors).to.deep.equal({ shop: 13 });
+    show(routed("blog"));
+    expect(log.totals().errors).to.deep.equal({});
+  });
+
+  it("sends a service its own requests by its log driver, without their queries", async () => {
+    await using receiver = createSocket("udp4").bind(0, "127.0.0.1");
+    await once(receiver, "listening");
+    const logging = { driver: "syslog", options: { "syslog-address": `udp://127.0.0.1:${receiver.address().port}` } };
+    show(routed("shop", { forwarding: { logging } }), routed("blog"));
+    add("blog", "/other");
+    add("shop", "/cart?key=1");
+    const [message] = await once(receiver, "message");
+    expect(String(message)).to.include(" n1 shop_web.requests - - - 192.0.2.7 GET shop/cart 200 3ms 512B -");
+  });
+});

@@ -1,0 +1,123 @@
+// Keeps the last requests of this node's proxy in memory, and passes each on to the statistics, log drivers and followers.
+import { once } from "node:events";
+import type { Queue } from "#base/queue.ts";
+import { sameData } from "#base/same-data.ts";
+import { matchesWildcard } from "#base/text/wildcard.ts";
+import type { ServedRequest } from "#node-agent/proxy/haproxy/types.ts";
+import { backendsKey, emptyView, ingressOf, type View } from "#node-agent/session/view.ts";
+import type { AgentFrame } from "#proto/gen/dispatcher.ts";
+import type { RoutedService } from "#proto/gen/route_view.ts";
+import {
+  type NodeRouteStats,
+  type RequestLogsRequest,
+  RequestLogsResponse,
+  type RouteStatsRequest,
+} from "#proto/gen/traffic.ts";
+import { isOfCanary } from "#proto/model/canary.ts";
+import { matchesStatus, REQUEST_LOG } from "#proto/model/requests.ts";
+import { createForwarder, type Forwarder, type ForwardOptions } from "./forward.ts";
+import { RouteStats } from "./route-stats.ts";
+
+/** If this much waits for a follower, it misses requests. */
+const MAX_WAITING_BYTES = 512 << 10;
+
+type Follower = (requests: readonly ServedRequest[]) => void;
+
+export class RequestLog {
+  readonly #options: ForwardOptions;
+  readonly #stats = new RouteStats();
+  readonly #followers = new Set<Follower>();
+  /** By service. */
+  readonly #forwarders = new Map<string, Forwarder>();
+  #services: ReadonlyMap<string, RoutedService> = new Map();
+  #view = emptyView;
+  /** A ring, whose oldest item is at `#next`. */
+  #kept: ServedRequest[] = [];
+  #next = 0;
+
+  constructor(options: ForwardOptions) {
+    this.#options = options;
+  }
+
+  update(view: View): void {
+    const isSame = view.routes === this.#view.routes;
+    this.#view = view;
+    if (isSame) return;
+    const services = new Map(view.routes.values().map((routed) => [routed.serviceId, routed]));
+    for (const [id, forwarder] of this.#forwarders) {
+      if (sameData(services.get(id)?.forwarding, this.#services.get(id)!.forwarding)) continue;
+      forwarder.close();
+      this.#forwarders.delete(id);
+    }
+    for (const [id, routed] of services) {
+      const forwarder = this.#forwarders.get(id) ?? createForwarder(routed, this.#options);
+      if (forwarder !== undefined) this.#forwarders.set(id, forwarder);
+    }
+    this.#services = services;
+    this.#stats.keepOnly(
+      services.values().flatMap(({ serviceId, routes }) => routes.map((route) => ({ serviceId, route }))),
+    );
+    if (services.size === 0) [this.#kept, this.#next] = [[], 0];
+  }
+
+  add(requests: readonly ServedRequest[]): void {
+    for (const request of requests) {
+      this.#kept[this.#next] = request;
+      this.#next = (this.#next + 1) % REQUEST_LOG.kept;
+      this.#stats.add(request);
+      if (request.served) this.#forwarders.get(request.served.serviceId)?.add(request);
+    }
+    for (const follower of this.#followers) follower(requests);
+  }
+
+  totals(): ReturnType<RouteStats["totals"]> {
+    return this.#stats.totals();
+  }
+
+  lastMinute({ host }: RouteStatsRequest): NodeRouteStats {
+    const networkId = ingressOf(this.#view)?.id ?? "";
+    const canariesOf = (serviceId: string): string[] =>
+      [...(this.#view.backends.get(backendsKey(networkId, serviceId))?.values() ?? [])]
+        .filter(isOfCanary)
+        .map(({ taskId }) => taskId);
+    return { routes: this.#stats.lastMinute(host, this.#options.clock.now(), canariesOf) };
+  }
+
+  /** Sends the past requests, and with `follow` the new ones until `signal` is aborted. */
+  async serve(request: RequestLogsRequest, out: Queue<AgentFrame>, signal: AbortSignal): Promise<void> {
+    const isSelected = this.#selector(request);
+    let skipped = 0;
+    const send = (selected: readonly ServedRequest[]): void => {
+      const requests = selected.map((each) => each.details(request.withQuery));
+      out.push({
+        frame: { $case: "requestLogs", value: { ...RequestLogsResponse.fromPartial({ skipped }), requests } },
+      });
+      skipped = 0;
+    };
+    const newestFirst = [...this.#kept.slice(this.#next), ...this.#kept.slice(0, this.#next)].reverse();
+    send([...newestFirst.values().filter(isSelected).take(request.tail)].reverse());
+    if (!request.follow || signal.aborted) return;
+    const follower: Follower = (all) => {
+      const selected = all.filter(isSelected);
+      const sent = selected.slice(0, out.size > MAX_WAITING_BYTES ? 0 : REQUEST_LOG.answered);
+      skipped += selected.length - sent.length;
+      if (sent.length > 0) send(sent);
+    };
+    this.#followers.add(follower);
+    await once(signal, "abort");
+    this.#followers.delete(follower);
+  }
+
+  #selector({ host, statuses, stacks }: RequestLogsRequest): (request: ServedRequest) => boolean {
+    const hasStack = ({ served }: ServedRequest): boolean => {
+      const stack = served && this.#services.get(served.serviceId)?.stack;
+      return stack !== undefined && stacks.some((pattern) => matchesWildcard(pattern, stack));
+    };
+    const hasHost = (request: ServedRequest): boolean =>
+      request.served?.route.host === host || request.details(false).host === host;
+    return (request) =>
+      (statuses.length === 0 || statuses.some((pattern) => matchesStatus(pattern, request.status))) &&
+      (stacks.length === 0 || hasStack(request)) &&
+      (host === "" || hasHost(request));
+  }
+}

@@ -1,0 +1,17 @@
+import type { Verb } from "#tsctl/cli.ts";
+import { type FollowOptions, followChanged } from "#tsctl/service/follow.ts";
+import { followOptions } from "#tsctl/service/options.ts";
+import { askedWhole } from "#tsctl/service/overtaken.ts";
+import { timeoutOption } from "#tsctl/waiting.ts";
+
+export const servicePromote: Verb = (noun, cli) =>
+  followOptions(timeoutOption(noun.command("promote")))
+    .description("End the canary of a service, and update all its replicas")
+    .argument("<service>", "name, id or unique prefix of an id")
+    .action(async (ref: string, options: FollowOptions & { detach?: true }) => {
+      const control = await cli.control();
+      const { id, specVersion } = (await control.getService({ ref })).service!;
+      const { service } = await control.promoteService({ id, specVersion });
+      cli.out.write(`${ref}\n`);
+      if (!options.detach) await followChanged(cli, [askedWhole(service!)], options);
+    });
