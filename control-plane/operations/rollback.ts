@@ -4,11 +4,16 @@ import type { CodedText } from "#base/coded-text.ts";
 import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { previousOnPresentNetworks } from "#control-plane/orchestrator/present-networks.ts";
-import { removedSecretOfService, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
+import {
+  formerSecretsOf,
+  removedSecretOfService,
+  withPresentSecrets,
+} from "#control-plane/scheduler/present-secrets.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Service, type ServiceSpec, UpdateState, UpdateStatus } from "#proto/gen/types.ts";
 import { coded } from "#proto/model/reasons.ts";
 import { isPaused as isPausedState } from "#proto/model/service.ts";
+import { isRunning } from "#proto/model/task.ts";
 import { withPolicyOf } from "#specs/policy/labels.ts";
 import { withoutSecretVersions } from "#specs/spec-changes.ts";
 
@@ -59,9 +64,17 @@ const whyNoneIsLeft = (service: Service): string => {
   return isNew ? "the service was never updated" : "the service was already rolled back";
 };
 
+/** A secret whose new version no replica has, because the canary that had it has failed. */
+const suspectSecret = (tx: ReadTx, service: Service): string | undefined => {
+  if (!service.spec?.canary || !isPaused(service) || !isUnproven(service)) return undefined;
+  const replicas = tx.tasksOfService(service.id).filter((task) => isRunning(task) && !task.isCanary);
+  const former = replicas.map(({ spec }) => formerSecretsOf(tx, spec));
+  return former[0]?.find((name) => former.every((names) => names.includes(name)));
+};
+
 /**
- * Returns the previous spec, with the present versions of its secrets. Throws TswarmError `conflict` if there is none, or if one
- * of its networks or secrets was removed.
+ * Returns the previous spec, with the present versions of its secrets. Throws TswarmError `conflict` if there is none, if one
+ * of its networks or secrets was removed, or if a canary has failed with one of these secrets.
  */
 export const specToRestore = (tx: ReadTx, service: Service): ServiceSpec => {
   const refusal = (reason: string | CodedText) =>
@@ -79,6 +92,14 @@ export const specToRestore = (tx: ReadTx, service: Service): ServiceSpec => {
       "rollback",
       `secret ${removed} of the previous spec was removed`,
       `Create it again with \`tsctl secret create ${removed} FILE\`, or use \`tsctl service update\``,
+    );
+  const suspect = suspectSecret(tx, service);
+  if (suspect !== undefined)
+    throw fieldError(
+      "conflict",
+      "rollback",
+      `it would give all replicas the new version of secret ${suspect}, with which the update has failed`,
+      "They still run the former release. Deploy a release again, with a correct secret",
     );
   return { ...restored, task: withPresentSecrets(tx, restored.task) };
 };
