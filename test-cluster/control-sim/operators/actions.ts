@@ -118,7 +118,7 @@ export const drawDataAction = (random: Random, shop: Shop, hosts: readonly SimHo
 export const drawTrafficAction = (random: Random, shop: Shop, number: number): Action => {
   const promote: Action = { line: `service promote ${WAIT} shop_web` };
   const preview: Action = {
-    line: `${UPDATE} --detach --canary share=0%,promote=manual --env-add RELEASE=r${number} shop_web`,
+    line: `${UPDATE} --detach --canary share=0%,for=1s,promote=manual --env-add RELEASE=r${number} shop_web`,
   };
   return pick(random, [
     releaseWeb(shop, `r${number}-refusing`),
