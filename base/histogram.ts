@@ -9,7 +9,7 @@ export type HistogramCounts = {
 };
 
 export type Histogram = {
-  add(value: number): void;
+  add(value: number, times?: number): void;
   /** The counts since the start. They change with further values. */
   readonly counts: () => HistogramCounts;
 };
@@ -21,10 +21,10 @@ export const createHistogram = (limits: readonly number[] = DURATION_LIMITS): Hi
   const counts = new Array<number>(limits.length + 1).fill(0);
   let sum = 0;
   return {
-    add(value) {
+    add(value, times = 1) {
       const range = limits.findIndex((limit) => value <= limit);
-      counts[range < 0 ? limits.length : range]!++;
-      sum += value;
+      counts[range < 0 ? limits.length : range]! += times;
+      sum += value * times;
     },
     counts: () => ({ limits, counts, sum }),
   };

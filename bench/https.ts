@@ -2,11 +2,12 @@
 // the noise. Two more clusters have the routes of an earlier commit, and routes beside trusted proxies and passed TLS.
 // Then it measures how soon a new route is served, alternating between a cluster with 10 routes and one with 1,000.
 // It needs h2load (nghttp2-client) and `make docker-clients`.
-// Usage, as root: node bench/https.ts [seconds for each protocol = 30] [number of the first of three clusters = 81] [commit = 57c607c2]
+// Usage, as root: node bench/https.ts [seconds for each comparison = 30] [number of the first of three clusters = 81] [commit = 57c607c2]
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { seededRandom } from "#base/random.ts";
 import type { Route } from "#proto/gen/route.ts";
+import { RequestLogsRequest } from "#proto/gen/traffic.ts";
 import { tsctl } from "#test-cluster/netns/cluster.ts";
 import { buildCommit, FORMAT_3 } from "#test-cluster/upgrade/builds.ts";
 import { withCluster } from "./measure/cluster.ts";
@@ -50,15 +51,7 @@ const routesOf = (site: Site, suffix = ""): [Site, HttpsProxy][] => [
   [site, { name: `a route with a path${suffix}`, host: HOST_WITH_PATH, port: 443, ca: site.ca }],
 ];
 
-const measureRequests = async (site: Site, earlier: Site, featured: Site): Promise<void> => {
-  tsctl(featured.node, "cluster", "update", "--trusted-proxy=192.0.2.0/24");
-  tsctl(featured.node, "service", "update", "--publish-add=mail.test:80/tls", "web");
-  const proxies = [
-    ...(await startOtherProxies(site)).map((proxy): [Site, HttpsProxy] => [site, proxy]),
-    ...routesOf(site),
-    ...routesOf(earlier, ` of ${COMMIT}`),
-    ...routesOf(featured, " beside trusted proxies and passed TLS").slice(0, 1),
-  ];
+const compareProxies = async (proxies: readonly [Site, HttpsProxy][]): Promise<void> => {
   for (const [at, proxy] of proxies) await untilAnswering(at, proxy, `${at.clientAddress} https ${proxy.host}`);
   const names = proxies.map(([, { name }]) => name);
   for (const [protocol, flags] of Object.entries(PROTOCOLS)) {
@@ -76,6 +69,21 @@ const measureRequests = async (site: Site, earlier: Site, featured: Site): Promi
       results.map((rounds) => rounds.map(({ p99Ms }) => p99Ms)),
     );
   }
+};
+
+/** In small groups, each proxy gets its turns so often that it counts as busy all the time, as under a lasting load. */
+const measureRequests = async (site: Site, earlier: Site, featured: Site): Promise<void> => {
+  tsctl(featured.node, "cluster", "update", "--trusted-proxy=192.0.2.0/24");
+  tsctl(featured.node, "service", "update", "--publish-add=mail.test:80/tls", "web");
+  const [byHand, again, traefik] = (await startOtherProxies(site)).map((proxy): [Site, HttpsProxy] => [site, proxy]);
+  await compareProxies([byHand!, again!, ...routesOf(site), routesOf(earlier, ` of ${COMMIT}`)[0]!]);
+  for await (const _ of site.control.requestLogs(RequestLogsRequest.fromPartial({ follow: true, statuses: ["5xx"] })))
+    return await compareProxies([
+      byHand!,
+      traefik!,
+      routesOf(site, " whose log has a reader")[0]!,
+      routesOf(featured, " beside trusted proxies and passed TLS")[0]!,
+    ]);
 };
 
 const NEW_ROUTES: Record<string, (round: number) => Route> = {

@@ -71,7 +71,7 @@ const figuresOf = (
 ): Omit<RouteStats, "url" | "serviceId" | "serviceName" | "version"> => {
   const durations = new Map<number, number>();
   for (const [ms, count] of parts.flatMap((part) => Object.entries(part.durations)))
-    durations.set(Number(ms), (durations.get(Number(ms)) ?? 0) + count);
+    durations.set(Number(ms), (durations.get(Number(ms)) ?? 0) + acceptRate(count));
   const sum = (field: "requests" | "errors" | "requestsPerSecond"): number =>
     parts.reduce((total, part) => total + acceptRate(part[field]), 0);
   return {

@@ -39,7 +39,7 @@ export type NodeProxyOptions = {
   readonly attach: () => Promise<string>;
   /** Only after `attach`. */
   readonly aliases: () => readonly Alias[];
-  readonly requests?: Pick<RequestLog, "add" | "update">;
+  readonly requests?: Pick<RequestLog, "add" | "update" | "hasReader" | "onFollowers">;
   /** Called when the result of `process` has changed. */
   readonly onProcess: () => void;
   /** Called when the result of `status` has changed. */
@@ -85,6 +85,7 @@ export class NodeProxy {
     this.#hasKeys = existsSync(this.#keysMark);
     // The proxy of the previous agent keeps its ports while it is adopted.
     this.#process = this.#mayExist ? this.#serving(0) : NO_PROCESS;
+    if (options.requests) options.requests.onFollowers = () => this.#wake();
   }
 
   isWanted(): boolean {
@@ -176,7 +177,8 @@ export class NodeProxy {
   }
 
   #settings(view: View): ProxySettings {
-    return proxySettings(view, this.#aliases, this.#isShuttingDown || this.#endpoint?.drained === true);
+    const isLeaving = this.#isShuttingDown || this.#endpoint?.drained === true;
+    return { ...proxySettings(view, this.#aliases, isLeaving), logsAll: this.#options.requests?.hasReader() ?? false };
   }
 
   #end(): Promise<void> {

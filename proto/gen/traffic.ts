@@ -159,6 +159,8 @@ export interface RequestLogsResponse {
   skipped: number;
   /** why the node's requests are missing */
   error: string;
+  /** successful requests of a busy service are left out between these */
+  isSample: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1663,7 +1665,7 @@ export const LoggedRequest: MessageFns<LoggedRequest> = {
 };
 
 function createBaseRequestLogsResponse(): RequestLogsResponse {
-  return { nodeId: "", hostname: "", requests: [], skipped: 0, error: "" };
+  return { nodeId: "", hostname: "", requests: [], skipped: 0, error: "", isSample: false };
 }
 
 export const RequestLogsResponse: MessageFns<RequestLogsResponse> = {
@@ -1682,6 +1684,9 @@ export const RequestLogsResponse: MessageFns<RequestLogsResponse> = {
     }
     if (message.error !== "") {
       writer.uint32(42).string(message.error);
+    }
+    if (message.isSample !== false) {
+      writer.uint32(48).bool(message.isSample);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1747,6 +1752,14 @@ export const RequestLogsResponse: MessageFns<RequestLogsResponse> = {
             message.error = reader.string();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.isSample = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1781,6 +1794,7 @@ export const RequestLogsResponse: MessageFns<RequestLogsResponse> = {
     message.requests = object.requests?.map((e) => LoggedRequest.fromPartial(e)) || [];
     message.skipped = object.skipped ?? 0;
     message.error = object.error ?? "";
+    message.isSample = object.isSample ?? false;
     return message;
   },
 };

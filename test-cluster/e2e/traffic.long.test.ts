@@ -89,6 +89,8 @@ describe("releases and replicas that follow the traffic", function () {
   after(() => cluster?.down());
 
   it("give a canary beside two replicas a tenth of 10,000 requests on each way", async () => {
+    // With a reader, the statistics are exact at any rate.
+    start("route logs -f --status 5xx");
     write("b", withCanary({ promote: "manual" }));
     at(DETACH);
     await observed();

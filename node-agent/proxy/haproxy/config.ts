@@ -4,7 +4,7 @@
 import { CANARY_HEADER, PROXY_HEADERS, READY_PATH } from "#proto/model/route.ts";
 import { authRules, authScripts, authSections, type UserLists } from "./basic-auth.ts";
 import { behindProxies, direct, isTrusted, type Scheme } from "./forwarded.ts";
-import { logRules, SUCCESSOR } from "./request-lines.ts";
+import { LOG_RING, logRules, SAMPLING, SUCCESSOR } from "./request-lines.ts";
 import { answer, field, found, inFolder, mapPath, ofRoute } from "./syntax.ts";
 import type { ProxiedTask } from "./types.ts";
 
@@ -238,6 +238,8 @@ global
   tune.h2.initial-window-size 262144
   ${authScripts(settings.userLists)}
 
+${LOG_RING}
+
 defaults connections
   mode tcp${CONNECTIONS}
 
@@ -263,6 +265,7 @@ const CANARY_SERVER = `var(txn.backend),map_str(${mapPath("canaries")})`;
 /** With `http-reuse safe`, an HTTP/2 connection serves one client at a time, so a stream that is not read blocks no other client. */
 const FOR_REQUESTS = `from common
   http-reuse safe
+  ${SAMPLING}
   use-server %[${CANARY_SERVER}] if { req.fhdr(${CANARY_HEADER}) -m str 1 } ${found(CANARY_SERVER)}
   use-server %[var(txn.task)] if ${found("var(txn.task)")}`;
 

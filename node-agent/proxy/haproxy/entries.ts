@@ -1,4 +1,5 @@
 // Translates routes and challenges to the entries of the maps that the rules in config.ts read.
+
 import { createHash } from "node:crypto";
 import { attempt } from "#base/attempt.ts";
 import { familyOf, parseAddress, splitPrefix } from "#net/model/cidr.ts";
@@ -6,6 +7,7 @@ import type { Challenge } from "#proto/gen/certificate.ts";
 import type { Route } from "#proto/gen/route.ts";
 import { isRestricted, needsPathGuard, routeKey } from "#proto/model/route.ts";
 import { backendsOf, LEAVING, type PoolProtocol, poolOf } from "./config.ts";
+import { UNSAMPLED } from "./request-lines.ts";
 import { type MapName, ROUTE_FIELDS, type RouteField } from "./syntax.ts";
 import type { ProxySettings } from "./types.ts";
 
@@ -97,9 +99,10 @@ export const hostEntries = (host: string, routes: readonly PlacedRoute[], isChal
   return entries;
 };
 
-export const settingsEntries = ({ trusted, isLeaving }: ProxySettings): Entry[] => [
+export const settingsEntries = ({ trusted, isLeaving, logsAll }: ProxySettings): Entry[] => [
   ...trusted.filter((prefix) => hexPrefixes(prefix).length > 0).map((prefix): Entry => ["trusted", prefix, "1"]),
   ...(isLeaving ? [["node", LEAVING, "1"] as const] : []),
+  ...(logsAll ? [["node", UNSAMPLED, "1"] as const] : []),
 ];
 
 /** Tokens are base64url (RFC 8555, section 8.3). */

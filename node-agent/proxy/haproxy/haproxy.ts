@@ -31,8 +31,8 @@ import {
   retire,
   startProcess,
 } from "./processes.ts";
-import { readRequests } from "./request-lines.ts";
-import { openRequestPipe, type RequestPipe } from "./request-pipe.ts";
+import { countDropped, readRequests } from "./request-lines.ts";
+import { openRequestSocket, type RequestSocket } from "./request-socket.ts";
 import { type Ask, askAt } from "./runtime-api.ts";
 import { Servers } from "./servers.ts";
 import { MAPS, mapFile } from "./syntax.ts";
@@ -61,7 +61,7 @@ class Haproxy implements RunningProxy {
   readonly #options: ProxyOptions;
   readonly #folder: Folder;
   readonly #output: Output;
-  readonly #requestLog: RequestPipe;
+  readonly #requestLog: RequestSocket;
   readonly #certificates: Certificates;
   readonly #servers = new Servers(this.#ask);
   readonly #maps = emptyMaps();
@@ -88,7 +88,9 @@ class Haproxy implements RunningProxy {
       routeFor: (host: string, path: string) => this.#desired.routeFor(host, path),
       taskOf: (server: string) => this.#servers.tasks.get(server),
     };
-    this.#requestLog = openRequestPipe(options.folder, (lines) => options.onRequests?.(readRequests(lines, directory)));
+    this.#requestLog = openRequestSocket(this.#folder, options.logger, (lines) =>
+      options.onRequests?.(readRequests(lines, directory), countDropped(lines)),
+    );
   }
 
   async adopt(): Promise<void> {
@@ -274,7 +276,6 @@ class Haproxy implements RunningProxy {
       version: this.#version,
       variant: this.#variant.digest,
       stderr: this.#output.fd,
-      requestLog: this.#requestLog.fd,
     });
     if (!(await this.#isServing(process))) {
       await kill(process);

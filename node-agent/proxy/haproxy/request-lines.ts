@@ -1,23 +1,43 @@
 // The lines in which HAProxy logs requests, and how they are read. Pure.
+
 import type { LoggedRequest } from "#proto/gen/traffic.ts";
 import { isOfCanary } from "#proto/model/canary.ts";
-import { REQUEST_LOG } from "#proto/model/requests.ts";
+import { REQUEST_LOG, REQUEST_SAMPLE } from "#proto/model/requests.ts";
 import { READY_PATH } from "#proto/model/route.ts";
+import { found, inFolder, mapPath } from "./syntax.ts";
 import type { ProxiedTask, ServedRequest, ServedRoute } from "./types.ts";
 
+export const LOG_SOCKET = "requests";
+
+/** The key in the map "node" while the log has a reader. */
+export const UNSAMPLED = "unsampled";
+
+/** If HAProxy writes to a descriptor instead, it drops a line whenever another thread has that descriptor for too long. */
+export const LOG_RING = `ring requests
+  format raw
+  size ${4 << 20}
+  timeout connect 5s
+  timeout server 24d
+  server agent unix@${inFolder(LOG_SOCKET)}`;
+
+/** For a backend. The second line of the ACL never matches: it only marks the requests that stand for the omitted ones. */
+export const SAMPLING = `acl omitted rand(${REQUEST_SAMPLE.oneIn}) gt 0
+  acl omitted int(${REQUEST_SAMPLE.oneIn}),set-var(txn.weight) -m int 0
+  http-response set-log-level silent if { be_sess_rate gt ${REQUEST_SAMPLE.abovePerSecond} } { status 200:399 } !${found(`str(${UNSAMPLED}),map_str(${mapPath("node")})`)} omitted`;
+
 /**
- * For a frontend. Descriptor 5 is the FIFO of request-pipe.ts. HAProxy escapes control characters, and braces in the host.
+ * For a frontend. HAProxy escapes control characters, and braces in the host.
  * @param client the sample with its address
  */
-export const logRules = (client: string): string => `log fd@5 len ${REQUEST_LOG.lineBytes} format raw daemon
+export const logRules = (client: string): string => `log ring@requests len ${REQUEST_LOG.lineBytes} format raw daemon
   option dontlognull
   capture request header host len 260
-  log-format "%[date(0,ms)] %ST %Tr %Ta %B %s %[${client}] %HM %hr %HU"`;
+  log-format "%[var(txn.weight,1)] %[date(0,ms)] %ST %Tr %Ta %B %s %[${client}] %HM %hr %HU"`;
 
 /** With HTTP/2, the URI has a scheme and a host. */
-const LINE = /^(\d+) (\S+) (\S+) (\S+) (\d+) (\S+) (\S+) (\S+) \{([^}]*)\} (?:https?:\/\/[^/?]*)?([^?]*)(.*)/;
+const LINE = /^\d+ (\d+) (\S+) (\S+) (\S+) (\d+) (\S+) (\S+) (\S+) \{([^}]*)\} (?:https?:\/\/[^/?]*)?([^?]*)(.*)/;
 /** The same with fewer groups, because this one reads every line. */
-const ESSENTIALS = /^(\d+) (\S+) (\S+) (\S+) \d+ (\S+) \S+ \S+ \{([^}]*)\} (?:https?:\/\/[^/?]*)?([^?]*)/;
+const ESSENTIALS = /^(\d+) (\d+) (\S+) (\S+) (\S+) \d+ (\S+) \S+ \S+ \{([^}]*)\} (?:https?:\/\/[^/?]*)?([^?]*)/;
 
 /** A replaced process passes its requests to this server, which logs them too. */
 export const SUCCESSOR = "current";
@@ -30,6 +50,7 @@ export type Directory = {
 };
 
 class Line implements ServedRequest {
+  readonly weight: number;
   readonly at: number;
   readonly status: number;
   readonly durationMs: number;
@@ -38,8 +59,9 @@ class Line implements ServedRequest {
   readonly #text: string;
 
   constructor(fields: RegExpExecArray, directory: Directory) {
-    const [, at, status, untilAnswer, untilEnd, server, host, path] = fields;
+    const [, weight, at, status, untilAnswer, untilEnd, server, host, path] = fields;
     this.#text = fields.input;
+    this.weight = Number(weight);
     this.at = Number(at);
     // -1 stands for what has not happened.
     this.status = Math.max(0, Number(status));
@@ -72,9 +94,13 @@ export const readRequests = (lines: readonly string[], directory: Directory): Se
   const requests: ServedRequest[] = [];
   for (const line of lines) {
     const fields = ESSENTIALS.exec(line);
-    if (fields === null || fields[5] === SUCCESSOR) continue;
+    if (fields === null || fields[6] === SUCCESSOR) continue;
     const request = new Line(fields, directory);
-    if (request.task !== undefined || fields[7] !== READY_PATH) requests.push(request);
+    if (request.task !== undefined || fields[8] !== READY_PATH) requests.push(request);
   }
   return requests;
 };
+
+/** How many lines did not fit into the ring. HAProxy says so when there is room again. */
+export const countDropped = (lines: readonly string[]): number =>
+  lines.reduce((sum, line) => sum + Number(/^(\d+) events? dropped$/.exec(line)?.[1] ?? 0), 0);

@@ -105,12 +105,34 @@ describe("the traffic at HAProxy", () => {
     expect(logged[0].at).to.be.closeTo(Date.now(), 600_000);
   });
 
+  it("logs a sample of a busy service, but all its errors, and everything for a reader", async function () {
+    this.timeout(60_000);
+    const send = async (path) => {
+      site.requests.length = 0;
+      await site.run(["h2load", "--h1", "-c16", "-n8000", "--connect-to=127.0.0.1:80", URL + path]);
+      await site.curl("http://unrouted.test/");
+      await until(() => site.requests.some(({ status }) => status === 404));
+      return site.requests.filter(({ served }) => served).map(({ weight }) => weight);
+    };
+    await site.open(withCanary(0));
+    expect(await send("error")).to.deep.equal(Array(8_000).fill(1));
+    const weights = await send("");
+    expect(weights).to.include(50);
+    expect(weights.reduce((a, b) => a + b)).to.be.closeTo(8_000, 3_000);
+    await site.configure({ logsAll: true });
+    expect(await send("")).to.deep.equal(Array(8_000).fill(1));
+  });
+
   it("keeps serving when no agent reads the log, and gives the next one what has fitted", async () => {
     await site.open(withCanary(0));
+    await site.configure({ logsAll: true });
     site.proxy.close();
-    await answersOfCanary(1_500, "--request-target", `/${"a".repeat(900)}`);
+    await site.run(["h2load", "--h1", "-n6000", "--connect-to=127.0.0.1:80", URL + "a".repeat(900)]);
     await site.open(withCanary(0));
-    expect(site.requests.length).to.be.within(500, 1_499);
+    await until(() => site.requests.length > 500);
+    await site.curl(URL);
+    await until(() => site.dropped > 0);
+    await until(() => site.requests.length + site.dropped === 6_001);
     expect([site.requests[0].served.serviceId, site.warnings]).to.deep.equal(["web", []]);
   });
 });

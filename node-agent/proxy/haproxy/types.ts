@@ -28,6 +28,8 @@ export type ProxySettings = {
   readonly proxyProtocol: boolean;
   /** The node is drained, or shuts down. */
   readonly isLeaving: boolean;
+  /** Also the requests of busy services: see `REQUEST_SAMPLE`. */
+  readonly logsAll?: boolean;
 };
 
 /** Items by their ids. Undefined removes one. An item that has not changed costs only a comparison. */
@@ -43,6 +45,8 @@ export type ServedRoute = { readonly route: Route; readonly serviceId: string };
 
 /** A request that has ended. It has only what all statistics need, because most are never looked at. */
 export type ServedRequest = Pick<LoggedRequest, "at" | "status" | "durationMs"> & {
+  /** For how many requests it stands. */
+  readonly weight: number;
   readonly served: ServedRoute | undefined;
   readonly task: ProxiedTask | undefined;
   details(withQuery: boolean): LoggedRequest;
@@ -54,7 +58,8 @@ export type ProxyOptions = {
   /** On a tmpfs, for the proxy alone. It is created if it is missing. */
   readonly folder: string;
   readonly logger: Logger;
-  readonly onRequests?: (requests: readonly ServedRequest[]) => void;
+  /** `dropped` requests were lost, because nobody read the log. */
+  readonly onRequests?: (requests: readonly ServedRequest[], dropped: number) => void;
   /** The time between attempts to free the memory of removed tasks. */
   readonly deleteDelayMs?: number;
 };

@@ -17,8 +17,10 @@ describe("the request log of a node", () => {
     RoutedService.fromPartial({ serviceId: stack, name: `${stack}_web`, stack, routes: [{ host: stack }], ...more });
   const show = (...services) => log.update({ ...emptyView, routes: new Map(services.entries()) });
   const directory = { routeFor: (host) => ({ serviceId: host, route: { host, path: "" } }), taskOf() {} };
-  const add = (host, path, status = 200, ms = 3) =>
-    log.add(readRequests([`${clock.now()} ${status} ${ms} 9 512 s 192.0.2.7 GET {${host}} ${path}`], directory));
+  const add = (host, path, status = 200, ms = 3, weight = 1) =>
+    log.add(
+      readRequests([`${weight} ${clock.now()} ${status} ${ms} 9 512 s 192.0.2.7 GET {${host}} ${path}`], directory),
+    );
   const serve = (request, signal = new AbortController().signal) => {
     const out = { size: 0, answers: [], push: ({ frame }) => out.answers.push(frame.value) };
     void log.serve(RequestLogsRequest.fromPartial(request), out, signal);
@@ -53,6 +55,27 @@ describe("the request log of a node", () => {
     ]);
   });
 
+  it("counts a sample for all that it stands for, and says that it is one", () => {
+    add("shop", "/", 200, 3, 20);
+    add("shop", "/", 500, 7);
+    expect(log.lastMinute({ host: "" }).routes[0]).to.deep.include({
+      requests: 21,
+      errors: 1,
+      durations: { 3: 20, 7: 1 },
+    });
+    expect(log.totals().seconds.shop.sum).to.be.closeTo(0.067, 1e-9);
+    expect([1, 2].map((tail) => serve({ tail }).answers[0].isSample)).to.deep.equal([false, true]);
+  });
+
+  it("has a reader as long as somebody follows it", async () => {
+    const [end, states] = [new AbortController(), []];
+    log.onFollowers = () => states.push(log.hasReader());
+    serve({ follow: true }, end.signal);
+    end.abort();
+    await new Promise(setImmediate);
+    expect(states).to.deep.equal([true, false]);
+  });
+
   it("has figures of the last minute, and totals until a route is removed", async () => {
     add("shop", "/", 500);
     await clock.pass(70_000);
@@ -76,6 +99,7 @@ describe("the request log of a node", () => {
     await once(receiver, "listening");
     const logging = { driver: "syslog", options: { "syslog-address": `udp://127.0.0.1:${receiver.address().port}` } };
     show(routed("shop", { forwarding: { logging } }), routed("blog"));
+    expect(log.hasReader()).to.equal(true);
     add("blog", "/other");
     add("shop", "/cart?key=1");
     const [message] = await once(receiver, "message");

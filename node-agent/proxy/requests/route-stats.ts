@@ -38,14 +38,14 @@ export class RouteStats {
   #known = new WeakMap<ServedRoute, Entry>();
 
   add(request: ServedRequest): void {
-    const { served, status, durationMs } = request;
+    const { served, status, durationMs, weight } = request;
     if (served === undefined) return;
     const entry = this.#known.get(served) ?? this.#entryOf(served);
     const counts = countsFor(entry, request);
     const rounded = roundDuration(durationMs);
-    entry.seconds.add(durationMs / 1_000);
-    counts.durations.set(rounded, (counts.durations.get(rounded) ?? 0) + 1);
-    counts.requests++;
+    entry.seconds.add(durationMs / 1_000, weight);
+    counts.durations.set(rounded, (counts.durations.get(rounded) ?? 0) + weight);
+    counts.requests += weight;
     if (status < 500) return;
     counts.errors++;
     entry.errors++;
