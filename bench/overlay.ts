@@ -1,6 +1,7 @@
 // Measures throughput (iperf3) and round-trip time (ping) between containers on two hosts in an overlay network.
 // Compares them with a manually created pair of VXLAN devices on the same hosts.
 // Usage, as root: node bench/overlay.ts [seconds per run = 2] [runs = 5]
+
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
@@ -8,6 +9,7 @@ import { sleep } from "#test-cluster/netns/system.ts";
 import { type Control, withCluster } from "./measure/cluster.ts";
 import { printFigures, spread } from "./measure/figures.ts";
 import { createOverlay, idleService, isRunning, watchTasks } from "./measure/tasks.ts";
+import { compareInTurns, type TrafficPath } from "./measure/turns.ts";
 
 const SECONDS = Number(process.argv[2] ?? 2);
 const RUNS = Number(process.argv[3] ?? 5);
@@ -80,12 +82,22 @@ const createContainers = async (control: Control): Promise<Place[]> => {
   return tasks.map((t) => ({ pid: t.status!.pid, address: t.attachments[0]!.ipv4.split("/")[0]! }));
 };
 
+const pathOf = (name: string, [from, to]: readonly Place[]): TrafficPath => ({
+  name,
+  client: `/proc/${from!.pid}/ns/net`,
+  server: `/proc/${to!.pid}/ns/net`,
+  address: to!.address,
+  port: 7000,
+  target: 7000,
+});
+
 await withCluster(2, async (cluster, control) => {
   const containers = await createContainers(control);
   const manual = createVxlanPair(cluster);
   const rate: [number[], number[]] = [[], []];
   const delay: [number[], number[]] = [[], []];
   try {
+    await compareInTurns(200, [pathOf("manual VXLAN", manual), pathOf("overlay", containers)]);
     for (let run = 0; run < RUNS; run++)
       for (const [i, [a, b]] of [containers, manual].entries()) {
         delay[i]!.push(await roundTrip(a!, b!));

@@ -4,20 +4,21 @@
 // Hand-made DNAT shows the floor for published ports. Before these runs, the paths take turns in short rounds on one CPU
 // (measure/interleaved-traffic.py), which gives steady ratios on a busy machine too.
 // Usage, as root: node bench/paths.ts [seconds per run = 1] [runs = 2] [rounds = 200] [number of the cluster = 81]
+
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { promisify } from "node:util";
 import { PortMode, PortProtocol, ServiceSpec } from "#proto/gen/types.ts";
 import { withCluster } from "./measure/cluster.ts";
-import { mediansOfParts, printFigures, spread } from "./measure/figures.ts";
+import { printFigures, spread } from "./measure/figures.ts";
 import { createManualDnat } from "./measure/manual-dnat.ts";
 import { createOverlay, idleService, isRunning, watchTasks } from "./measure/tasks.ts";
+import { compareInTurns } from "./measure/turns.ts";
 
 const SECONDS = Number(process.argv[2] ?? 1);
 const RUNS = Number(process.argv[3] ?? 2);
 const ROUNDS = Number(process.argv[4] ?? 200);
 const IDENTITY = { name: "tswbenchpath", number: Number(process.argv[5] ?? 81) };
-const TRAFFIC = `${import.meta.dirname}/measure/interleaved-traffic.py`;
 const IPERF = 5201;
 /**
  * The server has a port for each path. With the same port, connections of two paths could have the same addresses and
@@ -80,22 +81,15 @@ const connections = async ({ from, to, ports }: Path, at: number): Promise<numbe
 
 /** Compares each path with the first, round by round. */
 const measureInTurns = async (paths: readonly Path[]): Promise<void> => {
-  const ends = paths.map(({ from, to, serverNs, ports }) => ({
+  const ends = paths.map(({ name, from, to, serverNs, ports }) => ({
+    name,
     client: from,
     server: serverNs,
     address: to,
     port: ports.accept,
     target: ports.accept % PUBLISHED,
   }));
-  const { stdout } = await run("python3", [TRAFFIC, `${ROUNDS}`, "0", JSON.stringify(ends)], { timeout: 600_000 });
-  const rates: Record<"bits" | "connections", number[][]> = JSON.parse(stdout);
-  for (const [what, [base, ...others]] of Object.entries(rates)) {
-    console.log(`== ${what} a second, in turns`);
-    const [scale, unit] = what === "bits" ? [1e9, "Gbit/s"] : [1e3, "/ms"];
-    printFigures(paths[0]!.name, mediansOfParts(base!.map((rate) => rate / scale)), unit);
-    for (const [i, own] of others.entries())
-      printFigures(paths[i + 1]!.name, mediansOfParts(own.map((rate, round) => rate / base![round]!)), "×", 3);
-  }
+  await compareInTurns(ROUNDS, ends);
 };
 
 await withCluster(

@@ -1,12 +1,12 @@
 # Measures TCP between several pairs of network namespaces, which take turns every few milliseconds. So other load on the
 # machine slows all pairs alike. One thread on one CPU is both ends, so the kernel's work at both ends adds up.
 # Usage: interleaved-traffic.py ROUNDS FIRST_PORT '[{"client": NETNS, "server": NETNS, "address": OF_SERVER}, …]'
-# Prints {"bits": …, "connections": …}, each with the rates per second by pair and round. Uses the ports up to FIRST_PORT + ROUNDS.
+# Prints {"bits": …, "connections": …, "requests": …}, each with the rates per second by pair and round. Uses the ports up to FIRST_PORT + ROUNDS.
 # A pair whose address is translated has fixed ports instead: "port" for the client, and "target" for the server.
 import contextlib, ctypes, json, os, random, socket, sys, time
 
 ROUNDS, FIRST_PORT, PAIRS = int(sys.argv[1]), int(sys.argv[2]), json.loads(sys.argv[3])
-CONNECTIONS, BYTES = 30, 4 << 20
+CONNECTIONS, REQUESTS, BYTES = 30, 50, 4 << 20
 BLOCK = bytearray(128 << 10)  # As in iperf3
 libc = ctypes.CDLL(None)
 
@@ -67,6 +67,17 @@ def bits(pair, _):
             return transfer(sender, receiver)
 
 
+def requests(pair, _):
+    with listen(pair, FIRST_PORT) as server, socket.create_connection(destination(pair, server)) as client:
+        with server.accept()[0] as accepted:
+            began = time.perf_counter()
+            for _ in range(REQUESTS):
+                client.send(b"x")
+                accepted.send(accepted.recv(1))
+                assert client.recv(1)
+            return REQUESTS / (time.perf_counter() - began)
+
+
 def interleave(measure):
     rates = [[] for _ in PAIRS]
     for round in range(ROUNDS):
@@ -78,4 +89,4 @@ def interleave(measure):
 
 os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})
 os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(1))
-print(json.dumps({"bits": interleave(bits), "connections": interleave(connections)}))
+print(json.dumps({measure.__name__: interleave(measure) for measure in (bits, connections, requests)}))

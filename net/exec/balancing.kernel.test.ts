@@ -38,7 +38,8 @@ const desired = (n: number, tasks: readonly number[]): HostNetworks => {
   const { backends } = virtualService(mesh, "web", 100, tasks);
   return {
     node: { vtep: member(n).vtep, dataPathPort: 4789, managers: [] },
-    networks: [{ ...mesh, mesh: { self: member(n), others: [member(3 - n)] } }],
+    // Host 9 is down, and is the next hop of the way back.
+    networks: [{ ...mesh, mesh: { self: member(n), others: [member(9), member(3 - n)] } }],
     containers: n === 1 ? TASKS.map((task) => container(`t${task}`, attach(mesh, task))) : [],
     remotes: n === 1 ? [] : TASKS.map((task) => remote(mesh, task, member(1).vtep)),
     published: (["tcp", "udp"] as const).map((protocol) => ({

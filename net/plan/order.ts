@@ -7,12 +7,14 @@
 // Packets of peers are only accepted while there is a VXLAN device for them. Without one, the kernel would answer with an ICMP
 // error that contains a part of the decrypted packet.
 //
-// The host's routes and rules are deleted last, so that packets find those that replace them without a gap.
+// The host's routes and rules are deleted last, so that packets find those that replace them without a gap. So are those of
+// the mesh's way back, which are also added before the ruleset that selects them.
 //
 // Forwarding entries and neighbours on links that stay unchanged come before the rulesets, because there may be many of
 // those. Operations of the same rank keep the order of the planner.
 
-import { linkOfSysctl } from "#net/model/host-state.ts";
+import { linkOfSysctl, MAIN_TABLE } from "#net/model/host-state.ts";
+import { isOverlayNs, OVERLAY_BRIDGE } from "#net/model/ifname.ts";
 import type { NetOp, OpName } from "#net/plan/op.ts";
 
 const RANK: { readonly [K in OpName]: number } = {
@@ -72,6 +74,8 @@ const NEW_LINK_RANK = { bridge: 0, vlan: 0, ifb: 0, vxlan: 1, veth: 2, macvlan: 
 const HOST_ROUTING_DEL_RANK = 27;
 const ISOLATION_RANK = RANK["sysctl-set"];
 
+const isWayBack = (op: NetOp): boolean => "table" in op && op.table !== MAIN_TABLE && isOverlayNs(op.ns);
+
 const rank = (
   op: NetOp,
   changing: ReadonlySet<string>,
@@ -79,6 +83,10 @@ const rank = (
   newPorts: ReadonlySet<number>,
 ): number => {
   if (op.ns === "" && (op.op === "route-del" || op.op === "rule-del")) return HOST_ROUTING_DEL_RANK;
+  if (isWayBack(op)) {
+    if (op.op === "route-del" || op.op === "rule-del") return HOST_ROUTING_DEL_RANK;
+    if (!changing.has(`${op.ns}/${OVERLAY_BRIDGE}`)) return EARLY_ENTRY_RANK["neigh-set"];
+  }
   if (op.op === "esp-policy-del" && op.requires !== undefined) return POLICY_RANK.withdrawn;
   if (op.op === "esp-policy-set") {
     if (op.requires === undefined) return POLICY_RANK.blocks;

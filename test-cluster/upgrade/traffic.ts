@@ -15,6 +15,8 @@ export type Route = {
   readonly tls?: Tls;
   /** A policy must refuse each connection. A refusal then counts as the answer. */
   readonly isDenied?: boolean;
+  /** Each request takes seconds, so that a connection is open whenever a node is switched. */
+  readonly isSlow?: boolean;
 };
 
 export type Traffic = {
@@ -38,10 +40,28 @@ const httpsFailure = async ({ netns, address, port }: Route, { host, ca }: Tls):
   return status === 0 ? failure : `status ${status}`;
 };
 
+const slowFailure = async ({ netns, address, port }: Route): Promise<string | undefined> => {
+  const { measured, socket } = await connectTcp(netns, { address, port, timeoutMs: TIMEOUT_MS });
+  if (socket === undefined) return measured.outcome;
+  const answer = receive(
+    socket.on("error", () => {}),
+    3 * TIMEOUT_MS,
+    (bytes) => bytes.includes("\n"),
+  );
+  for (const byte of Buffer.from(httpRequest("GET /hostname", address))) {
+    socket.write(Uint8Array.of(byte));
+    await sleep(30);
+  }
+  const status = statusOf((await answer).bytes);
+  socket.destroy();
+  return status === 200 ? undefined : "an open connection has ended";
+};
+
 /** Sends one request. Returns what went wrong, if anything. */
 export const failureOn = async (route: Route): Promise<string | undefined> => {
   const { netns, address, port, tls, isDenied } = route;
   if (tls !== undefined) return httpsFailure(route, tls);
+  if (route.isSlow) return slowFailure(route);
   const probe = { address, port, timeoutMs: TIMEOUT_MS, httpPath: "/hostname", httpHost: address, hold: undefined };
   const { outcome, httpStatus } = await probeTcp(netns, probe);
   if (isDenied) return outcome === "refused" ? undefined : `${outcome} instead of refused`;
@@ -55,7 +75,7 @@ export const startTraffic = (routes: readonly Route[], phase: () => string): Tra
   const repeat = async (route: Route) => {
     const failed: string[] = [];
     let answered = 0;
-    for (; !isStopped; await sleep(PAUSE_MS)) {
+    for (; !isStopped; await sleep(route.isSlow ? 1 : PAUSE_MS)) {
       const began = phase();
       const failure = await failureOn(route);
       if (failure === undefined) answered++;

@@ -55,6 +55,8 @@ const routesOf = async (cluster: MixedCluster, tsctl: Client, ownCa: string): Pr
   const tls = { host: LOCAL_HOST, ca: await tsctl("route ca") };
   return [
     { name: "allowed by the policy, from a user namespace", netns: friend, ...shop },
+    { name: "open connections under the policy", netns: friend, ...shop, isSlow: true },
+    { name: "open connections through the routing mesh", netns: outside, ...web, isSlow: true },
     { name: "denied by allow_from", netns: stranger, ...shop, isDenied: true },
     { name: "denied by allow_to", netns: friend, ...web, isDenied: true },
     { name: "published port at the floating address", ...floating, port: INGRESS_PORT },

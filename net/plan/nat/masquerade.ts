@@ -28,6 +28,7 @@ export const overlayRuleset = (
   leadsOut: boolean,
   ns: TargetNamespace,
   pathMtuBytes: number,
+  bridgeChains: readonly Chain[],
 ): Ruleset | undefined => {
   const postrouting: Chain = {
     name: "postrouting",
@@ -47,7 +48,15 @@ export const overlayRuleset = (
     ],
   };
   const chains = leadsOut ? [...mesh, ...hops.chains, forward, STRAY_RESETS, postrouting] : mesh;
-  return makeRuleset([...chains, ...stampChains(ns, "input")], [], ns.senders, [], stampRules(ns));
+  const hasBridgeTable = ns.senders.size + bridgeChains.length > 0;
+  return makeRuleset(
+    [...chains, ...stampChains(ns, "input")],
+    [],
+    ns.senders,
+    bridgeChains,
+    stampRules(ns),
+    hasBridgeTable,
+  );
 };
 
 /**

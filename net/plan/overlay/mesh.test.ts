@@ -12,7 +12,12 @@ describe("routing mesh", () => {
     );
     const network = { ...overlayNetwork(1, { subnets }), mesh: { self: member("10.1.0.3", 1), others } };
     const ops = planHost(host({ networks: [network], containers: [container("t", attach(network, 4))] }), emptyHost());
-    const marks = ops.flatMap((op) => (op.op === "rule-add" && op.ns === "o-4097" ? op.mark : []));
-    expect(marks).to.have.members([2, 14, 18, 30, 34, 46]);
+    const own = ops.filter(({ ns }) => ns === "o-4097");
+    const text = own.find(({ op }) => op === "nft-set").ruleset;
+    for (const [i, number] of [2, 14, 18, 30, 34, 46].entries())
+      expect(text)
+        .to.include(`${others[i].mac} : ${number}`)
+        .and.to.include(`${2 ** 24 + number} : ${others[i].mac}`);
+    expect(own.filter(({ op }) => op === "rule-add")).to.have.length(1);
   });
 });

@@ -3,9 +3,10 @@
 // first host can translate them.
 //
 //   client → A: translated to backend T → A's overlay → routed to B's address on the mesh → B's overlay → T
-//   T → its gateway, B's overlay: the connection's mark says A → routed to A's address on the mesh → A → client
+//   T → its gateway, B's overlay: the connection's mark says A → sent to A's MAC → A → client
 //
-// B recognises A by the source MAC of its packets, and stores A's number as the connection's mark.
+// B recognises A by the source MAC of its packets, and stores A's number as the connection's mark. The kernel tries routing rules
+// in order, so all answers share one rule and one next hop. The bridge then replaces that hop's MAC with A's, from a map.
 //
 // A client may use the same source port for connections to several hosts, and all of them may lead to T. To keep these
 // apart, the connections from each host have a conntrack zone of their own. The zone applies to the original direction
@@ -19,6 +20,8 @@ import { anyOf, type Chain } from "#net/plan/nat/ruleset.ts";
 import { type TargetNamespace, wantAddress, wantFdb, wantNeighbour, wantRoute, wantRule } from "#net/plan/target.ts";
 
 const MOST_ZONES = 0xffff;
+/** In the mark of an answer, above the number of its member. */
+const WAY_BACK = { mark: 0x100_0000, mask: 0xff00_0000 } as const;
 
 /**
  * The number of a member, which is the same on every host: how many addresses of the network's subnets are before its IPv4 (else
@@ -39,8 +42,8 @@ const numberOf = (member: MeshMember, { subnets }: HostNetwork): number => {
 const addressesOf = ({ ipv4, ipv6 }: MeshMember): readonly string[] => [ipv4, ipv6].filter((a) => a !== "");
 
 /**
- * Adds the objects of the mesh to the namespace of the ingress network: routes to remote backends, and routes back to
- * each host.
+ * Adds the objects of the mesh to the namespace of the ingress network: routes to remote backends, and the route back to
+ * other hosts.
  */
 export const wantMesh = (
   ns: TargetNamespace,
@@ -52,6 +55,8 @@ export const wantMesh = (
     // Packets with any source address arrive over the bridge, and some leave over it again.
     ns.sysctls.set(`net/ipv4/conf/${where}/rp_filter`, "0").set(`net/ipv4/conf/${where}/send_redirects`, "0");
   }
+  // Spares each packet the look-up of its source. Containers can't forge one, and the host masquerades those of this namespace.
+  ns.sysctls.set("net/ipv4/conf/all/accept_local", "1");
   for (const address of addressesOf(mesh.self)) {
     const subnet = network.subnets.find((s) => contains(s.subnet, address))!.subnet;
     wantAddress(ns, OVERLAY_BRIDGE, `${address}/${splitPrefix(subnet).length}`);
@@ -60,14 +65,13 @@ export const wantMesh = (
   for (const member of mesh.others) {
     byVtep.set(member.vtep, member);
     wantFdb(ns, { link: OVERLAY_VXLAN, mac: member.mac, vtep: member.vtep });
-    const number = numberOf(member, network);
-    for (const address of addressesOf(member)) {
-      const family = familyOf(address);
-      const table = RETURN_ROUTES.firstTable + number;
-      wantNeighbour(ns, { link: OVERLAY_VXLAN, ip: address, mac: member.mac });
-      wantRoute(ns, { table, destination: DEFAULT_ROUTE[family], via: address, link: OVERLAY_BRIDGE });
-      wantRule(ns, { family, priority: RETURN_ROUTES.priority, from: "", mark: number, table });
-    }
+    for (const ip of addressesOf(member)) wantNeighbour(ns, { link: OVERLAY_VXLAN, ip, mac: member.mac });
+  }
+  // The VXLAN device answers for the next hop, so it does not matter whether that member is up.
+  for (const [family, [via]] of Map.groupBy(mesh.others.flatMap(addressesOf), familyOf)) {
+    const { firstTable: table, priority } = RETURN_ROUTES;
+    wantRoute(ns, { table, destination: DEFAULT_ROUTE[family], via: via!, link: OVERLAY_BRIDGE });
+    wantRule(ns, { family, priority, from: "", ...WAY_BACK, table });
   }
   for (const { ipv4, ipv6, vtep } of remotes) {
     const host = byVtep.get(vtep);
@@ -96,10 +100,25 @@ export const meshChains = (network: HostNetwork, mesh: Mesh): readonly Chain[] =
     rules.push(`${fromBridge} ct direction original ct mark set ${byMac((member) => numberOf(member, network))}`);
   }
   // Answers come from a backend, or from this host if the connection was relayed to it (nat/restricted-ports.ts).
-  rules.push("ct direction reply ct mark != 0 meta mark set ct mark");
+  rules.push(`ct direction reply ct mark != 0 meta mark set ct mark | ${WAY_BACK.mark}`);
   return [
     // Before conntrack (priority -200).
     { name: "zones", hook: "filter hook prerouting priority -300", rules: zones },
     { name: "prerouting", hook: "filter hook prerouting priority -150", rules },
   ];
+};
+
+/** For the table of the bridge: gives each answer the MAC of the member that has accepted its connection. */
+export const wayBackChains = (network: HostNetwork): Chain[] => {
+  const macs = (network.mesh?.others ?? []).map(
+    (member) => `${WAY_BACK.mark + numberOf(member, network)} : ${member.mac}`,
+  );
+  if (macs.length === 0) return [];
+  const rules = [
+    `meta mark & ${WAY_BACK.mask} != ${WAY_BACK.mark} accept`,
+    // The VXLAN device would route its packet by the mark, and without its cache.
+    `ether daddr set meta mark map ${anyOf(macs)} meta mark set 0 accept`,
+    "drop",
+  ];
+  return [{ name: "way_back", hook: "filter hook output priority 0", rules }];
 };

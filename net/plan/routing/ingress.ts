@@ -95,8 +95,9 @@ export const ingressChains = ({ vni, subnets }: HostNetwork, published: readonly
       name: "ingress_answers",
       hook: BEFORE_ROUTING,
       rules: [
-        `${isAnswer} meta mark != ${MARK} ${UNMARK_PACKET}`,
-        ...families.map(({ ip, set }) => `${isAnswer} ${ip} daddr ${set} ${UNMARK_PACKET}`),
+        `iifname != ${link} accept`,
+        `meta mark != ${MARK} ${isAnswer} ${UNMARK_PACKET}`,
+        ...families.map(({ ip, set }) => `${ip} daddr ${set} ${isAnswer} ${UNMARK_PACKET}`),
       ],
     },
     {

@@ -35,7 +35,8 @@ export const wantReversePath = (
     wantRule(host, { family, priority, from: "", mark: 0, table, inputName: "lo", tos: OWN_DSCP << 2 });
   }
   const families = byFamily(subnets.map(({ subnet }) => subnet));
-  const fromIngress = families.map(({ ip, set }) => ({ ip, match: `iifname "${egressName(vni)}" ${ip} saddr ${set}` }));
+  const fromIngress = families.map(({ ip, set }) => ({ ip, match: `${ip} saddr ${set}` }));
+  const skipOthers = [`iifname != "${egressName(vni)}" accept`];
   return [
     // nft 1.1.3 looks up the DSCP of IPv6 in a map with the wrong byte order.
     ...families.map(({ ip }) => ({
@@ -46,10 +47,12 @@ export const wantReversePath = (
       // After defragmentation (-400), and before iptables' table raw (-300).
       name: "dscp_replace",
       hook: "filter hook prerouting priority -390",
-      rules: fromIngress.flatMap(({ ip, match }) => [
-        `${match} ${ip} dscp != 0 jump dscp_save_${ip}`,
-        `${match} ${ip} dscp set ${OWN_DSCP}`,
-      ]),
+      rules: skipOthers.concat(
+        fromIngress.flatMap(({ ip, match }) => [
+          `${match} ${ip} dscp != 0 jump dscp_save_${ip}`,
+          `${match} ${ip} dscp set ${OWN_DSCP}`,
+        ]),
+      ),
     },
     // nft 1.0.6 can set the DSCP only to a constant.
     ...families.map(({ ip }) => ({
@@ -63,8 +66,10 @@ export const wantReversePath = (
       // Before answers.ts changes the source. A DSCP that others have set in the meantime stays.
       name: "dscp_restore",
       hook: "filter hook prerouting priority 9999",
-      rules: fromIngress.map(
-        ({ ip, match }) => `${match} ${ip} dscp ${OWN_DSCP} ${ip} dscp set 0 meta priority != none jump dscp_${ip}`,
+      rules: skipOthers.concat(
+        fromIngress.map(
+          ({ ip, match }) => `${match} ${ip} dscp ${OWN_DSCP} ${ip} dscp set 0 meta priority != none jump dscp_${ip}`,
+        ),
       ),
     },
   ];

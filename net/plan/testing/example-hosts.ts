@@ -205,7 +205,7 @@ address only. 8090/tcp is in mode \`host\`, for a container on a bridge.
 Backends on other nodes are reached over the ingress network. Each node has an address on it, and there is a
 route to each remote container by its node. Only the node that accepted a connection can translate the answers,
 so they have to return there. The backend's node recognises it by its MAC, and stores it in the connection's
-mark (\`rule … fwmark\`).`,
+mark. Marked answers take one route (\`rule … fwmark\`), and get that MAC in the chain \`way_back\`.`,
     desired: host({
       networks: [mesh, bridge],
       containers: [container("t1", attach(mesh, 2)), container("t2", attach(bridge, 2))],
