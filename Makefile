@@ -13,7 +13,7 @@ CROSS_PACKAGES_amd64 := gcc-x86-64-linux-gnu libc6-dev-amd64-cross
 CROSS_PACKAGES_arm64 := gcc-aarch64-linux-gnu libc6-dev-arm64-cross
 OWN_ARCH = $(shell dpkg --print-architecture)
 # ufw, firewalld, dockerd and network managers are only unpacked (test-cluster/hosts/programs.ts). The second line has what they need.
-TEST_PACKAGES := apache2-utils chromium tshark pebble lexicon python3-dnspython publicsuffix liblmdb0 libedit2 nghttp2-client libnss3-tools musl-tools socat strace \
+TEST_PACKAGES := apache2-utils chromium tshark pebble lexicon python3-dnspython publicsuffix liblmdb0 libedit2 nghttp2-client libnss3-tools musl-tools socat strace clang-19 libbpf-dev bpftool \
 	iptables dbus-daemon dbus-bin python3-dbus python3-gi gir1.2-glib-2.0 python3-nftables libdevmapper1.02.1 libcurl3-gnutls libreadline8
 VM_PACKAGES := qemu-system-x86 nbdkit socat openssh-client erofs-utils e2fsprogs mmdebstrap
 # From conda-forge, because Debian has no such packages, or old ones
@@ -161,7 +161,7 @@ part = $(shell expr \( $(1) \* $(PERCENT) + 99 \) / 100)
 
 CORES = $(shell nproc)
 
-VERIFY := $(addprefix verify-,mutants raft control properties fuzz network nftables scale faults interruptions clusters etcd hosts install upgrade vm)
+VERIFY := $(addprefix verify-,mutants raft control properties fuzz network nftables bpf scale faults interruptions clusters etcd hosts install upgrade vm)
 .PHONY: $(VERIFY)
 
 verify: root ## Run all targets verify-*. PERCENT (100) shortens those that repeat something
@@ -234,6 +234,10 @@ verify-upgrade: root build ## Upgrade clusters of the released commit of each fo
 
 verify-vm: test-packages vm-packages ## Run the tests that need Debian's kernel or cgroup v2, or FILES, in virtual machines
 	@$(NODEJS) test-cluster/vm/main.ts test $(or $(FILES),$$($(TESTS) --list vm))
+
+verify-bpf: ## Run the tests of the eBPF programs on the kernels of Debian 12 and 13
+	@for release in bookworm trixie; do TSWARM_TEST_KERNEL=$$release $(MAKE) --no-print-directory verify-vm \
+	  FILES="net/policy/policy.kernel.test.ts net/flows/counter.kernel.test.ts net/exec/policer.kernel.test.ts" || exit; done
 
 install-test: verify-install
 vm-test: verify-vm $(if $(FILES),,verify-install)

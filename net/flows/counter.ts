@@ -1,14 +1,10 @@
 // Lets the kernel count the packets of a control group, as long as the counter is open.
 
 import { closeFd } from "#base/linux/descriptors.ts";
-import { attachToGroup, type BpfMap, createMap, loadPacketProgram, openGroup, takeEntries } from "#net/kernel/bpf.ts";
+import { COUNT_IN, COUNT_OUT, MAPS } from "#net/bpf/gen/flows.ts";
+import { attachToGroup, type BpfMap, loadPacketProgram, openGroup, takeEntries } from "#net/kernel/bpf.ts";
+import { createShapedMap, linkProgram, type ShapedMap } from "#net/kernel/bpf-object.ts";
 import { type FlowCount, readFlowCount } from "./counts.ts";
-import { flowProgram, KEY, VALUE } from "./program.ts";
-
-/** Pairs of addresses between two calls of `take`. If there are more, some are forgotten. The map takes about 5 MB. */
-const MAX_PAIRS = 32_768;
-/** The same for `takeUnanswered`. */
-const MAX_UNANSWERED_PAIRS = 8_192;
 
 export type FlowCounter = {
   /** Returns what was counted since the previous call, except for unanswered attempts. */
@@ -38,18 +34,20 @@ export const openFlowCounter = (group: string): FlowCounter => {
   const close = (): void => {
     for (const fd of open.splice(0)) closeFd(fd);
   };
-  const openMap = (entries: number): BpfMap => {
-    const map = createMap(KEY.bytes, VALUE.bytes, entries);
+  const openMap = (name: keyof typeof MAPS): ShapedMap => {
+    const map = createShapedMap(MAPS[name], name);
     keep(map.fd);
     return map;
   };
   try {
-    const all = openMap(MAX_PAIRS);
-    const unanswered = openMap(MAX_UNANSWERED_PAIRS);
-    const maps = { all: all.fd, unanswered: unanswered.fd };
+    const all = openMap("all");
+    const unanswered = openMap("unanswered");
     const folder = keep(openGroup(group));
-    for (const direction of ["in", "out"] as const)
-      keep(attachToGroup(keep(loadPacketProgram(flowProgram(direction, maps))), folder, direction));
+    for (const [direction, program] of [
+      ["in", COUNT_IN],
+      ["out", COUNT_OUT],
+    ] as const)
+      keep(attachToGroup(keep(loadPacketProgram(linkProgram(program, { all, unanswered }))), folder, direction));
     return { take: () => takeCounts(all), takeUnanswered: () => takeCounts(unanswered), close };
   } catch (error) {
     close();

@@ -1,6 +1,6 @@
 import { expect } from "chai";
+import { KEY, VALUE } from "#net/bpf/gen/flows.ts";
 import { addressKey, readFlowCount } from "./counts.ts";
-import { KEY, VALUE } from "./program.ts";
 
 describe("a count of flows", () => {
   it("is read from an entry of the kernel's map", () => {

@@ -1,6 +1,7 @@
 // The entries of the map in which the kernel counts packets.
+
+import { KEY, KEY_FLAGS, TRAFFIC, VALUE } from "#net/bpf/gen/flows.ts";
 import { familyOf, formatIpv4, formatIpv6, parseAddress } from "#net/model/cidr.ts";
-import { KEY, KEY_FLAGS, VALUE } from "./program.ts";
 
 type Traffic = { readonly packets: number; readonly bytes: number };
 
@@ -49,9 +50,9 @@ export const addressOfKey = (key: string): string => {
 
 export const readFlowCount = (key: Buffer, value: Buffer): FlowCount => {
   const counter = (at: number): number => value.readUInt32LE(at) + value.readUInt32LE(at + 4) * 2 ** 32;
-  const traffic = ({ packets, bytes }: typeof VALUE.in | typeof VALUE.out): Traffic => ({
-    packets: counter(packets),
-    bytes: counter(bytes),
+  const traffic = (at: number): Traffic => ({
+    packets: counter(at + TRAFFIC.packets),
+    bytes: counter(at + TRAFFIC.octets),
   });
   return {
     local: key.toString("latin1", KEY.local, KEY.local + ADDRESS_BYTES),

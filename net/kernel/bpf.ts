@@ -34,8 +34,7 @@ const COMMANDS = {
 
 /** BPF_MAP_TYPE_LRU_HASH: when the map is full, the entries that were not used for the longest time make room. */
 const LRU_HASH = 9;
-export const MAP_TYPES = { hash: 1, array: 2, arrayPerCpu: 6, lru: LRU_HASH, prefixes: 11, ring: 27 } as const;
-export const NO_PREALLOCATION = 1;
+export const MAP_TYPES = { hash: 1, array: 2, ring: 27 } as const;
 const READ_ONLY_FOR_PROGRAMS = 1 << 7;
 export const SOCKET_FILTER = 1;
 export const RAW_TRACEPOINT = 17;

@@ -89,7 +89,7 @@ export const sweepConnections = (maps: PolicyMaps, slotOf: SlotOf, closed: Abort
   return visit(maps.lasting, sweep, closed);
 };
 
-/** What program/judge.ts would find at the next packet of a TCP connection. */
+/** What net/bpf/policy/judge.h would find at the next packet of a TCP connection. */
 const isForbidden = (maps: PolicyMaps, link: GuardedLink, tuple: Buffer, connection: Buffer): boolean => {
   const isOut = connection[CONNECTION.isOut] === 1;
   const remote = addressIn(tuple, "remote");

@@ -5,7 +5,7 @@ import { openRing } from "#net/kernel/bpf-ring.ts";
 import { addressIn, digestAt } from "./encode.ts";
 import { ACTION, DENIAL_KEY, PROTOCOL, TUPLE } from "./layout.ts";
 import type { Links } from "./links.ts";
-import { BELL_BYTES, type PolicyMaps } from "./maps.ts";
+import type { PolicyMaps } from "./maps.ts";
 import type { RuleMaps } from "./rules.ts";
 import type { Denial, PolicyKernel } from "./types.ts";
 
@@ -37,7 +37,7 @@ export const openDenials = (
   links: Links,
   rules: RuleMaps,
 ): Pick<PolicyKernel, "takeDenials" | "onDenials" | "close"> => {
-  const bell = openRing(BELL_BYTES, maps.bell.fd);
+  const bell = openRing(maps.bell.entries, maps.bell.fd);
   let listener: (() => void) | undefined;
   let unwatch: (() => void) | undefined;
   let isClosed = false;

@@ -1,58 +1,15 @@
 // Creates the maps and the program of a node. The filters of links keep both alive, and the next process finds the maps
 // by the name of the program.
 import { closeFd } from "#base/linux/descriptors.ts";
-import {
-  type BpfMap,
-  createMap,
-  LICENSE,
-  loadPacketProgram,
-  MAP_TYPES,
-  NO_PREALLOCATION,
-  SCHED_CLS,
-} from "#net/kernel/bpf.ts";
+import { LICENSE, loadPacketProgram, SCHED_CLS } from "#net/kernel/bpf.ts";
 import { readEntry, writeEntry } from "#net/kernel/bpf-entries.ts";
+import { createShapedMap, linkProgram, type ShapedMap } from "#net/kernel/bpf-object.ts";
 import { describeProgram, findProgram, openMapsOf } from "#net/kernel/bpf-search.ts";
 import { digestOf, u32 } from "./encode.ts";
-import {
-  ADDRESS_KEY,
-  BUSY,
-  BUSY_ENTRIES,
-  CONNECTION,
-  DENIAL_KEY,
-  GRANT,
-  GRANT_KEY,
-  GRANTS_PER_ADDRESS,
-  LAYOUT_VERSION,
-  LINK,
-  type MapName,
-  MOST_LINKS,
-  RULE,
-  RULE_KEY,
-  TUPLE,
-} from "./layout.ts";
-import { policyProgram } from "./program/program.ts";
+import { ENFORCE, LAYOUT_VERSION, MAPS } from "./layout.ts";
 
-export type PolicyMaps = Readonly<Record<MapName, BpfMap>>;
+export type PolicyMaps = Readonly<Record<keyof typeof MAPS, ShapedMap>>;
 export type Program = { readonly fd: number; readonly id: number };
-
-/** The largest size of a page. */
-export const BELL_BYTES = 64 << 10;
-
-const SHAPES: Record<MapName, [type: keyof typeof MAP_TYPES, keyBytes: number, valueBytes: number, entries: number]> = {
-  generation: ["array", 4, 4, 1],
-  links: ["array", 4, LINK.bytes, MOST_LINKS],
-  addresses: ["prefixes", ADDRESS_KEY.bytes, 8, 1 << 22],
-  rules: ["prefixes", RULE_KEY.bytes, RULE.bytes, 1 << 22],
-  grants: ["hash", GRANT_KEY.bytes, GRANTS_PER_ADDRESS * GRANT.bytes, 1 << 18],
-  trusted: ["lru", 8, 1, 1 << 14],
-  lasting: ["hash", TUPLE.bytes, CONNECTION.bytes, 1 << 19],
-  recent: ["lru", TUPLE.bytes, CONNECTION.bytes, 1 << 15],
-  busy: ["arrayPerCpu", 4, BUSY.bytes, BUSY_ENTRIES],
-  byProgram: ["array", 4, 8, MOST_LINKS],
-  byAgent: ["array", 4, 8, MOST_LINKS],
-  denials: ["lru", DENIAL_KEY.bytes, 8, 1 << 14],
-  bell: ["ring", 0, 0, BELL_BYTES],
-};
 
 const programName = (owner: string): string => `tsw${digestOf(`${LAYOUT_VERSION} ${owner}`).slice(0, 12)}`;
 
@@ -72,13 +29,12 @@ export const hasProgram = (owner: string): boolean => withFormerProgram(owner, (
 export const loadPolicy = (owner: string): { maps: PolicyMaps; program: Program } => {
   const fds = withFormerProgram(owner, openMapsOf) ?? new Map<string, number>();
   try {
-    const entries = Object.entries(SHAPES).map(([name, [type, keyBytes, valueBytes, size]]) => {
-      const flags = type === "hash" || type === "prefixes" ? NO_PREALLOCATION : 0;
-      if (!fds.has(name)) fds.set(name, createMap(keyBytes, valueBytes, size, MAP_TYPES[type], flags, name).fd);
-      return [name, { fd: fds.get(name)!, keyBytes, valueBytes }];
+    const entries = Object.entries(MAPS).map(([name, shape]) => {
+      if (!fds.has(name)) fds.set(name, createShapedMap(shape, name).fd);
+      return [name, { ...shape, fd: fds.get(name)! }];
     });
     const maps = Object.fromEntries(entries) as PolicyMaps;
-    const fd = loadPacketProgram(policyProgram(maps), SCHED_CLS, LICENSE, programName(owner));
+    const fd = loadPacketProgram(linkProgram(ENFORCE, maps), SCHED_CLS, LICENSE, programName(owner));
     return { maps, program: { fd, id: describeProgram(fd).id } };
   } catch (error) {
     for (const fd of fds.values()) closeFd(fd);

@@ -3,8 +3,9 @@
 // Both ends of a connection between containers are counted, often on two nodes. Only the server's end reports it, because
 // it sees the addresses before any translation. The client's end reports the attempts that have failed: some of these
 // never reach the server. If the other end is no container, this end reports everything.
+
+import { PROTOCOLS } from "#net/codec/packet.ts";
 import { addressOfKey, type FlowCount } from "#net/flows/counts.ts";
-import { IPPROTO_UDP } from "#net/flows/program.ts";
 import type { FailedLookup } from "#node-agent/flows/failed-lookups.ts";
 import type { Owner } from "#node-agent/flows/owners.ts";
 import { Flow } from "#proto/gen/control.ts";
@@ -31,7 +32,7 @@ export const flowOf = (
     from: client.end,
     to: server.end,
     networkId: local.networkId,
-    protocol: protocol === IPPROTO_UDP ? PortProtocol.UDP : PortProtocol.TCP,
+    protocol: protocol === PROTOCOLS.udp ? PortProtocol.UDP : PortProtocol.TCP,
     port,
     refused,
     unanswered,

@@ -1,8 +1,8 @@
 // What has failed in the last seconds. Counting misses clients that try rarely, give up within a second, or hang already.
 // These are only suspicions: the cause may be gone, or an answer on its way.
 import { BoundedMap } from "#base/bounded-map.ts";
+import { PROTOCOLS } from "#net/codec/packet.ts";
 import { addressKey, type FlowCount } from "#net/flows/counts.ts";
-import { IPPROTO_TCP } from "#net/flows/program.ts";
 import { hasProbeUsed } from "#net/probe/used-ports.ts";
 import type { AgedAttempt } from "#node-agent/flows/attempts.ts";
 import type { Flow } from "#proto/gen/control.ts";
@@ -60,7 +60,7 @@ export const isInsistent = (attempts: readonly AgedAttempt[]): boolean => {
 const NOTHING = { packets: 0, bytes: 0 };
 
 export const countOfAttempt = ({ source, destination, destinationPort }: AgedAttempt): FlowCount => ({
-  ...{ local: addressKey(source), remote: addressKey(destination), port: destinationPort, protocol: IPPROTO_TCP },
+  ...{ local: addressKey(source), remote: addressKey(destination), port: destinationPort, protocol: PROTOCOLS.tcp },
   ...{ serves: false, connections: 0, refused: 0, unanswered: 1, in: NOTHING, out: NOTHING, rttUs: 0 },
 });
 
@@ -68,7 +68,8 @@ export const countOfAttempt = ({ source, destination, destinationPort }: AgedAtt
 export const failedCounts = (counts: readonly FlowCount[]): FlowCount[] => {
   // With cgroup v1, the sockets of probes are counted too.
   const own = counts.filter(
-    ({ serves, protocol, port }) => !serves && protocol === IPPROTO_TCP && !hasProbeUsed("destination", port, PROBE_MS),
+    ({ serves, protocol, port }) =>
+      !serves && protocol === PROTOCOLS.tcp && !hasProbeUsed("destination", port, PROBE_MS),
   );
   // Answers come from the virtual IP, while requests go to a backend.
   const answered = new Set(own.flatMap((count) => (count.in.packets > 0 ? count.local + count.port : [])));

@@ -12,6 +12,9 @@ import { run } from "#test-cluster/netns/system.ts";
 export type BootFiles = { readonly kernel: string; readonly initrd: string; readonly root: string };
 
 const SUITE = "bookworm";
+/** The release whose kernel boots. The programs are always those of `SUITE`. */
+const KERNEL_SUITE = process.env.TSWARM_TEST_KERNEL || SUITE;
+const KERNEL = "linux-image-cloud-amd64";
 const projectRoot = resolve(import.meta.dirname, "../..");
 const makefile = readFileSync(join(projectRoot, "Makefile"), "utf8");
 /** The packages that `make install` installs on a host, packages that every Debian system has, SSH and the kernel. */
@@ -20,7 +23,7 @@ const PACKAGES = [
   // For the tests of port 53 in containers.
   "socat",
   ...["dash", "coreutils", "perl-base", "findutils", "grep", "sed", "mawk", "mount", "libstdc++6", "kmod"],
-  ...["bash", "libc-bin", "apparmor", "openssh-server", "linux-image-cloud-amd64"],
+  ...["bash", "libc-bin", "apparmor", "openssh-server", KERNEL],
 ];
 /** The modules needed to mount the root disk. They are loaded in this order, after their dependencies. */
 const EARLY_MODULES = ["virtio_pci", "virtio_blk", "erofs", "overlay"];
@@ -32,7 +35,7 @@ nobody:x:65534:65534::/:/bin/false
 `;
 
 const guest = join(import.meta.dirname, "guest");
-export const bootFilesFolder = join(projectRoot, "build/vm");
+export const bootFilesFolder = join(projectRoot, KERNEL_SUITE === SUITE ? "build/vm" : `build/vm-${KERNEL_SUITE}`);
 const sources = [import.meta.filename, ...readdirSync(guest).map((name) => join(guest, name))];
 const key = createHash("sha256")
   .update(Buffer.concat(sources.map((path) => readFileSync(path))))
@@ -67,9 +70,19 @@ export const unpackDebian = (root: string, packages: readonly string[], architec
     rmSync(join(root, name), { recursive: true, force: true });
 };
 
+const replaceKernel = (root: string, scratch: string): void => {
+  run("mmdebstrap", ["--quiet", "--mode=root", "--variant=extract", `--include=${KERNEL}`, KERNEL_SUITE, scratch]);
+  for (const folder of ["boot", "usr/lib/modules"]) {
+    rmSync(join(root, folder), { recursive: true });
+    renameSync(join(scratch, folder), join(root, folder));
+  }
+  rmSync(scratch, { recursive: true });
+};
+
 const build = ({ kernel, initrd, root: disk }: BootFiles, dir: string): void => {
   const root = join(dir, "root");
   unpackDebian(root, PACKAGES, "amd64");
+  if (KERNEL_SUITE !== SUITE) replaceKernel(root, join(dir, "kernel"));
   // The scripts of packages have not run.
   symlinkSync("mawk", join(root, "usr/bin/awk"));
   cpSync(guest, join(root, "guest"), { recursive: true });

@@ -118,7 +118,7 @@ const FEATURES = [
     "e2e/floating-address.long hosts/{routes,profiles} e2e/route-policy.long vm:node-agent/floating",
   ),
   area(
-    "{net,node-agent}/policy/** node-agent/networking/policy/** control-plane/node-view/policy-*.ts",
+    "{net,node-agent}/policy/** net/bpf/gen/policy.ts node-agent/networking/policy/** control-plane/node-view/policy-*.ts",
     `e2e/policy-fail-closed.long e2e/policy-{links,names,denials}.long e2e/{policy,route-policy,bandwidth}.long upgrade:format-3
      vm:{net,node-agent}/policy vm:e2e/isolation.vm e2e/policy-mutants.long`,
   ),
@@ -138,7 +138,11 @@ const FEATURES = [
     "node-agent/{capture,debug}/** node-agent/streams/debug.ts control-plane/api/tools/** control-plane/operations/captures.ts tsctl/tunnel/** tsctl/{debug,port-forward}.ts",
     "e2e/inspect-traffic.long",
   ),
-  area("{net,node-agent}/flows/**", "e2e/dashboard.long e2e/policy-{guide,denials}.long vm:net/flows"),
+  area("net/bpf/** net/kernel/bpf*", "bpf fuzz/policy-program e2e/bandwidth.long"),
+  area(
+    "{net,node-agent}/flows/** net/bpf/gen/flows.ts",
+    "e2e/dashboard.long e2e/policy-{guide,denials}.long vm:net/flows",
+  ),
 ];
 
 const NETWORKING = [

@@ -32,6 +32,7 @@ const COMMANDS: readonly LongTest[] = [
   make("properties", 5, "verify-properties"),
   make("network", 5, "verify-network PERCENT=20"),
   make("nftables", 4, "verify-nftables"),
+  make("bpf", 8, "verify-bpf"),
   make("interruptions", 8, "verify-interruptions PERCENT=20"),
   make("nemesis", 4, "nemesis MINUTES=3", "verify-faults"),
   make("nemesis:agents", 4, "nemesis-agents MINUTES=3", "verify-faults"),
