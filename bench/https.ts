@@ -75,8 +75,11 @@ const compareProxies = async (proxies: readonly [Site, HttpsProxy][]): Promise<v
 const measureRequests = async (site: Site, earlier: Site, featured: Site): Promise<void> => {
   tsctl(featured.node, "cluster", "update", "--trusted-proxy=192.0.2.0/24");
   tsctl(featured.node, "service", "update", "--publish-add=mail.test:80/tls", "web");
-  const [byHand, again, traefik] = (await startOtherProxies(site)).map((proxy): [Site, HttpsProxy] => [site, proxy]);
-  await compareProxies([byHand!, again!, ...routesOf(site), routesOf(earlier, ` of ${COMMIT}`)[0]!]);
+  const [byHand, again, logging, traefik] = (await startOtherProxies(site)).map((proxy): [Site, HttpsProxy] => [
+    site,
+    proxy,
+  ]);
+  await compareProxies([byHand!, again!, logging!, ...routesOf(site), routesOf(earlier, ` of ${COMMIT}`)[0]!]);
   for await (const _ of site.control.requestLogs(RequestLogsRequest.fromPartial({ follow: true, statuses: ["5xx"] })))
     return await compareProxies([
       byHand!,

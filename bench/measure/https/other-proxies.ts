@@ -2,6 +2,7 @@
 // port, connects to the tasks there, has a P-256 certificate, and sets the three X-Forwarded headers.
 
 import { spawn } from "node:child_process";
+import { openSync } from "node:fs";
 import { join } from "node:path";
 import { installDockerClients } from "#base/testing/docker-clients.ts";
 import { splitPrefix } from "#net/model/cidr.ts";
@@ -10,7 +11,7 @@ import { joinCgroup, run } from "#test-cluster/netns/system.ts";
 import { COMMAND } from "../tasks.ts";
 import { bindMount, HOST, type HttpsProxy, type Site, tasksOf, writeOnNode } from "./site.ts";
 
-const haproxyConfig = (pem: string, backends: readonly string[]): string => `
+const haproxyConfig = (pem: string, backends: readonly string[], logs: boolean): string => `
 global
   maxconn 4000
 defaults
@@ -20,6 +21,7 @@ defaults
   timeout server 1m
 frontend https
   bind :443 ssl crt ${pem} alpn h2,http/1.1
+  ${logs ? "option httplog\n  log stdout format raw daemon" : ""}
   http-request set-header x-forwarded-for %[src]
   http-request set-header x-forwarded-proto https
   http-request set-header x-forwarded-host %[req.hdr(host)]
@@ -42,7 +44,7 @@ const selfSigned = (): string => {
   return run("openssl", `req -x509 ${key} -subj /CN=${HOST} -addext subjectAltName=DNS:${HOST}`.split(" "));
 };
 
-/** Starts HAProxy twice, and Traefik. They end with the cluster. */
+/** Starts HAProxy three times, and Traefik. They end with the cluster. */
 export const startOtherProxies = async (site: Site): Promise<HttpsProxy[]> => {
   const { node } = site;
   const pem = writeOnNode(node, "web.pem", selfSigned());
@@ -61,12 +63,12 @@ export const startOtherProxies = async (site: Site): Promise<HttpsProxy[]> => {
     return { name, host: HOST, port, ca: pem };
   };
   // Only the namespace is that of a container. The node's proxy does not pay for a seccomp filter either.
-  const startHaproxy = async (name: string, port: number): Promise<HttpsProxy> => {
+  const startHaproxy = async (name: string, port: number, logs = false): Promise<HttpsProxy> => {
     const proxy = publish(name, port, [], COMMAND);
     const [task] = await tasksOf(site, `proxy${port}`);
-    const config = writeOnNode(node, `haproxy${port}.cfg`, haproxyConfig(pem, backends));
+    const config = writeOnNode(node, `haproxy${port}.cfg`, haproxyConfig(pem, backends, logs));
     const child = spawn("nsenter", [`--net=/proc/${task!.status!.pid}/ns/net`, "haproxy", "-f", config], {
-      stdio: "inherit",
+      stdio: ["ignore", openSync(join(node.dir, `haproxy${port}.log`), "a"), "inherit"],
     });
     joinCgroup(`${node.cgroup}/host`, child.pid!);
     return proxy;
@@ -81,6 +83,7 @@ export const startOtherProxies = async (site: Site): Promise<HttpsProxy[]> => {
   return [
     await startHaproxy("HAProxy by hand", 8001),
     await startHaproxy("the same again (noise)", 8002),
+    await startHaproxy("the same with its usual log in a file", 8004, true),
     publish(
       "Traefik",
       8003,
