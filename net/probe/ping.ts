@@ -1,8 +1,8 @@
 // Sends small ICMP echo requests from a namespace.
 import { randomInt } from "node:crypto";
 import { errnoOf } from "#base/linux/errno.ts";
+import { inTime } from "#base/node/in-time.ts";
 import { type EchoSocket, openEchoSocket } from "#net/kernel/echo-socket.ts";
-import { inTime } from "#net/probe/deadline.ts";
 import { type Measured, outcomeOf } from "#net/probe/outcome.ts";
 
 /** The size of the packets of ping(8). */

@@ -3,10 +3,10 @@
 import { once } from "node:events";
 import { Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
+import { inTime } from "#base/node/in-time.ts";
 import { hostText, withPort } from "#base/text/host-port.ts";
 import { roundTripUs } from "#net/kernel/sockets.ts";
 import { clientSocket, type SocketOptions } from "#net/probe/client-socket.ts";
-import { inTime } from "#net/probe/deadline.ts";
 import {
   finalAnswer,
   type Headers,

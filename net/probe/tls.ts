@@ -1,8 +1,8 @@
 // Makes a TLS handshake on a connection, and checks the server's certificate.
 import { isIP, type Socket } from "node:net";
 import { connect, createSecureContext, type SecureContext, type TLSSocket } from "node:tls";
+import { inTime } from "#base/node/in-time.ts";
 import { printable } from "#base/text/printable.ts";
-import { inTime } from "#net/probe/deadline.ts";
 import { finalAnswer, hasStatus, type Page, statusOf } from "#net/probe/http.ts";
 import { readPage, receive } from "#net/probe/tcp.ts";
 

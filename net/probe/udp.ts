@@ -1,9 +1,9 @@
 // Sends a datagram from a namespace. Most servers don't answer unknown datagrams, so no answer is a result of its own:
 // only a port without a server is certain, because the kernel reports it.
 import { createSocket } from "node:dgram";
+import { inTime } from "#base/node/in-time.ts";
 import { withPort } from "#base/text/host-port.ts";
 import { clientSocket, type SocketOptions } from "#net/probe/client-socket.ts";
-import { inTime } from "#net/probe/deadline.ts";
 import { failure, type Measured } from "#net/probe/outcome.ts";
 import { questionFor } from "#net/probe/question.ts";
 import { notePort } from "#net/probe/used-ports.ts";

@@ -2,9 +2,9 @@
 
 import type { Client } from "@grpc/grpc-js";
 import { formatMetrics, type MetricValues } from "#base/metrics.ts";
+import { inTime } from "#base/node/in-time.ts";
 import type { Supervisor } from "#base/supervisor.ts";
 import { VERSION } from "#base/version.ts";
-import { inTime } from "#net/probe/deadline.ts";
 import type { Floating } from "#node-agent/floating/floating.ts";
 import type { Denials } from "#node-agent/flows/denials/denials.ts";
 import type { NodeHealth } from "#node-agent/health/node-health.ts";

@@ -1,6 +1,6 @@
 // Sends packets at a steady rate, and measures which are answered, and when.
 import { setTimeout as sleep } from "node:timers/promises";
-import { inTime } from "#net/probe/deadline.ts";
+import { inTime } from "#base/node/in-time.ts";
 import type { Carrier, Sent } from "#net/probe/packets/carriers.ts";
 
 export type Answers = {
