@@ -50,6 +50,7 @@ INLINE digest find_grant(const struct packet *packet, struct rule_key *rule_key,
   struct grant_key key = {.container = packet->link->container, .family = tuple->family, .address = tuple->remote};
   const volatile struct grant *present = bpf_map_lookup_elem(&grants, &key);
   if (!present) return 0;
+#pragma unroll
   for (int i = 0; i < GRANTS_PER_ADDRESS; i++) {
     digest peer = present[i].peer;
     if (packet->now <= present[i].expires && allows_peer(rule_key, peer)) return peer;

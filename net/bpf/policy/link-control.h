@@ -22,12 +22,14 @@ INLINE bool is_link_local(u8 family, const union address *address) { return fami
 INLINE bool is_router(const struct link *link) { return link->further_sources == FURTHER_SOURCES_ALL; }
 
 INLINE bool has_address(const struct link *link, u8 family, const union address *address) {
+#pragma unroll
   for (int i = 0; i < MOST_LINK_ADDRESSES; i++)
     if (link->addresses[i].family == family && is_same_address(&link->addresses[i].address, address)) return true;
   return false;
 }
 
 INLINE bool is_in_subnet(const struct link *link, u8 family, const union address *address) {
+#pragma unroll
   for (int i = 0; i < MOST_LINK_ADDRESSES; i++) {
     const struct link_address *own = &link->addresses[i];
     u64 high = (address->halves[0] ^ own->address.halves[0]) & own->mask.halves[0];

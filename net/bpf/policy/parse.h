@@ -115,9 +115,11 @@ INLINE enum parsed parse_ipv6(struct parser *parser, struct headers *headers) {
   parser->at += sizeof ip;
   set_ipv6(&headers->tuple, &ip, parser->is_out);
   headers->hops = ip.hop_limit;
-  for (int count = 0; is_extension(headers->tuple.protocol); count++) {
+#pragma unroll
+  for (int count = 0; count < MOST_EXTENSIONS; count++) {
+    if (!is_extension(headers->tuple.protocol)) return COMPLETE;
     struct extension extension;
-    if (count == MOST_EXTENSIONS || !LOAD(parser->skb, parser->at, extension)) return MALFORMED;
+    if (!LOAD(parser->skb, parser->at, extension)) return MALFORMED;
     u8 type = headers->tuple.protocol;
     headers->tuple.protocol = extension.next;
     parser->at += sizeof extension + (type == IPPROTO_FRAGMENT ? 0 : extension.length * 8);
@@ -129,7 +131,7 @@ INLINE enum parsed parse_ipv6(struct parser *parser, struct headers *headers) {
     if (has_trailer(parser->skb, sizeof ip + bpf_ntohs(ip.payload_len))) return MALFORMED;
     headers->is_first_fragment = true;
   }
-  return COMPLETE;
+  return is_extension(headers->tuple.protocol) ? MALFORMED : COMPLETE;
 }
 
 INLINE enum parsed parse_icmp(const struct parser *parser, struct headers *headers) {
