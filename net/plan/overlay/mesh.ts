@@ -55,8 +55,6 @@ export const wantMesh = (
     // Packets with any source address arrive over the bridge, and some leave over it again.
     ns.sysctls.set(`net/ipv4/conf/${where}/rp_filter`, "0").set(`net/ipv4/conf/${where}/send_redirects`, "0");
   }
-  // Spares each packet the look-up of its source. Containers can't forge one, and the host masquerades those of this namespace.
-  ns.sysctls.set("net/ipv4/conf/all/accept_local", "1");
   for (const address of addressesOf(mesh.self)) {
     const subnet = network.subnets.find((s) => contains(s.subnet, address))!.subnet;
     wantAddress(ns, OVERLAY_BRIDGE, `${address}/${splitPrefix(subnet).length}`);
