@@ -112,10 +112,17 @@ export const unreadBytes = (fd: number): number => {
   return count.readInt32LE(0);
 };
 
-/** A pipe for much data, whose ends wake each other less often. It keeps its usual size if the kernel refuses this one. */
-export const widePipe = (): [number, number] => {
+export const WIDE_PIPE_BYTES = 1 << 20;
+
+/** The pipe keeps its usual size if the kernel refuses this one. */
+export const widenPipe = (fd: number): void => {
   const F_SETPIPE_SZ = 1031;
+  libc.fcntl(fd, F_SETPIPE_SZ, WIDE_PIPE_BYTES);
+};
+
+/** A pipe for much data, whose ends wake each other less often. */
+export const widePipe = (): [number, number] => {
   const ends = pipe();
-  libc.fcntl(ends[0], F_SETPIPE_SZ, 1 << 20);
+  widenPipe(ends[0]);
   return ends;
 };

@@ -89,7 +89,7 @@ describe("releases and replicas that follow the traffic", function () {
   after(() => cluster?.down());
 
   it("give a canary beside two replicas a tenth of 10,000 requests on each way", async () => {
-    // With a reader, the statistics are exact at any rate.
+    // With a reader, the proxies take no samples.
     start("route logs -f --status 5xx");
     write("b", withCanary({ promote: "manual" }));
     at(DETACH);
@@ -98,14 +98,20 @@ describe("releases and replicas that follow the traffic", function () {
       const { a, b } = await send(way, 5_000, 10_000).answers;
       expect([a + b, b >= 800 && b <= 1_200], `${way}: ${b}`).to.deep.equal([10_000, true]);
       if (way !== "route") continue;
-      const counted = () =>
-        list(cluster, "node1", "route", "stats", "plain.test").map(({ Version, Requests }) => [Version, Requests]);
-      await eventually("all are counted", 5_000, () =>
-        expect(counted()).to.deep.equal([
-          ["former", a],
-          ["canary", b],
-        ]),
-      );
+      await eventually("all are counted, or reported as missing", 20_000, () => {
+        const [former, canary] = list(cluster, "node1", "route", "stats", "plain.test");
+        const missing = cluster.layout.nodes
+          .map(({ dir }) => {
+            const warning = readFileSync(join(dir, "agent.log"), "utf8")
+              .split("\n")
+              .findLast((line) => line.includes("miss requests"));
+            return warning ? JSON.parse(warning).total : 0;
+          })
+          .reduce((sum, count) => sum + count);
+        expect([former.Version, canary.Version]).to.deep.equal(["former", "canary"]);
+        expect(former.Requests + canary.Requests + missing).to.equal(10_000);
+        expect(canary.Requests).to.be.within(b - missing, b);
+      });
     }
     expect(at("exec shop_client.1 dig +short tasks.web").trim().split("\n")).to.have.length(2);
     expect(at("service ls")).to.include("3/2 (canary)");

@@ -4,7 +4,7 @@
 import { CANARY_HEADER, PROXY_HEADERS, READY_PATH } from "#proto/model/route.ts";
 import { authRules, authScripts, authSections, type UserLists } from "./basic-auth.ts";
 import { behindProxies, direct, isTrusted, type Scheme } from "./forwarded.ts";
-import { LOG_RING, logRules, SAMPLING, SUCCESSOR } from "./request-lines.ts";
+import { logRules, SAMPLING, SUCCESSOR } from "./request-lines.ts";
 import { answer, field, found, inFolder, mapPath, ofRoute } from "./syntax.ts";
 import type { ProxiedTask } from "./types.ts";
 
@@ -237,8 +237,6 @@ global
   tune.pattern.cache-size 0
   tune.h2.initial-window-size 262144
   ${authScripts(settings.userLists)}
-
-${LOG_RING}
 
 defaults connections
   mode tcp${CONNECTIONS}

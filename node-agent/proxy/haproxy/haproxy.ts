@@ -31,8 +31,8 @@ import {
   retire,
   startProcess,
 } from "./processes.ts";
-import { countDropped, readRequests } from "./request-lines.ts";
-import { openRequestSocket, type RequestSocket } from "./request-socket.ts";
+import { readRequests } from "./request-lines.ts";
+import { openRequestPipe, type RequestPipe, watchDroppedLines } from "./request-pipe.ts";
 import { type Ask, askAt } from "./runtime-api.ts";
 import { Servers } from "./servers.ts";
 import { MAPS, mapFile } from "./syntax.ts";
@@ -61,7 +61,8 @@ class Haproxy implements RunningProxy {
   readonly #options: ProxyOptions;
   readonly #folder: Folder;
   readonly #output: Output;
-  readonly #requestLog: RequestSocket;
+  readonly #requestLog: RequestPipe;
+  readonly #warnOfDroppedLines: () => Promise<void>;
   readonly #certificates: Certificates;
   readonly #servers = new Servers(this.#ask);
   readonly #maps = emptyMaps();
@@ -84,13 +85,12 @@ class Haproxy implements RunningProxy {
     this.#folder = createFolder(options.folder);
     this.#certificates = new Certificates(this.#ask, this.#folder);
     this.#output = followOutput(options.folder, options.logger);
+    this.#warnOfDroppedLines = watchDroppedLines(this.#ask, options.logger);
     const directory = {
       routeFor: (host: string, path: string) => this.#desired.routeFor(host, path),
       taskOf: (server: string) => this.#servers.tasks.get(server),
     };
-    this.#requestLog = openRequestSocket(this.#folder, options.logger, (lines) =>
-      options.onRequests?.(readRequests(lines, directory), countDropped(lines)),
-    );
+    this.#requestLog = openRequestPipe(options.folder, (lines) => options.onRequests?.(readRequests(lines, directory)));
   }
 
   async adopt(): Promise<void> {
@@ -183,6 +183,7 @@ class Haproxy implements RunningProxy {
     // A process that hangs must not make the queue grow.
     this.#reading ??= this.#mutex
       .run(async () => this.#requests.add(await this.#counters.answers(), this.#desired.pools, Date.now()))
+      .then(this.#warnOfDroppedLines)
       .catch((error) => this.#options.logger.debug("failed to read the proxy's counters", { error }))
       .finally(() => (this.#reading = undefined));
     return this.#reading;
@@ -276,6 +277,7 @@ class Haproxy implements RunningProxy {
       version: this.#version,
       variant: this.#variant.digest,
       stderr: this.#output.fd,
+      requestLog: this.#requestLog.fd,
     });
     if (!(await this.#isServing(process))) {
       await kill(process);

@@ -18,10 +18,14 @@ export type Output = {
   close(): void;
 };
 
-export const followOutput = (folder: string, logger: Logger): Output => {
-  const path = join(folder, "output");
+export const openFifo = (folder: string, name: string): number => {
+  const path = join(folder, name);
   if (!existsSync(path)) makeNode(path, constants.S_IFIFO | 0o600, 0, 0);
-  const fd = openSync(path, constants.O_RDWR | constants.O_NONBLOCK);
+  return openSync(path, constants.O_RDWR | constants.O_NONBLOCK);
+};
+
+export const followOutput = (folder: string, logger: Logger): Output => {
+  const fd = openFifo(folder, "output");
   const buffer = Buffer.alloc(64 << 10);
   let recent: string[] = [];
   let rest = "";

@@ -36,6 +36,7 @@ export const findProcesses = (folder: string): ProxyProcess[] =>
 export type StartOptions = Pick<ProxyProcess, "version" | "variant" | "capacity"> & {
   readonly namespace: string;
   readonly stderr: number;
+  readonly requestLog: number;
   /** The new process shares its listening sockets, so no waiting connection is lost. */
   readonly predecessor: ProxyProcess | undefined;
 };
@@ -72,7 +73,11 @@ export const startProcess = (
   const directory = cleanup.adopt(openFd(folder.path), closeFd);
   share(folder, socket, 0o660);
   const inode = statSync(namespace).ino;
-  const { pid, exit } = spawn(argv, ["null", "null", options.stderr, listener, directory], PROGRAM_ENV);
+  const { pid, exit } = spawn(
+    argv,
+    ["null", "null", options.stderr, listener, directory, options.requestLog],
+    PROGRAM_ENV,
+  );
   const process = { ...processId(pid), socket, namespace: inode, version, variant, capacity };
   try {
     writeShared(folder, RECORDS, JSON.stringify([process, ...others]));

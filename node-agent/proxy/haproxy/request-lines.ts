@@ -4,21 +4,11 @@ import type { LoggedRequest } from "#proto/gen/traffic.ts";
 import { isOfCanary } from "#proto/model/canary.ts";
 import { REQUEST_LOG, REQUEST_SAMPLE } from "#proto/model/requests.ts";
 import { READY_PATH } from "#proto/model/route.ts";
-import { found, inFolder, mapPath } from "./syntax.ts";
+import { found, mapPath } from "./syntax.ts";
 import type { ProxiedTask, ServedRequest, ServedRoute } from "./types.ts";
-
-export const LOG_SOCKET = "requests";
 
 /** The key in the map "node" while the log has a reader. */
 export const UNSAMPLED = "unsampled";
-
-/** If HAProxy writes to a descriptor instead, it drops a line whenever another thread has that descriptor for too long. */
-export const LOG_RING = `ring requests
-  format raw
-  size ${4 << 20}
-  timeout connect 5s
-  timeout server 24d
-  server agent unix@${inFolder(LOG_SOCKET)}`;
 
 /** For a backend. The second line of the ACL never matches: it only marks the requests that stand for the omitted ones. */
 export const SAMPLING = `acl omitted rand(${REQUEST_SAMPLE.oneIn}) gt 0
@@ -26,10 +16,10 @@ export const SAMPLING = `acl omitted rand(${REQUEST_SAMPLE.oneIn}) gt 0
   http-response set-log-level silent if { be_sess_rate gt ${REQUEST_SAMPLE.abovePerSecond} } { status 200:399 } !${found(`str(${UNSAMPLED}),map_str(${mapPath("node")})`)} omitted`;
 
 /**
- * For a frontend. HAProxy escapes control characters, and braces in the host.
+ * For a frontend. Descriptor 5 is the FIFO of request-pipe.ts. HAProxy escapes control characters, and braces in the host.
  * @param client the sample with its address
  */
-export const logRules = (client: string): string => `log ring@requests len ${REQUEST_LOG.lineBytes} format raw daemon
+export const logRules = (client: string): string => `log fd@5 len ${REQUEST_LOG.lineBytes} format raw daemon
   option dontlognull
   capture request header host len 260
   log-format "%[var(txn.weight,1)] %[date(0,ms)] %ST %Tr %Ta %B %s %[${client}] %HM %hr %HU"`;
@@ -100,7 +90,3 @@ export const readRequests = (lines: readonly string[], directory: Directory): Se
   }
   return requests;
 };
-
-/** How many lines did not fit into the ring. HAProxy says so when there is room again. */
-export const countDropped = (lines: readonly string[]): number =>
-  lines.reduce((sum, line) => sum + Number(/^(\d+) events? dropped$/.exec(line)?.[1] ?? 0), 0);

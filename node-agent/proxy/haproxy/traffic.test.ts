@@ -109,7 +109,8 @@ describe("the traffic at HAProxy", () => {
     this.timeout(60_000);
     const send = async (path) => {
       site.requests.length = 0;
-      await site.run(["h2load", "--h1", "-c16", "-n8000", "--connect-to=127.0.0.1:80", URL + path]);
+      // One connection has one thread, so no line is dropped.
+      await site.run(["h2load", "-m16", "-n8000", "--connect-to=127.0.0.1:80", URL + path]);
       await site.curl("http://unrouted.test/");
       await until(() => site.requests.some(({ status }) => status === 404));
       return site.requests.filter(({ served }) => served).map(({ weight }) => weight);
@@ -123,16 +124,17 @@ describe("the traffic at HAProxy", () => {
     expect(await send("")).to.deep.equal(Array(8_000).fill(1));
   });
 
-  it("keeps serving when no agent reads the log, and gives the next one what has fitted", async () => {
+  it("keeps serving when no agent reads the log, and gives the next one what has fitted and a warning", async () => {
     await site.open(withCanary(0));
     await site.configure({ logsAll: true });
     site.proxy.close();
-    await site.run(["h2load", "--h1", "-n6000", "--connect-to=127.0.0.1:80", URL + "a".repeat(900)]);
+    await site.run(["h2load", "--h1", "-n1500", "--connect-to=127.0.0.1:80", URL + "a".repeat(900)]);
     await site.open(withCanary(0));
-    await until(() => site.requests.length > 500);
-    await site.curl(URL);
-    await until(() => site.dropped > 0);
-    await until(() => site.requests.length + site.dropped === 6_001);
-    expect([site.requests[0].served.serviceId, site.warnings]).to.deep.equal(["web", []]);
+    await until(() => site.warnings.length > 0);
+    expect(site.requests.length).to.be.within(500, 1_499);
+    expect(site.requests[0].served.serviceId).to.equal("web");
+    expect(site.warnings.map((warning) => JSON.parse(warning)[1])).to.deep.equal([
+      { total: 1_500 - site.requests.length },
+    ]);
   });
 });

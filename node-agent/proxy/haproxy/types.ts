@@ -58,8 +58,7 @@ export type ProxyOptions = {
   /** On a tmpfs, for the proxy alone. It is created if it is missing. */
   readonly folder: string;
   readonly logger: Logger;
-  /** `dropped` requests were lost, because nobody read the log. */
-  readonly onRequests?: (requests: readonly ServedRequest[], dropped: number) => void;
+  readonly onRequests?: (requests: readonly ServedRequest[]) => void;
   /** The time between attempts to free the memory of removed tasks. */
   readonly deleteDelayMs?: number;
 };

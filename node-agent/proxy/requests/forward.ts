@@ -12,7 +12,7 @@ import { REQUEST_LOG, requestLine } from "#proto/model/requests.ts";
 
 const BACKOFF = { firstMs: 200, longestMs: 10_000 };
 const BATCH_LINES = 500;
-export const WARN_EVERY_MS = 60_000;
+const WARN_EVERY_MS = 60_000;
 
 export type ForwardOptions = { readonly hostname: string; readonly clock: Clock; readonly logger: Logger };
 

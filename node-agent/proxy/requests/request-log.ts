@@ -15,13 +15,13 @@ import {
 } from "#proto/gen/traffic.ts";
 import { isOfCanary } from "#proto/model/canary.ts";
 import { matchesStatus, REQUEST_LOG } from "#proto/model/requests.ts";
-import { createForwarder, type Forwarder, type ForwardOptions, WARN_EVERY_MS } from "./forward.ts";
+import { createForwarder, type Forwarder, type ForwardOptions } from "./forward.ts";
 import { RouteStats } from "./route-stats.ts";
 
 /** If this much waits for a follower, it misses requests. */
 const MAX_WAITING_BYTES = 512 << 10;
 
-type Follower = (requests: readonly ServedRequest[], dropped: number) => void;
+type Follower = (requests: readonly ServedRequest[]) => void;
 
 export class RequestLog {
   readonly #options: ForwardOptions;
@@ -34,7 +34,6 @@ export class RequestLog {
   /** A ring, whose oldest item is at `#next`. */
   #kept: ServedRequest[] = [];
   #next = 0;
-  #dropped = { count: 0, warnedAt: Number.NEGATIVE_INFINITY };
   /** Called when a follower has come or gone. */
   onFollowers = (): void => {};
 
@@ -67,15 +66,14 @@ export class RequestLog {
     return this.#followers.size + this.#forwarders.size > 0;
   }
 
-  add(requests: readonly ServedRequest[], dropped = 0): void {
-    this.#warnOfDropped(dropped);
+  add(requests: readonly ServedRequest[]): void {
     for (const request of requests) {
       this.#kept[this.#next] = request;
       this.#next = (this.#next + 1) % REQUEST_LOG.kept;
       this.#stats.add(request);
       if (request.served) this.#forwarders.get(request.served.serviceId)?.add(request);
     }
-    for (const follower of this.#followers) follower(requests, dropped);
+    for (const follower of this.#followers) follower(requests);
   }
 
   totals(): ReturnType<RouteStats["totals"]> {
@@ -106,10 +104,10 @@ export class RequestLog {
     const newestFirst = [...this.#kept.slice(this.#next), ...this.#kept.slice(0, this.#next)].reverse();
     send([...newestFirst.values().filter(isSelected).take(request.tail)].reverse());
     if (!request.follow || signal.aborted) return;
-    const follower: Follower = (all, dropped) => {
+    const follower: Follower = (all) => {
       const selected = all.filter(isSelected);
       const sent = selected.slice(0, out.size > MAX_WAITING_BYTES ? 0 : REQUEST_LOG.answered);
-      skipped += dropped + selected.length - sent.length;
+      skipped += selected.length - sent.length;
       if (sent.length > 0) send(sent);
     };
     this.#followers.add(follower);
@@ -117,14 +115,6 @@ export class RequestLog {
     await once(signal, "abort");
     this.#followers.delete(follower);
     this.onFollowers();
-  }
-
-  #warnOfDropped(more: number): void {
-    const { clock, logger } = this.#options;
-    this.#dropped.count += more;
-    if (this.#dropped.count === 0 || clock.monotonic() - this.#dropped.warnedAt < WARN_EVERY_MS) return;
-    logger.warn("the proxy's buffer was full, so logs and statistics miss requests", { dropped: this.#dropped.count });
-    this.#dropped = { count: 0, warnedAt: clock.monotonic() };
   }
 
   #selector({ host, statuses, stacks }: RequestLogsRequest): (request: ServedRequest) => boolean {

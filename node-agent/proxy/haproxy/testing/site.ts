@@ -64,7 +64,6 @@ export class Site {
   /** The header Upgrade of each request that has asked for one. */
   readonly upgrades: string[] = [];
   readonly requests: ServedRequest[] = [];
-  dropped = 0;
   proxy!: RunningProxy;
   connections = 0;
 
@@ -102,10 +101,7 @@ export class Site {
   ): Promise<void> {
     this.proxy?.close();
     const logger = { ...silentLogger, warn: (...line: unknown[]) => this.warnings.push(JSON.stringify(line)) };
-    const onRequests = (requests: readonly ServedRequest[], dropped: number) => {
-      this.requests.push(...requests);
-      this.dropped += dropped;
-    };
+    const onRequests = (requests: readonly ServedRequest[]) => this.requests.push(...requests);
     const options = { onRequests, namespace: this.netns.path, folder: this.folder, logger, deleteDelayMs };
     this.proxy = await openProxy(options, changesOf(services, certificates));
   }
