@@ -14,9 +14,10 @@ const eventsOf = (hop: PacketTrace): string[] => {
     const texts: string[] = [];
     if (before === undefined) {
       if (hook?.hook === "output") texts.push(`sent ${packet.tunnel ? "in VXLAN " : ""}to ${target}`);
-    } else if (before.packet.tunnel?.kind !== packet.tunnel?.kind)
-      texts.push(packet.tunnel?.kind === "esp" ? "encrypted" : "decrypted");
-    else {
+    } else if (before.packet.tunnel?.kind !== packet.tunnel?.kind) {
+      if (packet.tunnel?.kind === "esp") texts.push("encrypted");
+      if (before.packet.tunnel?.kind === "esp") texts.push("decrypted");
+    } else {
       if (before.target !== target) texts.push(`translated to ${target}`);
       if (before.header.source !== header.source) texts.push(`source translated to ${header.source}`);
     }

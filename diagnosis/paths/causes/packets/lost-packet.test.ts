@@ -102,6 +102,13 @@ describe("the trace of a packet", () => {
     assert.match(problem!.remedy, /nft delete rule ip filter INPUT handle 4/);
   });
 
+  it("says nothing of decryption without ESP", async () => {
+    const { stations } = await follow(
+      flowOf([...SENT, ...at(NODE2, OUTER, link(false)), ...at(NODE2, SYN, hook("prerouting"))]),
+    );
+    assert.equal(stations.at(-1).what, "in by eth0, not seen again");
+  });
+
   it("follows the answer if the request has arrived", async () => {
     const answer = at(SERVER, SYN_ACK, hook("output", false), rule({ chain: "OUTPUT" }));
     const followed = await follow(
