@@ -4,16 +4,11 @@ import type { CodedText } from "#base/coded-text.ts";
 import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { previousOnPresentNetworks } from "#control-plane/orchestrator/present-networks.ts";
-import {
-  formerSecretsOf,
-  removedSecretOfService,
-  withPresentSecrets,
-} from "#control-plane/scheduler/present-secrets.ts";
+import { removedSecretOfService, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Service, type ServiceSpec, UpdateState, UpdateStatus } from "#proto/gen/types.ts";
 import { coded } from "#proto/model/reasons.ts";
 import { isPaused as isPausedState } from "#proto/model/service.ts";
-import { isRunning } from "#proto/model/task.ts";
 import { withPolicyOf } from "#specs/policy/labels.ts";
 import { withoutSecretVersions } from "#specs/spec-changes.ts";
 
@@ -64,14 +59,6 @@ const whyNoneIsLeft = (service: Service): string => {
   return isNew ? "the service was never updated" : "the service was already rolled back";
 };
 
-/** A secret whose new version no replica has, because the canary that had it has failed. */
-const suspectSecret = (tx: ReadTx, service: Service): string | undefined => {
-  if (!service.spec?.canary || !isPaused(service) || !isUnproven(service)) return undefined;
-  const replicas = tx.tasksOfService(service.id).filter((task) => isRunning(task) && !task.isCanary);
-  const former = replicas.map(({ spec }) => formerSecretsOf(tx, spec));
-  return former[0]?.find((name) => former.every((names) => names.includes(name)));
-};
-
 /**
  * Returns the previous spec, with the present versions of its secrets. Throws TswarmError `conflict` if there is none, if one
  * of its networks or secrets was removed, or if a canary has failed with one of these secrets.
@@ -93,8 +80,8 @@ export const specToRestore = (tx: ReadTx, service: Service): ServiceSpec => {
       `secret ${removed} of the previous spec was removed`,
       `Create it again with \`tsctl secret create ${removed} FILE\`, or use \`tsctl service update\``,
     );
-  const suspect = suspectSecret(tx, service);
-  if (suspect !== undefined)
+  const suspect = service.updateStatus?.suspectSecret;
+  if (suspect)
     throw fieldError(
       "conflict",
       "rollback",

@@ -61,6 +61,7 @@ export const rolloutOf = (target: ServiceInState, tasks: readonly Task[], now: n
     updated: slots.filter((slot) => slot.live.length > 0 && settledSince(slot) !== undefined).length,
     // The orchestrator marks the end of a job's task only in its next pass. Until then it would count as lost.
     completed: all.filter((slot) => hasCompleted(slot) || (isJob(service.spec) && lastHasCompleted(slot))).length,
+    ...(service.updateStatus?.suspectSecret && { suspectSecret: service.updateStatus.suspectSecret }),
     rollingBack: isRollback(state) && state !== UpdateState.UPDATE_ROLLBACK_COMPLETED,
     message: service.updateStatus?.message ?? "",
     slots: described.length > MAX_SLOTS ? [] : described,

@@ -199,8 +199,13 @@ export const haltOrRollBack = (pass: Pick<Pass, "tx" | "ctx">, service: Service,
   if (removed !== undefined) return void pause(`${reason}; no rollback: secret ${removed} was removed`);
   const spared = hasCanary(service) ? pass.tx.tasksOfService(service.id).filter(isRunning) : [];
   const [suspect] = spared.flatMap((task) => (task.isCanary ? [] : formerSecretsOf(pass.tx, task.spec)));
-  if (suspect !== undefined)
-    return void pause(`${reason}; no rollback: it would give all replicas the new version of secret ${suspect}`);
+  if (suspect !== undefined) {
+    const paused = pause(`${reason}; no rollback: it would give all replicas the new version of secret ${suspect}`);
+    return void pass.tx.put("service", {
+      ...paused,
+      updateStatus: { ...paused.updateStatus!, suspectSecret: suspect },
+    });
+  }
   const own = new Set([service.id]);
   const spec = withSharedCertificates(pass.tx, { ...previous, task: withPresentSecrets(pass.tx, previous.task) }, own);
   const [conflict] = routeConflicts(pass.tx, spec, own);

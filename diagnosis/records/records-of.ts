@@ -123,6 +123,7 @@ export const updateRecord = ({ spec, previousSpec, updateStatus, rotated }: Serv
     isRollback: isRollback(state),
     /** Set if it changes only versions of secrets, which a rollback does not undo. */
     ...(rotated && { isRotation: true }),
+    ...(updateStatus.suspectSecret && { hasSuspectSecret: true }),
     /** The image before the update. Empty for rollbacks. */
     from: isRollback(state) ? "" : ((rotated ? spec : previousSpec)?.task?.container?.image ?? ""),
     to: spec?.task?.container?.image ?? "",

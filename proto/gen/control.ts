@@ -648,7 +648,11 @@ export interface ServiceRollout {
     | string
     | undefined;
   /** a canary holds the update back, and `message` says how far it is */
-  isCanary?: boolean | undefined;
+  isCanary?:
+    | boolean
+    | undefined;
+  /** as in UpdateStatus */
+  suspectSecret?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -8017,6 +8021,9 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
     if (message.isCanary !== undefined) {
       writer.uint32(240).bool(message.isCanary);
     }
+    if (message.suspectSecret !== undefined) {
+      writer.uint32(250).string(message.suspectSecret);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -8153,6 +8160,14 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
             message.isCanary = reader.bool();
             continue;
           }
+          case 31: {
+            if (tag !== 250) {
+              break;
+            }
+
+            message.suspectSecret = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8196,6 +8211,7 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
     message.restarts = object.restarts ?? 0;
     message.progress = object.progress ?? undefined;
     message.isCanary = object.isCanary ?? undefined;
+    message.suspectSecret = object.suspectSecret ?? undefined;
     return message;
   },
 };

@@ -1262,7 +1262,11 @@ export interface UpdateStatus {
     | number
     | undefined;
   /** while an update that has begun with a canary is in progress */
-  canary?: CanaryStatus | undefined;
+  canary?:
+    | CanaryStatus
+    | undefined;
+  /** while it is paused: its canary has failed with a version of this secret that replicas lack */
+  suspectSecret?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -11585,6 +11589,9 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
     if (message.canary !== undefined) {
       CanaryStatus.encode(message.canary, writer.uint32(50).fork()).join();
     }
+    if (message.suspectSecret !== undefined) {
+      writer.uint32(58).string(message.suspectSecret);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -11657,6 +11664,14 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
             message.canary = CanaryStatus.decode(reader, reader.uint32());
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.suspectSecret = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -11694,6 +11709,7 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
     message.canary = (object.canary !== undefined && object.canary !== null)
       ? CanaryStatus.fromPartial(object.canary)
       : undefined;
+    message.suspectSecret = object.suspectSecret ?? undefined;
     return message;
   },
 };

@@ -129,7 +129,7 @@ const failureOf = (service: Followed): string | undefined => {
       // A rollback would run the previous version of a migration.
       if (asked.service.spec?.task?.restart?.condition === RestartCondition.RESTART_NONE)
         return `the update of service ${name} is paused${why}. ${see}. To run it again: tsctl service update --force ${name}`;
-      if (asked.service.rotated)
+      if (asked.service.rotated || rollout.suspectSecret)
         return `the update of service ${name} is paused${why}. ${see}. If the new secret is wrong, rotate it again`;
       return `the update of service ${name} is paused${why}. ${see}. To revert it: tsctl service rollback ${name}`;
     case RolloutPhase.ROLLOUT_ROLLED_BACK:

@@ -57,6 +57,7 @@ const canRollBack = (cluster: Cluster, service: Service): boolean =>
   service.isUpdating &&
   !service.update?.isRollback &&
   !service.update?.isRotation &&
+  !service.update?.hasSuspectSecret &&
   !service.waits &&
   !runsOnce(cluster, service);
 
@@ -84,22 +85,30 @@ const updatePaused = declareKind({
     others: 0,
     shouldRunAgain: false as boolean,
     isRotation: false as boolean,
+    hasSuspectSecret: false as boolean,
   },
   title: ({ service, isRollback, others }) =>
     `The ${isRollback ? "rollback" : "update"} of ${service} is paused${othersText(others)}`,
   text: ({ error, shouldRunAgain }) => withRunAgain(error, shouldRunAgain),
-  remedy({ service, isRollback, shouldRunAgain, isRotation }) {
+  remedy({ service, isRollback, shouldRunAgain, isRotation, hasSuspectSecret }) {
     if (shouldRunAgain) return runAgain(service);
     // A rollback would keep the secret, and bring back an earlier release.
-    if (isRotation) return "tsctl secret rotate SECRET FILE";
+    if (isRotation || hasSuspectSecret) return "tsctl secret rotate SECRET FILE";
     return commandLine`tsctl service ${isRollback ? "update" : "rollback"} ${service}`;
   },
   find: (cluster) =>
     cluster.services.flatMap((service) => {
       if (!service.update?.isPaused) return [];
-      const { endedAt, isRollback, isRotation = false, message } = service.update;
+      const { endedAt, isRollback, isRotation = false, hasSuspectSecret = false, message } = service.update;
       const shouldRunAgain = runsOnce(cluster, service);
-      const fault = ofService(service, endedAt, { isRollback, isRotation, error: message, others: 0, shouldRunAgain });
+      const fault = ofService(service, endedAt, {
+        isRollback,
+        isRotation,
+        hasSuspectSecret,
+        error: message,
+        others: 0,
+        shouldRunAgain,
+      });
       return { ...fault, breaks: [...fault.breaks!, updateKey(service)] };
     }),
   join: byReason,
