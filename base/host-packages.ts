@@ -1,4 +1,5 @@
 // The Debian packages that a node needs. The package of tswarm depends on them, and the agent names missing ones.
+import { naturalOrder } from "#base/text/natural-order.ts";
 
 export type HostPackage = {
   readonly name: string;
@@ -42,3 +43,49 @@ export type HostPackageName = (typeof HOST_PACKAGES)[number]["name"];
 
 /** A host needs these too if its installation lacks the agent's C programs for its architecture. */
 export const COMPILER_PACKAGES: readonly string[] = ["gcc", "libc6-dev"];
+
+type PackageManager = {
+  readonly install: string;
+  readonly reinstall: string;
+  /** Those that differ from Debian's. */
+  readonly names: Readonly<Record<string, string>>;
+};
+
+const OTHER_NAMES = { mount: "util-linux", tini: "catatonit", "xz-utils": "xz" } as const;
+const RPM_NAMES = { ...OTHER_NAMES, "openssh-client": "openssh-clients" } as const;
+
+/** By their programs. */
+export const PACKAGE_MANAGERS = {
+  "apt-get": { install: "install", reinstall: "install --reinstall", names: {} },
+  dnf: {
+    install: "install",
+    reinstall: "reinstall",
+    names: { ...RPM_NAMES, libnftables1: "nftables", "libc6-dev": "glibc-static" },
+  },
+  zypper: {
+    install: "install",
+    reinstall: "install --force",
+    names: { ...RPM_NAMES, apparmor: "apparmor-parser", "libc6-dev": "glibc-devel-static" },
+  },
+  pacman: {
+    install: "-S",
+    reinstall: "-S",
+    names: { ...OTHER_NAMES, libnftables1: "nftables", "libc6-dev": "glibc", "openssh-client": "openssh" },
+  },
+} as const satisfies Record<string, PackageManager>;
+
+/** @param packages by Debian's names */
+export const packageCommand = (
+  program: keyof typeof PACKAGE_MANAGERS,
+  verb: "install" | "reinstall",
+  packages: readonly string[],
+): string => {
+  const manager: PackageManager = PACKAGE_MANAGERS[program];
+  return [program, manager[verb], ...new Set(packages.map((name) => manager.names[name] ?? name))].join(" ");
+};
+
+/** The version that a program has printed, if it is below the minimum. Builds from a git checkout may print none. */
+export const versionBelow = (minimum: string, printed: string): string | undefined => {
+  const version = /^\S+ +version v?(\d+(?:\.\d+)+)/.exec(printed)?.[1];
+  return version !== undefined && naturalOrder(version, minimum) < 0 ? version : undefined;
+};

@@ -33,7 +33,7 @@ import { createLogForwarder } from "#node-agent/logs/forward-log.ts";
 import { hostOf } from "#node-agent/membership/advertise-address.ts";
 import { type ClusterNode, createClusterNode, type Member } from "#node-agent/membership/cluster-node.ts";
 import { createMembership, dispatcherOf } from "#node-agent/membership/current-membership.ts";
-import { checkPackages } from "#node-agent/missing-packages.ts";
+import { checkPackages, checkVersions } from "#node-agent/missing-packages.ts";
 import { managerAddress, type Self } from "#node-agent/networking/desired-networks.ts";
 import { keepDnsSockets } from "#node-agent/networking/keep-dns-sockets.ts";
 import type { Networking } from "#node-agent/networking/networking.ts";
@@ -369,6 +369,7 @@ const main = async (): Promise<void> => {
   const config = readConfig();
   const logger = jsonLogger(writeTo(process.stderr), config.logLevel).with({ process: "agent" });
   checkPackages(logger);
+  void checkVersions(logger);
   const core = createCore(config, logger);
   const { supervisor, descriptionChanges, membership, kept } = core;
   const imageParts = await openImages(core);

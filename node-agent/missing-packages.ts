@@ -1,8 +1,10 @@
-// Finds the Debian packages that this host lacks. npm can't install them, and hosts need not have dpkg.
+// Finds the packages that this host lacks, and programs that are too old. npm can't install them, and hosts need not have dpkg.
+
 import { existsSync, readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { TswarmError } from "#base/errors.ts";
 import { COMPILER_PACKAGES, HOST_PACKAGES, type HostPackageName } from "#base/host-packages.ts";
+import { installCommand, whyTooOld } from "#base/linux/installed-programs.ts";
 import { isInstalled } from "#base/linux/spawn.ts";
 import type { Logger } from "#base/log.ts";
 import { hostFacts } from "#node-agent/runtime/host-facts.ts";
@@ -35,10 +37,20 @@ const IS_PRESENT: Readonly<Record<HostPackageName, () => boolean>> = {
 export const checkPackages = (logger: Logger): void => {
   const missing = HOST_PACKAGES.filter(({ name }) => !IS_PRESENT[name]());
   const hasHelpers = existsSync(fileURLToPath(import.meta.resolve("#node-agent/runtime/enter")));
-  const names = [...missing.map(({ name }) => name), ...(hasHelpers ? [] : COMPILER_PACKAGES)].join(" ");
-  if (names === "") return;
-  const remedy = `apt-get install ${names}`;
+  const names = [...missing.map(({ name }) => name), ...(hasHelpers ? [] : COMPILER_PACKAGES)];
+  if (names.length === 0) return;
+  const remedy = installCommand(names);
   if (missing.some(({ neededFor }) => neededFor === "always"))
-    throw new TswarmError("unsupported", `Debian packages are missing. Install them: ${remedy}`);
-  logger.warn("some features are unavailable, because Debian packages are missing", { remedy });
+    throw new TswarmError("unsupported", `packages are missing. Install them: ${remedy}`);
+  logger.warn("some features are unavailable, because packages are missing", { remedy });
+};
+
+/** Only warns, because an old program still does most of its work. */
+export const checkVersions = async (logger: Logger): Promise<void> => {
+  for (const { name: program } of HOST_PACKAGES) {
+    const problem = await whyTooOld(program).catch((error) =>
+      logger.warn("failed to read the version of a program", { program, error }),
+    );
+    if (problem) logger.warn("some features will fail, because a program is too old", { program, problem });
+  }
 };

@@ -5,6 +5,7 @@ import { uptime } from "node:os";
 import { attempt } from "#base/attempt.ts";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { sealableFile } from "#base/linux/files.ts";
+import { installCommand } from "#base/linux/installed-programs.ts";
 import { asBackgroundJob, cleanMessage, followProgram } from "#base/linux/program.ts";
 import { isInstalled, PROGRAM_ENV } from "#base/linux/spawn.ts";
 import { type Repository, sftpServerOf } from "#base/restic-repository.ts";
@@ -47,7 +48,7 @@ const sshOptions = ({ url, variables }: Repository, files: DisposableStack): str
   const server = sftpServerOf(url);
   if (server === undefined) return [];
   if (!isInstalled("ssh"))
-    throw fieldError("unsupported", "ssh", "it is not installed", "Install it: apt-get install openssh-client");
+    throw fieldError("unsupported", "ssh", "it is not installed", `Install it: ${installCommand(["openssh-client"])}`);
   const { TSWARM_SSH_KEY: key, TSWARM_SSH_HOST_KEY: hostKey } = variables;
   const settings = Object.entries({
     BatchMode: "yes",
@@ -90,7 +91,7 @@ const followRestic = async (
   { onOutput, onError }: Follower,
 ): Promise<void> => {
   if (!isInstalled("restic"))
-    throw fieldError("unsupported", "restic", "it is not installed", "Install it: apt-get install restic");
+    throw fieldError("unsupported", "restic", "it is not installed", `Install it: ${installCommand(["restic"])}`);
   const stalled = new AbortController();
   const signal = AbortSignal.any([outer, stalled.signal]);
   signal.throwIfAborted();

@@ -1,6 +1,8 @@
 // Gets the text of rules from the programs that users know them by. A container can have millions of rules, so libnftables could
 // block this process.
+
 import { followProgram } from "#base/linux/program.ts";
+import { findProgram } from "#base/linux/spawn.ts";
 import type { Rule } from "#net/codec/nft-trace.ts";
 
 const LIMIT_MS = 2_000;
@@ -35,7 +37,7 @@ export const listChain = async (
 ): Promise<Map<number, string>> => {
   if (!PLAIN_NAME.test(table) || !PLAIN_NAME.test(chain)) return new Map();
   const lines = await linesOf(netnsPath, [
-    "/usr/sbin/nft",
+    findProgram("nft") ?? "nft",
     "--handle",
     "--stateless",
     "list",

@@ -1,7 +1,9 @@
 // Finds the AppArmor profiles of this host, and loads the default one.
+
 import { existsSync, readFileSync } from "node:fs";
 import { attempt } from "#base/attempt.ts";
 import { fieldError } from "#base/errors.ts";
+import { installCommand } from "#base/linux/installed-programs.ts";
 import { captureProgram, cleanMessage } from "#base/linux/program.ts";
 import { isInstalled } from "#base/linux/spawn.ts";
 import type { Logger } from "#base/log.ts";
@@ -12,7 +14,7 @@ import { ABI, defaultProfile } from "./default-profile.ts";
 const PARSER = "apparmor_parser";
 const PARSER_LIMIT_MS = 60_000;
 const IS_OFF = "AppArmor is off on this node";
-const NO_PARSER = `${PARSER} is missing on this node. Run: apt-get install apparmor`;
+const NO_PARSER = `${PARSER} is missing on this node. Run: ${installCommand(["apparmor"])}`;
 
 /** The names of the profiles in the kernel. Undefined without AppArmor, and in a container that may not manage it. */
 const loadedProfiles = (): string[] | undefined => {

@@ -1,6 +1,8 @@
 // Compiles pcap-filter(7) expressions with tcpdump. libpcap looks up names and can optimise for long, so it must not run in
 // the agent's process.
+
 import { fieldError } from "#base/errors.ts";
+import { installCommand } from "#base/linux/installed-programs.ts";
 import { captureProgram, cleanMessage } from "#base/linux/program.ts";
 import { findProgram } from "#base/linux/spawn.ts";
 import { type CaptureFilter, keepBytes } from "#net/kernel/capture-socket.ts";
@@ -18,7 +20,7 @@ const compileFor = async (
   if (expression.trim() === "") return keepBytes(snapLength);
   const tcpdump = findProgram("tcpdump");
   if (tcpdump === undefined)
-    throw fieldError("unsupported", "filter", "the node lacks tcpdump", "Run `apt-get install tcpdump` there");
+    throw fieldError("unsupported", "filter", "the node lacks tcpdump", `Run \`${installCommand(["tcpdump"])}\` there`);
   const signal = AbortSignal.timeout(LIMIT_MS);
   const argv = [tcpdump, "-ddd", "-y", linkType, "-s", String(snapLength), "--", expression];
   const { code, stdout, stderr } = await captureProgram(argv, { signal });

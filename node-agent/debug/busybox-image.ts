@@ -1,6 +1,8 @@
 // Creates the default image of `tsctl debug` from the node's BusyBox, so that no registry is needed.
+
 import { readFile } from "node:fs/promises";
 import { fieldError, TswarmError } from "#base/errors.ts";
+import { installCommand } from "#base/linux/installed-programs.ts";
 import { cleanMessage, programOutput } from "#base/linux/program.ts";
 import { findProgram } from "#base/linux/spawn.ts";
 import { paddingFor, tarEnd, tarHeader } from "#base/node/tar/write-header.ts";
@@ -51,7 +53,7 @@ export const createBusyboxImage = (images: Pick<ImageStore, "receive">, name: st
       "unsupported",
       "image",
       "the node lacks BusyBox",
-      "Run `apt-get install busybox` there, or use --image",
+      `Run \`${installCommand(["busybox"])}\` there, or use --image`,
     );
   return createImage(images, {
     name,

@@ -1,8 +1,10 @@
 // Tests of what every task needs from its node. They involve no task, so a task that fails for its own reasons can't fail them.
 // Each one rejects with the reason and the remedy.
+
 import { constants } from "node:fs";
 import { access, open } from "node:fs/promises";
 import { TswarmError } from "#base/errors.ts";
+import { installCommand } from "#base/linux/installed-programs.ts";
 import { captureProgram } from "#base/linux/program.ts";
 import { mountRootfs, removeRootfs } from "#node-agent/images/rootfs.ts";
 import { readDiskSpace } from "#node-agent/usage/disk-space.ts";
@@ -52,7 +54,7 @@ export const checkWriting = async (folder: string): Promise<void> => {
 /** Checks that a program starts, and that it is the right one. */
 export const checkProgram = async (program: string): Promise<void> => {
   const broken = (reason: string): TswarmError =>
-    new TswarmError("unavailable", `${program} ${reason}. Install it: apt-get install --reinstall ${program}`);
+    new TswarmError("unavailable", `${program} ${reason}. Install it: ${installCommand([program], "reinstall")}`);
   const signal = AbortSignal.timeout(PROGRAM_MS);
   const { code, stdout, stderr } = await captureProgram([program, "--version"], { signal }).catch((error) => {
     if (error.code === "ENOENT") throw broken("is missing");

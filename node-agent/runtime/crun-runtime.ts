@@ -12,6 +12,7 @@ import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from "node:
 import { join } from "node:path";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { isAlive, processId, SIGKILL, sendSignal, signalNumber } from "#base/linux/pidfd.ts";
+import { findProgram } from "#base/linux/spawn.ts";
 import { type Logger, silentLogger } from "#base/log.ts";
 import { parseSignal } from "#base/signal.ts";
 import { AppArmorProfiles } from "#node-agent/apparmor/profiles.ts";
@@ -119,8 +120,8 @@ export class CrunRuntime implements Runtime {
 
   constructor(options: CrunOptions) {
     this.#options = {
-      crunPath: "/usr/bin/crun",
-      conmonPath: "/usr/bin/conmon",
+      crunPath: findProgram("crun") ?? "/usr/bin/crun",
+      conmonPath: findProgram("conmon") ?? "/usr/bin/conmon",
       limitMs: 120_000,
       logger: silentLogger,
       ...options,

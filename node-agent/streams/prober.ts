@@ -6,6 +6,7 @@ import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
 import { createFairLimiter } from "#base/flow-control/fair-limiter.ts";
 import { cleanMessage, programOutput } from "#base/linux/program.ts";
+import { findProgram } from "#base/linux/spawn.ts";
 import { untilAborted } from "#base/supervisor.ts";
 import { netnsPathOf } from "#net/exec/kernel.ts";
 import { overlayNs } from "#net/model/ifname.ts";
@@ -45,7 +46,7 @@ const MAX_TIMEOUT_MS = 10_000;
  */
 const listRules = async ({ netnsPath }: Place, { station }: Probe): Promise<string[]> => {
   const enter = netnsPath === null ? [] : ["/usr/bin/nsenter", `--net=${netnsPath}`];
-  const command = [...enter, "/usr/sbin/nft", "-t", "list", "ruleset"];
+  const command = [...enter, findProgram("nft") ?? "nft", "-t", "list", "ruleset"];
   const { code, text } = await programOutput("failed to list the rules of nftables", command, MAX_TIMEOUT_MS);
   if (code !== 0) throw new TswarmError("internal", `failed to list the rules of nftables: ${cleanMessage(text)}`);
   const ruleset = text.slice(0, MOST_BYTES);

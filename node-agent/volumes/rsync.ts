@@ -6,6 +6,7 @@ import { join } from "node:path";
 import type { Writable } from "node:stream";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { openPairs, pipe, widePipe } from "#base/linux/descriptors.ts";
+import { installCommand } from "#base/linux/installed-programs.ts";
 import { asBackgroundJob, captureProgram, cleanMessage, killGroup, readPipe, runProgram } from "#base/linux/program.ts";
 import { isInstalled, PROGRAM_ENV, spawnAndClose } from "#base/linux/spawn.ts";
 import { writeFileDurably } from "#base/node/files.ts";
@@ -62,7 +63,12 @@ type Result = { readonly code: number; readonly errors: string };
 
 const requireRsync = (): void => {
   if (!isInstalled("rsync"))
-    throw fieldError("unsupported", "rsync", "it is not installed on a node", "Install it: apt-get install rsync");
+    throw fieldError(
+      "unsupported",
+      "rsync",
+      "it is not installed on a node",
+      `Install it: ${installCommand(["rsync"])}`,
+    );
 };
 
 /** Why some files are missing, or "". Files that have vanished meanwhile don't count. */

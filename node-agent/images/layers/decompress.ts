@@ -1,4 +1,5 @@
 // Decompresses gzip and zstd with Node's zlib, and xz and bzip2 with their programs.
+
 import { Socket } from "node:net";
 import type { Transform } from "node:stream";
 import { pipeline } from "node:stream/promises";
@@ -6,6 +7,7 @@ import { createGunzip, createZstdDecompress } from "node:zlib";
 import { type Compression, compressionOf, MAGIC_BYTES } from "#base/compression.ts";
 import { fieldError } from "#base/errors.ts";
 import { openPairs, pipe } from "#base/linux/descriptors.ts";
+import { installCommand } from "#base/linux/installed-programs.ts";
 import { cleanMessage, readPipe } from "#base/linux/program.ts";
 import { isInstalled, PROGRAM_ENV, spawnAndClose } from "#base/linux/spawn.ts";
 import { peek } from "#base/node/peek.ts";
@@ -39,7 +41,7 @@ async function* throughProgram(
       "unsupported",
       "archive",
       `${name} is not installed on this node`,
-      `Install the package ${debianPackage}`,
+      `Install it: ${installCommand([debianPackage])}`,
     );
   const [stdin, stdout, stderr] = openPairs(pipe, pipe, pipe);
   const input = new Socket({ fd: stdin[1], readable: false, writable: true });

@@ -1,12 +1,14 @@
 // The proxy's folder. It belongs to root, and HAProxy's group may only read it.
+
 import { chmodSync, chownSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { TswarmError } from "#base/errors.ts";
+import { installCommand } from "#base/linux/installed-programs.ts";
 import { findProgram } from "#base/linux/spawn.ts";
 
 export type Folder = { readonly path: string; readonly uid: number; readonly gid: number };
 
-const REMEDY = "Install it: apt-get install haproxy";
+const REMEDY = `Install it: ${installCommand(["haproxy"])}`;
 
 export const findHaproxy = (): string => {
   const program = findProgram("haproxy");

@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { TswarmError } from "#base/errors.ts";
 import { Mutex } from "#base/flow-control/mutex.ts";
+import { whyTooOld } from "#base/linux/installed-programs.ts";
 import { type ProcessWatch, watchProcess } from "#base/linux/pidfd.ts";
 import { readTextIfExists } from "#base/node/files.ts";
 import type { FailingRequests } from "#proto/gen/control.ts";
@@ -281,7 +282,9 @@ class Haproxy implements RunningProxy {
     });
     if (!(await this.#isServing(process))) {
       await kill(process);
-      throw this.#failure("has failed to start", await exit);
+      const failure = this.#failure("has failed to start", await exit);
+      const tooOld = await whyTooOld("haproxy").catch(() => undefined);
+      throw tooOld ? new TswarmError("unsupported", tooOld, { cause: failure }) : failure;
     }
     if (predecessor) retire(predecessor);
     this.#follow(process, exit);
