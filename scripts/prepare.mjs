@@ -4,18 +4,7 @@
 // For a git URL, npm clones the repository, runs a second `npm install` in the clone, runs this script, and packs the clone.
 // The second npm runs this script too.
 import { spawnSync } from "node:child_process";
-import {
-  chmodSync,
-  copyFileSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  realpathSync,
-  renameSync,
-  rmSync,
-  statSync,
-  unlinkSync,
-} from "node:fs";
+import { existsSync, mkdirSync, realpathSync, unlinkSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -29,8 +18,8 @@ const run = (program, args) => {
   if (status !== 0) process.exit(status ?? 1);
 };
 
-const installPackages = (folder, selection) => {
-  const flags = ["--global=false", "--prefix", folder, selection, "--ignore-scripts", "--no-dry-run"];
+const installPackages = () => {
+  const flags = ["--global=false", "--prefix", root, "--include=dev", "--ignore-scripts", "--no-dry-run"];
   run(process.execPath, [env.npm_execpath, "ci", ...flags]);
 };
 
@@ -39,24 +28,17 @@ const isRoot = (path) => path !== undefined && existsSync(path) && realpathSync(
 /**
  * The second npm inherits --global. So it installs no dependencies in the clone. Instead it replaces the folder that the
  * first npm is filling by a link to the clone, which is deleted later. This function repairs both.
+ *
+ * The folder is still empty, because package.json bundles one small dependency: npm unpacks such a package before all others.
  */
 const repairGlobalInstallation = (folder) => {
   unlinkSync(folder);
   mkdirSync(folder);
-  installPackages(root, "--include=dev");
-  // The first npm may still be writing to the folder, so prepare a new one beside it.
-  const complete = mkdtempSync(join(dirname(folder), ".tswarm-"));
-  chmodSync(complete, statSync(folder).mode);
-  for (const name of ["package.json", "package-lock.json"]) copyFileSync(join(root, name), join(complete, name));
-  installPackages(complete, "--omit=dev");
-  rmSync(join(complete, "package-lock.json"));
-  renameSync(folder, `${complete}.old`);
-  renameSync(complete, folder);
-  rmSync(`${complete}.old`, { recursive: true, maxRetries: 5 });
+  installPackages();
 };
 
 const build = () => {
-  if (!existsSync(join(root, "node_modules/esbuild"))) installPackages(root, "--include=dev");
+  if (!existsSync(join(root, "node_modules/esbuild"))) installPackages();
   const { findNode } = createRequire(import.meta.url)("../bin/find-node.cjs");
   run(findNode(), [join(root, "scripts/build.ts"), "--for-npm"]);
 };
