@@ -78,8 +78,7 @@ deb: build ## Build the Debian package build/tswarm_VERSION_ARCHITECTURE.deb, fo
 	@$(NODEJS) scripts/deb.ts $(ARCH)
 
 host: root build ## Install tswarm on this machine, and create a cluster of one node, with ADVERTISE_ADDR if it has several addresses
-	@$(NODEJS) scripts/deb.ts
-	@sh deploy/install.sh --init $(ADVERTISE_ADDR:%=--advertise-addr %) "build/tswarm_$$(cat dist/version)_$(OWN_ARCH).deb"
+	@bin/tsctl host init $(ADVERTISE_ADDR:%=--advertise-addr %)
 
 images: root install ## Build the example images in build/images, which `vagrant up` loads
 	@$(NODEJS) test-cluster/images/build.ts

@@ -112,6 +112,8 @@ export type Cli = Connection & {
   version(): string;
   /** Resolves to the path of this build's Debian package. `architecture` is Debian's name, such as arm64. */
   packageFor(architecture: string): Promise<string>;
+  /** Runs a program on this machine with the user's terminal, through sudo if necessary. Resolves to its exit code. */
+  runAsRoot(argv: readonly string[]): Promise<number>;
   /** Sets the exit code of the process. The command continues. */
   exit(code: number): void;
 };

@@ -224,6 +224,7 @@ export const processCli = (root: string, choice: () => ContextChoice): Cli => {
     projectFile: (path) => resolve(root, path),
     contexts,
     version: () => VERSION,
+    runAsRoot: async (argv) => (await import("#tsctl/host/run-as-root.ts")).runAsRoot(argv),
     packageFor: async (architecture) => (await import("#tsctl/host/package.ts")).packageFor(architecture, root),
     exit: (code) => {
       process.exitCode = code;

@@ -59,6 +59,7 @@ import { exec } from "#tsctl/exec.ts";
 import { fileVerbs } from "#tsctl/file/verbs.ts";
 import { acceptEqualsSigns } from "#tsctl/flags/equals-sign.ts";
 import { hostAdd } from "#tsctl/host/add.ts";
+import { hostInit } from "#tsctl/host/init.ts";
 import { hostRemove } from "#tsctl/host/remove.ts";
 import { imageHistory } from "#tsctl/image/history.ts";
 import { imageImport } from "#tsctl/image/import.ts";
@@ -336,9 +337,9 @@ export const NOUNS: readonly Noun[] = [
   },
   {
     name: "host",
-    text: "Install tswarm on other hosts over SSH",
+    text: "Install tswarm on this machine, or on other hosts over SSH",
     group: "Cluster:",
-    verbs: [hostAdd, hostRemove],
+    verbs: [hostInit, hostAdd, hostRemove],
   },
   {
     name: "system",

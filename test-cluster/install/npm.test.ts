@@ -1,7 +1,17 @@
 // Installs tswarm with npm in all four ways, and runs a service with each installation.
-import { cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync } from "node:fs";
+import {
+  cpSync,
+  globSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
-import { delimiter, join, relative } from "node:path";
+import { basename, delimiter, join, relative } from "node:path";
 import { expect } from "chai";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
 import { ensureImages } from "#test-cluster/images/images.ts";
@@ -45,7 +55,11 @@ describe("tswarm from npm", () => {
   /** Returns the folder with the programs. */
   const install = (source: string, ...flags: readonly string[]): string => {
     const cwd = mkdtempSync(join(dir, "installed-"));
-    run("npm", ["install", "--prefer-offline", "--prefix", cwd, ...flags, source], { cwd, env: laptopEnv() });
+    const npm = ["npm", "install", "--prefer-offline", "--prefix", cwd, ...flags, source];
+    expect(run("sh", ["-c", '"$@" 2>&1', "sh", ...npm], { cwd, env: laptopEnv() })).not.to.match(/error/i);
+    expect(
+      globSync("{.,lib/node_modules/tswarm}/node_modules/{koffi,typescript}", { cwd }).map((path) => basename(path)),
+    ).to.deep.equal(["koffi"]);
     return join(cwd, flags.includes("--global") ? "bin" : "node_modules/.bin");
   };
 
@@ -54,12 +68,12 @@ describe("tswarm from npm", () => {
     return [`--data-dir=${node.dir}/data`, `--run-dir=${node.dir}/run`, `--cgroup-parent=${node.cgroup}/containers`];
   };
 
-  const expectService = async (programs: string): Promise<void> => {
+  const expectService = async (programs: string, wrapper: readonly string[] = []): Promise<void> => {
     const node = cluster.node("node1");
     const path = `PATH=${programs}:${USER_PATH}`;
     const tsctl = (...args: readonly string[]): string =>
       cluster.onHost("node1", "env", path, "tsctl", "--host", `unix:${node.socket}`, ...args);
-    startInNode(node, ["env", path, "tswarm-agent", ...agentFlags()], "agent.log");
+    startInNode(node, [...wrapper, "env", path, "tswarm-agent", ...agentFlags()], "agent.log");
     await eventually("the agent answers", 30_000, () => tsctl("info") !== "");
     tsctl("cluster", "init", "--advertise-addr", HOST);
     const { images } = await ensureImages();
@@ -95,7 +109,11 @@ describe("tswarm from npm", () => {
   it("has the bundles and the reference in the tarball, and no tests", () => {
     const files = run("tar", ["-tf", tarball]).trim().split("\n");
     expect(files).to.include.members(["package/dist/node/agent.mjs", "package/docs/reference/stack-files.md"]);
-    expect(files.filter((file) => /\.ts$|test-cluster|testdata|\/\.|node\/enter/.test(file))).to.deep.equal([]);
+    expect(
+      files.filter(
+        (file) => !file.includes("/node_modules/") && /\.ts$|test-cluster|testdata|\/\.|node\/enter/.test(file),
+      ),
+    ).to.deep.equal([]);
   });
 
   it("runs a service from the tarball in a folder, without install scripts", () =>
@@ -117,7 +135,35 @@ describe("tswarm from npm", () => {
     const hidden = mkdtempSync(join(dir, "hidden-"));
     expect(
       cluster.onHost("node1", "unshare", "--mount", "sh", "-ec", script, "sh", hidden, agent, ...agentFlags()),
-    ).to.equal("tswarm-agent: Debian packages are missing. Install them: apt-get install crun skopeo\nexit code 1\n");
+    ).to.equal("tswarm-agent: packages are missing. Install them: apt-get install crun skopeo\nexit code 1\n");
+  });
+
+  it("prefers programs in /usr/local/bin, and names one that is too old", async () => {
+    const [programs, node, local] = [install(tarball), cluster.node("node1"), mkdtempSync(join(dir, "local-"))];
+    const crun = `[ "$1" != --version ] || exec echo crun version 0.17; touch ${local}/used; exec /usr/bin/crun "$@"`;
+    writeFileSync(join(local, "crun"), `#!/bin/sh\n${crun}\n`, { mode: 0o755 });
+    await expectService(programs, [
+      "unshare",
+      "--mount",
+      "sh",
+      "-ec",
+      'mount --bind "$0" /usr/local/bin; exec "$@"',
+      local,
+    ]);
+    expect(readdirSync(local)).to.include("used");
+    expect(readFileSync(join(node.dir, "agent.log"), "utf8")).to.include(
+      "/usr/local/bin/crun is too old: it has version 0.17",
+    );
+  });
+
+  it("makes this machine a node with one command", () => {
+    const programs = install(tarball, "--global");
+    const keys = mkdtempSync(join(dir, "keys-"));
+    makeLaptop(cluster, `192.168.${NUMBER}.250`, keys);
+    const { sh, imitateSystemd } = makeDebianHost(cluster, "node1", join(keys, "key.pub"));
+    imitateSystemd();
+    sh(`PATH=${programs}:$PATH:${USER_PATH} tsctl host init --advertise-addr ${HOST}`);
+    expect(sh("tsctl info --format '{{.state}}'").trim()).to.equal("active");
   });
 
   it("adds a host, which compiles the C programs if the installation lacks them", () => {

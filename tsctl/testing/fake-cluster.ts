@@ -325,6 +325,7 @@ export const tsctl = async (
     },
     dialStdio: () => Promise.reject(new Error("there is no socket")),
     projectFile: (path) => `/${path}`,
+    runAsRoot: () => Promise.reject(new Error("tests run no programs")),
     packageFor: async (architecture) => `/build/tswarm_1.2.3_${architecture}.deb`,
     interrupt: () => options.interrupt ?? new AbortController().signal,
     onResize: () => () => {},

@@ -1,0 +1,32 @@
+import { TswarmError } from "#base/errors.ts";
+import type { Verb } from "#tsctl/cli.ts";
+import { OWN_ARCHITECTURE } from "#tsctl/deb/architectures.ts";
+
+type Options = { readonly advertiseAddr?: string; readonly firewall: boolean };
+
+export const hostInit: Verb = (noun, cli) =>
+  noun
+    .command("init")
+    .description("Install tswarm as a service on this machine, and create a cluster of one node")
+    .option(
+      "--advertise-addr <address>",
+      "address or interface at which other nodes reach this machine, if it has several",
+    )
+    .option("--no-firewall", "add no rules to ufw, firewalld, Docker or iptables")
+    .addHelpText(
+      "after",
+      "\nThe command uses sudo unless you are root. A second run installs the version of tsctl, and keeps the cluster.",
+    )
+    .action(async ({ advertiseAddr, firewall }: Options) => {
+      if (process.platform !== "linux" || OWN_ARCHITECTURE === undefined)
+        throw new TswarmError(
+          "unsupported",
+          "a node needs Linux on amd64 or arm64. Use another machine: tsctl host add HOST",
+        );
+      const flags = [
+        ...(advertiseAddr ? ["--advertise-addr", advertiseAddr] : []),
+        ...(firewall ? [] : ["--no-firewall"]),
+      ];
+      const file = await cli.packageFor(OWN_ARCHITECTURE);
+      cli.exit(await cli.runAsRoot(["sh", cli.projectFile("deploy/install.sh"), "--init", ...flags, file]));
+    });
