@@ -197,10 +197,12 @@ describe("example stacks", () => {
     expect(fromLan(`http://${LAN}.50/`)).to.contain(`1 ${LAN}.254`);
   });
 
-  it("the first steps of the README", async () => {
+  it("the first steps with the example cluster", async () => {
     // They use the same port and parent interface.
     at("stack", "rm", "database", "appliance");
-    const [section] = readFileSync(join(ROOT, "README.md"), "utf8").split("## First steps")[1]!.split("\n## ");
+    const [section] = readFileSync(join(ROOT, "docs/example-cluster.md"), "utf8")
+      .split("## First steps")[1]!
+      .split("\n## ");
     const commands = [...section!.matchAll(/^tsctl (?!dashboard)([^#\n]+)/gm)].map(([, command]) => command!.trim());
     expect(commands).to.have.length.above(15);
     for (const command of commands) {
