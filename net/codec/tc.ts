@@ -66,8 +66,14 @@ const CHANGE = NLM_F.REQUEST | NLM_F.ACK;
 
 export type Bucket = Omit<Extract<QdiscKind, { kind: "tbf" }>, "kind">;
 
-export const encodeQueueSet = (linkIndex: number, bucket: Bucket): Uint8Array =>
-  encodeQdiscReplace({ linkIndex, ...QUEUE, kind: "tbf", ...bucket });
+/**
+ * A tbf that is changed keeps its packets, and stalls for ever at one that exceeds its new burst. So a queue with another handle
+ * takes its place first, and the link is never without a limit.
+ */
+export const encodeQueueSet = (linkIndex: number, bucket: Bucket): Uint8Array[] =>
+  [QUEUE.handle + 0x1_0000, QUEUE.handle].map((handle) =>
+    encodeQdiscReplace({ linkIndex, ...QUEUE, handle, kind: "tbf", ...bucket }),
+  );
 
 /** Deletes whichever root qdisc the link has. */
 export const encodeQueueDel = (linkIndex: number): Uint8Array =>

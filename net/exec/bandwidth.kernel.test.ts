@@ -52,6 +52,17 @@ describe("bandwidth limits in the kernel", () => {
     expect(ping()).to.contain("1 received");
   });
 
+  it("are not blocked by a waiting packet that exceeds the burst of the new rate", () => {
+    // A slow queue with the burst of a fast one. Option 103 is UDP_SEGMENT.
+    run(`tc qdisc change dev ${ifb} root tbf rate 8kbit burst 70000 limit 1m`);
+    const send = `import socket
+s = socket.socket(type=socket.SOCK_DGRAM); s.setsockopt(17, 103, 1400)
+for _ in range(2): s.sendto(bytes(60000), ("${bridge.subnets[0]!.gateway}", 9))`;
+    scratch.inside("c-t2", "python3", "-c", send);
+    apply(withLimits({ ingressBits: 8e6, egressBits: 8e6 }));
+    expect(ping()).to.contain("1 received");
+  });
+
   for (const damage of [
     `tc qdisc del dev ${outer} root`,
     `tc qdisc replace dev ${outer} root pfifo`,

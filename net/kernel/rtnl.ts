@@ -232,7 +232,8 @@ export class Rtnl {
   }
 
   queueSet(name: string, bucket: tc.Bucket): void {
-    this.#socket.request(tc.encodeQueueSet(this.linkIndex(name), bucket), `qdisc replace dev ${name} tbf`);
+    for (const request of tc.encodeQueueSet(this.linkIndex(name), bucket))
+      this.#socket.request(request, `qdisc replace dev ${name} tbf`);
   }
   queueDel(name: string): void {
     this.#socket.request(tc.encodeQueueDel(this.linkIndex(name)), `qdisc del dev ${name}`);
