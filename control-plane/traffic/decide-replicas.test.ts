@@ -39,6 +39,11 @@ describe("the number of autoscaled replicas", () => {
     ]);
   });
 
+  it("needs no further five minutes if the load has fallen within a sample", () => {
+    const step = (second) => ({ requestsPerSecond: Math.max(195, Math.min(780, 650 - 200 * (second - 600))) });
+    expect(simulate(2_000, step).at(-1)).to.deep.equal([903, 2]);
+  });
+
   it("turns once for a noisy ramp up and down", () => {
     for (let seed = 1; seed <= 10; seed++) {
       const random = seededRandom(seed);

@@ -57,7 +57,7 @@ export const decideReplicas = (spec: ServiceSpec, history: readonly LoadSample[]
 
   const first = history.findLastIndex(({ at }) => at <= history.at(-1)!.at - CALM_MS);
   const calm = history.slice(first);
-  if (first < 0 || !calm.every((sample) => sample.isReliable && sample.replicas === replicas)) return undefined;
+  if (first < 0 || !calm.every((sample) => sample.isReliable && sample.replicas >= replicas)) return undefined;
   const peak = ascending(calm).at(-1)!;
   const needed = Math.max(min, Math.ceil(peak.replicas));
   return needed < replicas ? change(needed, `for five minutes the load was at most ${peak.reason}`) : undefined;

@@ -110,7 +110,7 @@ describe("releases and replicas that follow the traffic", function () {
           .reduce((sum, count) => sum + count);
         expect([former.Version, canary.Version]).to.deep.equal(["former", "canary"]);
         expect(former.Requests + canary.Requests + missing).to.equal(10_000);
-        expect(canary.Requests).to.be.within(b - missing, b);
+        return expect(canary.Requests).to.be.within(b - missing, b);
       });
     }
     expect(at("exec shop_client.1 dig +short tasks.web").trim().split("\n")).to.have.length(2);
@@ -185,8 +185,8 @@ describe("releases and replicas that follow the traffic", function () {
     expect(await peak.stop()).to.have.keys("d");
     const events = start(`${EVENTS} -f`);
     await eventually("it has shrunk", 400_000, () => events.text().includes("for five minutes the load was at most"));
+    await eventually("it has shrunk to the base load", 30_000, () => web().spec.replicas <= 3);
     await eventually("the tasks have ended", 60_000, () => !/Remove +Running/.test(at("service ps shop_web")));
-    expect(web().spec.replicas).to.be.below(5);
     expect(await base.stop()).to.have.keys("d");
   });
 });
