@@ -13,6 +13,7 @@ export const bundlePage = async (minify: boolean): Promise<string> => {
     write: false,
     format: "iife",
     minify,
+    charset: "utf8",
     jsx: "automatic",
     jsxImportSource: "preact",
     logLevel: "warning",
