@@ -93,8 +93,10 @@ type Totals = Readonly<Record<"begun" | "answers" | "errors" | "unanswered", num
 const totalsOf = ([begun = 0, ...counts]: readonly number[], before: Totals | undefined): Totals => {
   const sum = (numbers: readonly number[]): number => numbers.reduce((a, b) => a + b);
   const [classes, [open = 0, ...failures]] = [counts.slice(0, CLASSES.length), counts.slice(CLASSES.length)];
+  // HAProxy 3.0 counts a lost answer twice.
+  const failed = Math.min(sum(failures), begun - sum(classes));
   // No column has the requests whose clients gave up. Open streams that have their status make the difference too small.
-  const unanswered = Math.max(begun - open - sum(classes), sum(failures), before?.unanswered ?? 0);
+  const unanswered = Math.max(begun - open - sum(classes), failed, before?.unanswered ?? 0);
   return { begun, answers: sum(classes), errors: classes.at(-1)!, unanswered };
 };
 

@@ -88,7 +88,7 @@ describe("the traffic at HAProxy", () => {
     await site.curl("https://a.test/api/x?token=1", "--http2");
     await site.curl("https://a.test/apis", "--http1.1", "-H", "Host: A.test.:443");
     await site.curl("http://x.b.test/error", "-d", "a");
-    await site.curl("http://x/é", "-H", "Host: a.test} /forged {");
+    await site.curl("http://x/é", "-H", "Host: a.test}forged{");
     await site.curl(`http://x.b.test/${"a".repeat(5_000)}`);
     await until(() => site.requests.length === 5);
     const logged = site.requests.map((request) => request.details(false));
@@ -98,7 +98,7 @@ describe("the traffic at HAProxy", () => {
       "127.0.0.1 GET a.test/api/x 200 api web.3",
       "127.0.0.1 GET a.test/apis 200 web web.2",
       "127.0.0.1 POST x.b.test/error 500 any web.4",
-      "127.0.0.1 GET a.test#7d /forged #7b/%c3%a9 404  ",
+      "127.0.0.1 GET a.test#7dforged#7b/%c3%a9 404  ",
       "127.0.0.1 GET x.b.test/aaaaaa 200 any web.4",
     ]);
     expect(site.requests[0].details(true).path).to.equal("/api/x?token=1");
