@@ -130,11 +130,9 @@ describe("the traffic at HAProxy", () => {
     site.proxy.close();
     await site.run(["h2load", "--h1", "-n1500", "--connect-to=127.0.0.1:80", URL + "a".repeat(900)]);
     await site.open(withCanary(0));
-    await until(() => site.warnings.length > 0);
+    await until(() => site.droppedLines > 0);
     expect(site.requests.length).to.be.within(500, 1_499);
     expect(site.requests[0].served.serviceId).to.equal("web");
-    expect(site.warnings.map((warning) => JSON.parse(warning)[1])).to.deep.equal([
-      { total: 1_500 - site.requests.length },
-    ]);
+    expect([site.requests.length + site.droppedLines, site.warnings]).to.deep.equal([1_500, []]);
   });
 });

@@ -59,6 +59,8 @@ export class Site {
   readonly parent = mkdtempSync("/dev/shm/tswarm-proxy-");
   readonly folder = `${this.parent}/haproxy`;
   readonly warnings: string[] = [];
+  /** From the last warning about them, which is not in `warnings`: any load may cause it. */
+  droppedLines = 0;
   /** The answers to /hold, which the test ends. */
   readonly held: ServerResponse[] = [];
   /** The header Upgrade of each request that has asked for one. */
@@ -100,7 +102,11 @@ export class Site {
     deleteDelayMs = 100,
   ): Promise<void> {
     this.proxy?.close();
-    const logger = { ...silentLogger, warn: (...line: unknown[]) => this.warnings.push(JSON.stringify(line)) };
+    const warn = (message: string, fields?: Readonly<Record<string, unknown>>): void => {
+      if (message.includes("miss requests")) this.droppedLines = Number(fields?.total);
+      else this.warnings.push(JSON.stringify([message, fields]));
+    };
+    const logger = { ...silentLogger, warn };
     const onRequests = (requests: readonly ServedRequest[]) => this.requests.push(...requests);
     const options = { onRequests, namespace: this.netns.path, folder: this.folder, logger, deleteDelayMs };
     this.proxy = await openProxy(options, changesOf(services, certificates));
