@@ -46,8 +46,6 @@ export const compute = (dst: Register, operation: keyof typeof OPERATIONS, opera
 });
 /** Converts the lower 16 bits from network byte order. */
 export const fromNetwork16 = (dst: Register): Line => ({ code: 0xdc, dst, value: 16 });
-/** Converts the lower 32 bits from or to network byte order. */
-export const fromNetwork32 = (dst: Register): Line => ({ code: 0xdc, dst, value: 32 });
 /** dst = the value at address + offset */
 export const load = (size: Size, dst: Register, address: Register, offset: number): Line => ({
   code: 0x61 | SIZES[size],
