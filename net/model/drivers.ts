@@ -1,5 +1,5 @@
-// The network drivers: one declaration each. Code that treats networks differently asks for a property of the driver
-// and never compares its name, so a new driver is a row here and a planner in `net/plan/drivers/`.
+// The network drivers: one declaration each. Code that treats networks differently should ask for a property of the driver
+// instead of its name, so that a new driver is a row here and a planner in `net/plan/drivers/`.
 
 import {
   BRIDGE_PREFIX,

@@ -295,11 +295,11 @@ ${HEAD}
 - Whoever can use the socket of a manager controls all nodes, see [security](security.md). [Users](users.md) have three fixed roles, and no quotas.
   A cluster has up to ${count(USER_LIMITS.users)} users, each with up to ${USER_LIMITS.stacks} stacks and ${USER_LIMITS.grants} grants.
 - A cluster with two managers needs both for every change. Use one, three or five.
-- Running tasks don't move to a node that joins or returns until you [rebalance](node-states.md#rebalancing).
+- Running tasks don't move to a new node until you [rebalance](node-states.md#rebalancing).
 - Lists have no pages. The list of all tasks of several services with many replicas and large settings can exceed the limit of
   a [response](#requests). List one service at a time.
-- Volumes are not replicated, and backups of the cluster don't contain them. A task [waits for the node](volumes.md) that has
-  its data.
+- Volumes are not replicated, so a task [waits for the node](volumes.md) that has its data. The file of \`tsctl cluster backup\`
+  contains no volumes, unlike [backups with restic](backups.md).
 
 ### Networks
 

@@ -42,7 +42,7 @@ const line = (rows: readonly Setting[]): string => {
     first.preset ?? "",
     first.docker ?? "",
   ];
-  return `| ${cells.join(" | ")} |`.replace(/ {2,}/g, " ");
+  return `| ${cells.map((cell) => cell.replaceAll("|", "\\|")).join(" | ")} |`.replace(/ {2,}/g, " ");
 };
 
 export const settingsPage = (): string => {

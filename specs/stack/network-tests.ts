@@ -39,7 +39,7 @@ export type NetworkTest = {
   /** The server sees the address of the client. */
   readonly clientAddressKept: boolean;
   readonly encrypted: boolean;
-  /** The name leads to exactly these addresses, or those of these services and tasks. Empty: not checked. */
+  /** The name leads only to these addresses, or those of these services and tasks. Empty: not checked. */
   readonly resolvesTo: readonly string[];
   readonly maxRttMs: number | undefined;
   /** How many percent of the packets may be lost. */

@@ -1,4 +1,4 @@
-// The flags of `docker run` and `docker update` that tswarm refuses. docs/reference/docker.md lists them.
+// The flags of `docker run` and `docker update` that tswarm refuses.
 import type { Refusal } from "#tsctl/flags/refused-options.ts";
 import { ONLY_WINDOWS } from "#tsctl/flags/windows-options.ts";
 
