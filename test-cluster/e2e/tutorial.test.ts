@@ -22,11 +22,9 @@ describe("the tutorial", () => {
   });
 
   it("builds, deploys, publishes, updates, rolls back and removes an application as the page shows", async () => {
-    const all = stepsOf(readFileSync(join(ROOT, "docs/tutorial.md"), "utf8"));
-    // The hooks above take the place of the first and the last step.
-    expect(all.at(0)?.script, "the first step").to.include("sudo make up");
-    expect(all.at(-1)?.script, "the last step").to.include("sudo make down");
-    const steps = all.slice(1, -1);
+    const page = readFileSync(join(ROOT, "docs/tutorial.md"), "utf8");
+    const [, curl] = /alias curl="(.*)"/.exec(page)!;
+    const steps = stepsOf(page.replace(/^curl\b/gm, curl));
     const scripts = steps.map(({ script }) => script).join("");
     for (const command of [
       "tsctl build",
