@@ -12,6 +12,7 @@ import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import { liveContainers } from "#test-cluster/netns/containers.ts";
 import { sleep } from "#test-cluster/netns/system.ts";
 import { parseCount } from "./measure/arguments.ts";
+import { restartAgent } from "./measure/cluster.ts";
 import { printFigures } from "./measure/figures.ts";
 import { createWeb, withSite } from "./measure/host-loss/site.ts";
 import { secondsFor, until } from "./measure/timing.ts";
@@ -71,14 +72,6 @@ const startCounting = (cluster: TestCluster): (() => Counts) => {
     ]);
     return { movedTasks: tasks.size - original, ...Object.fromEntries(logged) };
   };
-};
-
-const restartAgent = async (cluster: TestCluster, node: string, signal: NodeJS.Signals): Promise<void> => {
-  const pid = cluster.agentPid(node);
-  if (pid === 0) throw new Error(`the agent of ${node} has ended by itself`);
-  process.kill(pid, signal);
-  await until(`the agent of ${node} ends`, async () => cluster.agentPid(node) === 0);
-  await cluster.startAgent(node);
 };
 
 /** The mean of all CPUs. */

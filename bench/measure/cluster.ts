@@ -16,6 +16,7 @@ import {
 import { formCluster, loadImages } from "#test-cluster/netns/form.ts";
 import { sleep } from "#test-cluster/netns/system.ts";
 import { cpuSecondsOf } from "./cpu-time.ts";
+import { until } from "./timing.ts";
 
 const DEFAULT_IDENTITY = { name: "tswbench", number: 81 };
 const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
@@ -106,3 +107,11 @@ export const withCluster = (
 
 /** The CPU seconds that all processes of a cluster have used so far: agents, managers, runtime and containers. */
 export const cpuSeconds = (cluster: TestCluster): number => cpuSecondsOf(cluster.layout.cgroup);
+
+export const restartAgent = async (cluster: TestCluster, node: string, signal: NodeJS.Signals): Promise<void> => {
+  const pid = cluster.agentPid(node);
+  if (pid === 0) throw new Error(`the agent of ${node} has ended by itself`);
+  process.kill(pid, signal);
+  await until(`the agent of ${node} ends`, async () => cluster.agentPid(node) === 0);
+  await cluster.startAgent(node);
+};

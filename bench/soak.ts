@@ -1,0 +1,142 @@
+// Looks for leaks. Three managers serve steady requests through a virtual IP, a published port and a route. In each minute a service
+// is updated, a job runs, and a stack with new names comes and goes. Every third minute has a backup and a restart of the agent of
+// node3. The other nodes keep their processes, so a leak there adds up. Exits with 1 if the median of a figure in the last third
+// of the run exceeds that in the second third by more than 5 %.
+// Usage, as root: node bench/soak.ts [MINUTES = 45]
+import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { folderStorage } from "#test-cluster/e2e/backup-storage.ts";
+import { inventory } from "#test-cluster/interruptions/inventory.ts";
+import { ROOT, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+import { run, sleep } from "#test-cluster/netns/system.ts";
+import { parseCount } from "./measure/arguments.ts";
+import { restartAgent, withCluster } from "./measure/cluster.ts";
+import { spread } from "./measure/figures.ts";
+
+type Sample = Record<string, number>;
+
+const TOLERANCE = 1.05;
+const minutes = parseCount("minutes", process.argv[2] ?? "45", 3);
+
+const SERVER = {
+  image: "localhost/busybox:1",
+  command: "httpd -f -h /etc",
+  init: true,
+  healthcheck: { test: "wget -qO /dev/null http://127.0.0.1/passwd", interval: "5s", start_interval: "500ms" },
+};
+
+/** Prints the status of five requests a second. */
+const clientOf = (url: string): object => ({
+  image: "localhost/tools:1",
+  init: true,
+  command: `curl -sk -m 10 --rate 5/s -H Host:soak.localhost -H Connection:close -o /dev/null -w '%{stderr}%{http_code}\\n' ${url}/passwd?[1-1000000]`,
+});
+
+const applicationOf = (release: number): object => ({
+  services: {
+    web: {
+      ...SERVER,
+      environment: { RELEASE: release },
+      ports: ["8080:80"],
+      "x-ports": ["soak.localhost:80/http"],
+      deploy: { mode: "global", update_config: { order: "start-first", monitor: "1s" } },
+    },
+    db: { ...SERVER, volumes: ["data:/etc"], deploy: { placement: { constraints: ["node.hostname==node2"] } } },
+    job: { image: SERVER.image, command: "true", deploy: { mode: "global-job", "x-schedule": "* * * * *" } },
+  },
+  volumes: { data: { "x-backup": { schedule: "*/3 * * * *", keep: { last: 2 } } } },
+});
+
+const visitorOf = (minute: number): object => ({
+  services: {
+    web: {
+      ...SERVER,
+      ports: [`${9000 + minute}:80`],
+      "x-ports": [`visitor${minute}.localhost:80/https`],
+      "x-policy": { allow_from: [{ from: "system:proxy" }] },
+      deploy: { mode: "global", update_config: { monitor: "1s" } },
+    },
+  },
+});
+
+/** Each prints a line for each object in a network namespace. The elements of nftables' sets are separated by commas. */
+const KERNEL_OBJECTS = {
+  links: "ip -o link",
+  "addresses and routes": "ip -o address; ip route show table all; ip rule",
+  "permanent neighbours": "ip neighbour show nud permanent; bridge fdb | grep permanent",
+  "lines of nftables": "nft --stateless list ruleset | tr , '\\n'",
+};
+const IN_ALL_NAMESPACES = `sh -c "$1"
+for netns in $(findmnt -rn -t nsfs -o TARGET | grep "^$0/"); do nsenter --net="$netns" sh -c "$1"; done 2>/dev/null; true`;
+
+const sampleOf = (cluster: TestCluster): Sample => {
+  const sample: Sample = {};
+  const add = (figure: string, count: number): void => {
+    sample[figure] = (sample[figure] ?? 0) + count;
+  };
+  for (const { name, dir } of cluster.layout.nodes) {
+    for (const [role, pid] of Object.entries({ agent: cluster.agentPid(name), manager: cluster.managerPid(name) })) {
+      const [, kib] = /VmRSS:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, "utf8"))!;
+      add(`MiB of the ${role} of ${name}`, Math.round(Number(kib) / 1024));
+      add(`descriptors of ${role}s`, readdirSync(`/proc/${pid}/fd`).length);
+    }
+    for (const line of inventory(cluster, name)) {
+      const [kind] = line.split(" ", 1);
+      if (kind === "program" || line.includes(cluster.layout.name)) add(`${kind}s`, 1);
+    }
+    for (const [kind, script] of Object.entries(KERNEL_OBJECTS))
+      add(kind, cluster.onHost(name, "sh", "-c", IN_ALL_NAMESPACES, dir, script).split("\n").length - 1);
+  }
+  const backup = join(cluster.layout.dir, "state");
+  tsctl(cluster.node("node1"), "cluster", "backup", "--key-file", `${backup}.key`, backup);
+  add("bytes of the state", statSync(backup).size);
+  return sample;
+};
+
+const judge = (samples: readonly Sample[]): void => {
+  const thirds = [...Map.groupBy(samples, (_, i) => Math.floor((3 * i) / samples.length)).values()];
+  for (const figure of Object.keys(samples[0]!)) {
+    const medians = thirds.map((third) => spread(third.map((sample) => sample[figure]!)).median);
+    const grows = medians[2]! > medians[1]! * TOLERANCE;
+    console.log(`${figure.padEnd(32)} ${medians.join(" / ")}${grows ? "  GROWS" : ""}`);
+    if (grows) process.exitCode = 1;
+  }
+};
+
+const soak = async (cluster: TestCluster): Promise<void> => {
+  const at = (line: string): string => tsctl(cluster.node("node1"), ...line.split(" "));
+  const deploy = (name: string, stack: object): void => {
+    const file = join(cluster.layout.dir, "stack.json");
+    writeFileSync(file, JSON.stringify(stack));
+    at(`stack deploy -c ${file} ${name}`);
+  };
+  const storage = folderStorage(cluster);
+  at(`secret create restic ${storage.secretFile}`);
+  at(`cluster update --backup-repository ${storage.url} --backup-secret restic`);
+  deploy("app", applicationOf(0));
+  const node = `http://${cluster.node("node2").ipv4}`;
+  const clients = { vip: clientOf("http://web"), port: clientOf(`${node}:8080`), route: clientOf(node) };
+  deploy("clients", { services: clients, networks: { default: { name: "app_default", external: true } } });
+
+  const samples: Sample[] = [];
+  for (let minute = 1; minute <= minutes; minute++) {
+    const end = sleep(60_000);
+    if (minute % 3 === 0) await restartAgent(cluster, "node3", minute % 2 === 0 ? "SIGTERM" : "SIGKILL");
+    deploy(`visitor${minute}`, visitorOf(minute));
+    at(`stack rm visitor${minute}`);
+    deploy("app", applicationOf(minute));
+    samples.push(sampleOf(cluster));
+    console.log(`minute ${minute}: ${JSON.stringify(samples.at(-1))}`);
+    await end;
+  }
+  judge(samples);
+  console.log(at("backup ls"));
+  for (const client of Object.keys(clients)) {
+    const logs = `"$0" --host unix:"$1" service logs --raw clients_${client} 2>&1 | sort | uniq -c`;
+    console.log(
+      `statuses by ${client}:\n${run("sh", ["-c", logs, join(ROOT, "bin/tsctl"), cluster.node("node1").socket])}`,
+    );
+  }
+};
+
+await withCluster(3, soak, { name: "tswleaks", number: 27 });
