@@ -6,23 +6,26 @@ MANAGERS ?= $(if $(filter 1 2,$(NODES)),1,3)
 NODEJS := node_modules/.bin/node
 TESTS := $(NODEJS) test-cluster/runner/main.ts
 CHANGED := $(NODEJS) test-cluster/runner/changed/main.ts
-PACKAGES := crun conmon nftables libnftables1 iproute2 iputils-ping tcpdump dnsutils dnsmasq-base curl iperf3 busybox-static conntrack jq protobuf-compiler procps util-linux tini openssh-client dropbear-bin man-db skopeo xz-utils bzip2 buildah python3-docker ca-certificates openssl haproxy rsync restic
+PACKAGES := crun conmon nftables libnftables1 iproute2 iputils-ping tcpdump bind9-dnsutils dnsmasq-base curl iperf3 busybox-static conntrack jq protobuf-compiler procps util-linux tini openssh-client dropbear-bin man-db skopeo xz-utils bzip2 buildah python3-docker ca-certificates openssl haproxy rsync restic
 # To compile the C programs in node-agent/runtime
 BUILD_PACKAGES := gcc libc6-dev
 CROSS_PACKAGES_amd64 := gcc-x86-64-linux-gnu libc6-dev-amd64-cross
 CROSS_PACKAGES_arm64 := gcc-aarch64-linux-gnu libc6-dev-arm64-cross
 OWN_ARCH = $(shell dpkg --print-architecture)
 # ufw, firewalld, dockerd and network managers are only unpacked (test-cluster/hosts/programs.ts). The second line has what they need.
-TEST_PACKAGES := apache2-utils chromium tshark pebble lexicon python3-dnspython publicsuffix liblmdb0 libedit2 nghttp2-client libnss3-tools musl-tools socat strace clang-19 libbpf-dev bpftool \
+TEST_PACKAGES := apache2-utils chromium tshark pebble python3-dnspython publicsuffix liblmdb0 libedit2 nghttp2-client libnss3-tools musl-tools socat strace clang-19 libbpf-dev bpftool \
 	iptables dbus-daemon dbus-bin python3-dbus python3-gi gir1.2-glib-2.0 python3-nftables libdevmapper1.02.1 libcurl3-gnutls libreadline8
+# Debian 13 has no lexicon, which only the long tests of DNS-01 need.
+TEST_PACKAGES += $(if $(filter 12.%,$(file </etc/debian_version)),lexicon)
 VM_PACKAGES := qemu-system-x86 nbdkit socat openssh-client erofs-utils e2fsprogs mmdebstrap
 # From conda-forge, because Debian has no such packages, or old ones
 DOCKER_CLIENTS := docker-cli=29.5.2 docker-compose=5.5.1 docker-buildx=0.34.1 traefik=3.7.1
 export PATH := $(CURDIR)/node_modules/.bin:$(PATH)
 
-# Installs those of the Debian packages $(1) that are missing.
+# Installs those of the Debian packages $(1) that are missing. A renamed package provides its former name.
 define apt_install
-missing=; for p in $(1); do dpkg-query -W -f '$${Status}' $$p 2>/dev/null | grep -q 'install ok' || missing="$$missing $$p"; done; \
+present=$$(dpkg-query -W -f '$${db:Status-Status} $${Package}, $${Provides},\n' | grep ^installed | tr , ' '); \
+	missing=; for p in $(1); do case "$$present" in *" $$p "*) ;; *) missing="$$missing $$p";; esac; done; \
 	if [ -n "$$missing" ]; then \
 	  [ "$$(id -u)" = 0 ] || { echo "missing packages:$$missing. Install them: sudo apt-get install$$missing"; exit 1; }; \
 	  apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $$missing >/dev/null; fi

@@ -1,5 +1,5 @@
 import { execFileSync } from "node:child_process";
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, renameSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
 
 const build = resolve(import.meta.dirname, "../../build");
@@ -27,3 +27,12 @@ export const unpackPackage = (name: string): string => {
   rmSync(folder, { recursive: true });
   return target;
 };
+
+/** Some packages have other names or contents since Debian 13. */
+export const isDebian12 = (): boolean => readFileSync("/etc/debian_version", "utf8").startsWith("12.");
+
+export const debianDocker = (): string =>
+  join(unpackPackage(isDebian12() ? "docker.io" : "docker-cli"), "usr/bin/docker");
+
+export const debianPromtool = (): string =>
+  join(unpackPackage(isDebian12() ? "prometheus" : "promtool"), "usr/bin/promtool");

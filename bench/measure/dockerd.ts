@@ -2,17 +2,14 @@
 import { execFileSync } from "node:child_process";
 import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { unpackPackage } from "#base/testing/debian-package.ts";
+import { debianDocker, unpackPackage } from "#base/testing/debian-package.ts";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import { startInNode } from "#test-cluster/netns/namespace-hosts.ts";
 import { engineSocket } from "./engine-client.ts";
 
 /** The command line of Debian's `docker`, connected to a socket. */
-export const dockerCommand = (socket: string): string[] => [
-  join(unpackPackage("docker.io"), "usr/bin/docker"),
-  ...["--host", `unix://${socket}`],
-];
+export const dockerCommand = (socket: string): string[] => [debianDocker(), ...["--host", `unix://${socket}`]];
 
 export const docker = (socket: string, ...args: string[]): string => {
   const [program, ...flags] = dockerCommand(socket);

@@ -1,7 +1,7 @@
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";
 import { expect } from "chai";
-import { unpackPackage } from "#base/testing/debian-package.ts";
+import { debianPromtool } from "#base/testing/debian-package.ts";
 import { eventsOf } from "#control-plane/events/events-of.ts";
 import type { Event } from "#proto/gen/control.ts";
 import { certificateMetrics } from "./metrics.ts";
@@ -34,7 +34,7 @@ describe("the monitoring of certificates", function () {
   });
 
   it("has alerts that pass their tests", () => {
-    const promtool = join(unpackPackage("prometheus"), "usr/bin/promtool");
+    const promtool = debianPromtool();
     const output = execFileSync(promtool, ["test", "rules", join(import.meta.dirname, "testing/alerts.test.yaml")]);
     expect(String(output)).to.contain("SUCCESS");
   });

@@ -3,7 +3,7 @@ import { execFileSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import { unpackPackage } from "#base/testing/debian-package.ts";
+import { debianDocker } from "#base/testing/debian-package.ts";
 import { eventually, exec, list, refused, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { scaleTimeout, type TestCluster } from "#test-cluster/netns/cluster.ts";
 
@@ -89,7 +89,7 @@ describe("bandwidth limits", function () {
 
   it("stay through an update by docker, and beside a policy and a fault", async () => {
     const { dir } = cluster.node("node1");
-    const docker = join(unpackPackage("docker.io"), "usr/bin/docker");
+    const docker = debianDocker();
     execFileSync(docker, `-H unix://${dir}/run/docker.sock service update -d --label-add a=b s_server`.split(" "));
     at("service update --allow-from-add network:back,port=5201 --allow-to-add client,port=1 s_server");
     await expectRate("client", "s_server -R", 20);

@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { unpackPackage } from "#base/testing/debian-package.ts";
+import { debianDocker, unpackPackage } from "#base/testing/debian-package.ts";
 import { freePort } from "#base/testing/free-port.ts";
 import { conformanceProblems } from "#engine-api/testing/conformance.ts";
 import { type RecordingProxy, startRecordingProxy } from "#engine-api/testing/recording-proxy.ts";
@@ -56,7 +56,7 @@ describe("Docker's command line in a cluster", () => {
   const rows = (text: string): string[] => text.split("\n").filter((line) => line !== "");
 
   before(async () => {
-    program = join(unpackPackage("docker.io"), "usr/bin/docker");
+    program = debianDocker();
     home = mkdtempSync(join(tmpdir(), "tswarm-docker-"));
     writeFileSync(join(home, "key"), "secret\n");
     writeFileSync(join(home, "stack.yaml"), STACK);

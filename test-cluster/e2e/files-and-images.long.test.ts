@@ -3,7 +3,7 @@ import { execFileSync, spawn, spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import { unpackPackage } from "#base/testing/debian-package.ts";
+import { debianDocker } from "#base/testing/debian-package.ts";
 import { conformanceProblems } from "#engine-api/testing/conformance.ts";
 import { type RecordingProxy, startRecordingProxy } from "#engine-api/testing/recording-proxy.ts";
 import { type RegistryServer, startRegistry } from "#node-agent/images/testing/registry-server.ts";
@@ -32,7 +32,7 @@ describe("files, images and builds", () => {
 
   before(async () => {
     await findCluster("tswfil")?.down();
-    program = join(unpackPackage("docker.io"), "usr/bin/docker");
+    program = debianDocker();
     dir = mkdtempSync("/tmp/tswarm-cp-");
     cluster = await createCluster({ name: "tswfil", number: 78, nodes: 1 });
     await formCluster(cluster, 1);

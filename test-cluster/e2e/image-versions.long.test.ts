@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { unpackPackage } from "#base/testing/debian-package.ts";
+import { debianDocker } from "#base/testing/debian-package.ts";
 import { type RegistryServer, startRegistry } from "#node-agent/images/testing/registry-server.ts";
 import { eventually, list, ROOT, refused, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { ensureImages } from "#test-cluster/images/images.ts";
@@ -27,11 +27,7 @@ describe("versions of images", function () {
     return stdout + stderr;
   };
   const docker = (...args: string[]): string =>
-    succeed(join(unpackPackage("docker.io"), "usr/bin/docker"), [
-      "-H",
-      `unix://${cluster.node("node1").dir}/run/docker.sock`,
-      ...args,
-    ]);
+    succeed(debianDocker(), ["-H", `unix://${cluster.node("node1").dir}/run/docker.sock`, ...args]);
   const at = (...args: string[]): string =>
     succeed(join(ROOT, "bin/tsctl"), ["--host", `unix:${cluster.node("node1").socket}`, ...args]);
   const load = async (node: string, image: string): Promise<void> => {

@@ -3,7 +3,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import { unpackPackage } from "#base/testing/debian-package.ts";
+import { debianDocker } from "#base/testing/debian-package.ts";
 import { selfSigned } from "#base/testing/openssl-certificate.ts";
 import { startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
@@ -16,11 +16,7 @@ describe("a stack with routes", () => {
   const at = (...args: string[]): string => tsctl(cluster.node("node1"), ...args);
   const file = (name: string): string => join(cluster.layout.dir, name);
   const docker = (...args: string[]): string =>
-    run(join(unpackPackage("docker.io"), "usr/bin/docker"), [
-      "--host",
-      `unix://${cluster.node("node1").dir}/run/docker.sock`,
-      ...args,
-    ]);
+    run(debianDocker(), ["--host", `unix://${cluster.node("node1").dir}/run/docker.sock`, ...args]);
   const deploy = (name: string, settings: object): void => {
     const services = { [name]: { image: "localhost/web:1", ...settings } };
     writeFileSync(file("stack.yml"), JSON.stringify({ services, secrets: { tls: { file: "tls.pem" } } }));

@@ -1,7 +1,9 @@
 // Runs Debian's ufw, firewalld, dockerd and network managers in the namespaces of a node, with their default settings and paths. Afterwards
 // `ufw`, `firewall-cmd` and `docker` work on that host. `cluster.kill` and `cluster.down` end the daemons.
+
 import { readFileSync } from "node:fs";
 import { basename, join } from "node:path";
+import { isDebian12 } from "#base/testing/debian-package.ts";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
 import { type Host, installPackages } from "#test-cluster/hosts/host.ts";
 
@@ -9,7 +11,7 @@ import { type Host, installPackages } from "#test-cluster/hosts/host.ts";
 export const HOST_PACKAGES = {
   ufw: ["ufw"],
   firewalld: ["firewalld", "python3-firewall"],
-  docker: ["docker.io", "containerd", "runc"],
+  docker: ["docker.io", "containerd", "runc", ...(isDebian12() ? [] : ["docker-cli"])],
   networkd: ["systemd", "libsystemd-shared", "libkmod2", "libapparmor1"],
   networkManager: ["network-manager", "libnm0", "libndp0", "libteamdctl0", "libmm-glib0", "libbluetooth3"],
 } as const;

@@ -54,6 +54,9 @@ export const buildImages = async (target: string): Promise<void> => {
 /** "localhost/web:1" → "web-1.tar" */
 export const archiveName = (image: string): string => `${posix.basename(image).replace(":", "-")}.tar`;
 
+const withVersion = (root: string, path: string): string =>
+  path.replace(/^(.*\/)\*/, (_, folder) => folder + readdirSync(join(root, folder)).find((name) => /^\d+$/.test(name)));
+
 const layerContent = async (root: string, recipe: LayerRecipe): Promise<Content> => {
   const content: Content = new Map();
   const copy = (path: string): void => {
@@ -62,7 +65,7 @@ const layerContent = async (root: string, recipe: LayerRecipe): Promise<Content>
     const place = posix.join(realPathInside(root, posix.dirname(path)), posix.basename(path));
     content.set(place, { mode: 0o755, content: readFileSync(join(root, realPathInside(root, path))) });
   };
-  for (const program of recipe.programs) {
+  for (const program of recipe.programs.map((path) => withVersion(root, path))) {
     copy(program);
     for (const library of await librariesOf(root, program)) copy(library);
   }
@@ -71,13 +74,13 @@ const layerContent = async (root: string, recipe: LayerRecipe): Promise<Content>
     if (statSync(source).isDirectory()) for (const name of readdirSync(source)) copyFolder(posix.join(path, name));
     else content.set(path, { mode: 0o644, content: readFileSync(source) });
   };
-  for (const path of recipe.folders ?? []) copyFolder(path);
+  for (const path of recipe.folders ?? []) copyFolder(withVersion(root, path));
   for (const name of recipe.libraries ?? []) copy(findLibrary(root, name));
   for (const [path, text] of Object.entries(recipe.files ?? {}))
     content.set(path, { mode: 0o644, content: Buffer.from(text) });
   for (const [path, mode] of Object.entries(recipe.directories ?? {})) content.set(path, { mode, type: "directory" });
   for (const [path, linkname] of Object.entries(recipe.symlinks ?? {}))
-    content.set(path, { type: "symlink", linkname });
+    content.set(path, { type: "symlink", linkname: withVersion(root, linkname) });
   return content;
 };
 

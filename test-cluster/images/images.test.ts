@@ -62,7 +62,7 @@ describe("test images", () => {
     ["localhost/cache:1", "redis-server --version", /Redis server v=/],
     ["localhost/nats:1", "nats-server --version", /^nats-server: v2/],
     ["localhost/prometheus:1", "promtool --version", /^promtool, version 2/],
-    ["localhost/tools:1", "curl --version", /^curl 7/],
+    ["localhost/tools:1", "curl --version", /^curl \d/],
     ["localhost/tools:1", "dig -v", /^DiG 9/],
     ["localhost/tools:1", "iperf3 --version", /^iperf 3/],
     ["localhost/tools:1", "tcpdump --version", /^tcpdump version/],

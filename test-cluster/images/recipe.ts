@@ -11,6 +11,7 @@ export type Recipe = {
   readonly config: Readonly<Record<string, unknown>>;
 };
 
+/** In programs, folders and the targets of symlinks, `*` stands for the version that the distribution has. */
 export type LayerRecipe = {
   readonly packages: readonly string[];
   /** Programs to include, with all libraries that they load. */
@@ -25,7 +26,7 @@ export type LayerRecipe = {
 };
 
 const NGINX_STREAM = "/usr/lib/nginx/modules/ngx_stream_module.so";
-const POSTGRES = "/usr/lib/postgresql/15";
+const POSTGRES = "/usr/lib/postgresql/*";
 const PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /**
@@ -118,14 +119,15 @@ export const layers: Readonly<Record<string, LayerRecipe>> = {
     directories: { data: 0o700 },
   },
   postgres: {
-    packages: ["postgresql-15", "postgresql-client-15", "tzdata"],
+    packages: ["postgresql", "tzdata"],
     programs: [
       ...["postgres", "initdb", "psql", "pg_isready", "pg_basebackup", "pg_dumpall", "pg_dump", "pg_amcheck"].map(
         (name) => `${POSTGRES}/bin/${name}`,
       ),
       ...["plpgsql", "dict_snowball", "libpqwalreceiver", "amcheck"].map((name) => `${POSTGRES}/lib/${name}.so`),
     ],
-    folders: ["usr/share/postgresql/15", "usr/share/zoneinfo/Etc"],
+    symlinks: { "opt/postgresql": POSTGRES },
+    folders: ["usr/share/postgresql/*", "usr/share/zoneinfo/Etc"],
     // The server refuses to run as root, and creates its own folder below this one.
     directories: { data: 0o1777, "run/postgresql": 0o1777 },
     files: {
@@ -182,7 +184,7 @@ export const recipes: readonly Recipe[] = [
     name: "localhost/postgres:1",
     layers: ["postgres"],
     isLarge: true,
-    config: { Env: [`${PATH}:${POSTGRES}/bin`], User: "postgres", Cmd: ["postgres"] },
+    config: { Env: [`${PATH}:/opt/postgresql/bin`], User: "postgres", Cmd: ["postgres"] },
   },
   {
     name: "localhost/prometheus:1",

@@ -10,9 +10,9 @@
 import { execFile } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { parseArgs } from "node:util";
-import { unpackPackage } from "#base/testing/debian-package.ts";
+import { debianDocker } from "#base/testing/debian-package.ts";
 import { type RegistryServer, startRegistry } from "#node-agent/images/testing/registry-server.ts";
 import { KEEP_MS } from "#node-agent/networking/idle-bridge.ts";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
@@ -47,7 +47,7 @@ const cluster = await createCluster({ name: NAME, number: NUMBER, nodes: 1 });
 const node = cluster.node(NODE);
 const dir = mkdtempSync(join(tmpdir(), "tswarm-interruptions-"));
 const env = {
-  PATH: [join(unpackPackage("docker.io"), "usr/bin"), join(ROOT, "bin"), process.env.PATH].join(":"),
+  PATH: [dirname(debianDocker()), join(ROOT, "bin"), process.env.PATH].join(":"),
   HOME: dir,
   DOCKER_HOST: `unix://${node.dir}/run/docker.sock`,
   TSWARM_HOST: `unix:${node.socket}`,

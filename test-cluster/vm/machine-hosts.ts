@@ -7,7 +7,7 @@ import { join, resolve } from "node:path";
 import type { Hosts } from "#test-cluster/netns/hosts.ts";
 import type { ClusterLayout, NodeLayout } from "#test-cluster/netns/layout.ts";
 import { joinCgroup, killCgroup, run } from "#test-cluster/netns/system.ts";
-import { accelerator, FIXED_ADDRESSES } from "#test-cluster/vm/accelerator.ts";
+import { accelerator, FIXED_ADDRESSES, isEmulated } from "#test-cluster/vm/accelerator.ts";
 import { createDataDisk } from "#test-cluster/vm/data-disk.ts";
 import { packProject } from "#test-cluster/vm/project-disk.ts";
 import { ensureBootFiles } from "#test-cluster/vm/root-image.ts";
@@ -33,7 +33,7 @@ export const setKernelParameters = (node: NodeLayout, parameters: string): void 
 const bootParameters = (node: NodeLayout): string =>
   [
     "console=ttyS0 quiet panic=-1",
-    FIXED_ADDRESSES,
+    ...(isEmulated() ? [FIXED_ADDRESSES] : []),
     `NAME=${node.name}`,
     `ADDRESSES=${node.ipv4}/24,${node.ipv6}/64`,
     `PROJECT=${projectRoot}`,

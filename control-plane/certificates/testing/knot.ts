@@ -6,10 +6,12 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { unpackPackage } from "#base/testing/debian-package.ts";
+import { isDebian12, unpackPackage } from "#base/testing/debian-package.ts";
 
 /** These are unpacked, because installing the first would start a service. */
-export const KNOT_PACKAGES = ["knot", "libknot13", "libdnssec9", "libzscanner4", "liburcu8", "libxdp1"];
+export const KNOT_PACKAGES = isDebian12()
+  ? ["knot", "libknot13", "libdnssec9", "libzscanner4", "liburcu8", "libxdp1"]
+  : ["knot", "libknot15", "libdnssec9t64", "libzscanner4t64", "liburcu8t64", "libxdp1"];
 
 export type KnotOptions = {
   /** It listens on port 53, which is the only one that lexicon and NS records know. */

@@ -9,10 +9,10 @@ import { text } from "node:stream/consumers";
 import { expect } from "chai";
 import Docker from "dockerode";
 import { createWebSocketStream, WebSocket } from "ws";
-import { unpackPackage } from "#base/testing/debian-package.ts";
+import { debianDocker } from "#base/testing/debian-package.ts";
 import { conformanceProblems } from "#engine-api/testing/conformance.ts";
 import { type RecordingProxy, startRecordingProxy } from "#engine-api/testing/recording-proxy.ts";
-import { COMPOSE_PACKAGES } from "#test-cluster/e2e/compose-packages.ts";
+import { debianCompose } from "#test-cluster/e2e/debian-compose.ts";
 import { eventually, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { sharedCluster } from "#test-cluster/e2e/shared-cluster.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
@@ -61,7 +61,7 @@ describe("Docker's clients and the containers of a node", () => {
   let env: NodeJS.ProcessEnv;
 
   before(async () => {
-    program = join(unpackPackage("docker.io"), "usr/bin/docker");
+    program = debianDocker();
     home = mkdtempSync(join(tmpdir(), "tswarm-docker-"));
     cluster = await sharedCluster(1);
     proxy = await startRecordingProxy(join(cluster.node("node1").dir, "run/docker.sock"));
@@ -339,12 +339,7 @@ describe("Docker's clients and the containers of a node", () => {
   });
 
   it("runs a project of Compose with a built service, networks and a volume", async () => {
-    const packages = COMPOSE_PACKAGES.map(unpackPackage);
-    const path = packages.flatMap((folder) => [
-      `${folder}/usr/lib/python3/dist-packages`,
-      `${folder}/usr/lib/python3.11`,
-    ]);
-    const compose = `PYTHONPATH=${path.join(":")} COMPOSE_DOCKER_CLI_BUILD=0 /usr/bin/python3 -m compose -p shop`;
+    const compose = `${debianCompose()} -p shop`;
     const project = mkdtempSync(join(home, "project-"));
     writeFileSync(join(project, "docker-compose.yml"), PROJECT);
     writeFileSync(join(project, "Dockerfile"), DOCKERFILE);

@@ -1,13 +1,13 @@
-// Builds with the BuildKit client that is part of Debian's Docker 20.10.
+// Builds with the BuildKit client of Debian's Docker. It is part of Docker 20.10, and a plugin since Debian 13.
 import { spawnSync } from "node:child_process";
-import { readFileSync } from "node:fs";
-import { join } from "node:path";
+import { mkdirSync, readFileSync, symlinkSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { expect } from "chai";
-import { unpackPackage } from "#base/testing/debian-package.ts";
+import { debianDocker, isDebian12, unpackPackage } from "#base/testing/debian-package.ts";
 import { SECRET, writeApp } from "#test-cluster/e2e/buildkit-app.ts";
 import { sharedCluster } from "#test-cluster/e2e/shared-cluster.ts";
 
-describe("Docker 20.10 with BuildKit", () => {
+describe("Debian's Docker with BuildKit", () => {
   let cwd: string;
   let env: NodeJS.ProcessEnv;
 
@@ -15,8 +15,15 @@ describe("Docker 20.10 with BuildKit", () => {
     const cluster = await sharedCluster(1);
     cwd = join(cluster.layout.dir, "buildkit");
     writeApp(cwd);
+    if (!isDebian12()) {
+      mkdirSync(join(cwd, ".docker"));
+      symlinkSync(
+        join(unpackPackage("docker-buildx"), "usr/libexec/docker/cli-plugins"),
+        join(cwd, ".docker/cli-plugins"),
+      );
+    }
     env = {
-      PATH: `${unpackPackage("docker.io")}/usr/bin:${process.env.PATH}`,
+      PATH: `${dirname(debianDocker())}:${process.env.PATH}`,
       HOME: cwd,
       DOCKER_HOST: `unix://${cluster.node("node1").dir}/run/docker.sock`,
       DOCKER_BUILDKIT: "1",

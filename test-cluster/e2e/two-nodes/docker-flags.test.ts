@@ -5,7 +5,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "nod
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { expect } from "chai";
-import { unpackPackage } from "#base/testing/debian-package.ts";
+import { debianDocker } from "#base/testing/debian-package.ts";
 import { eventually, list, ROOT, refused, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { sharedCluster } from "#test-cluster/e2e/shared-cluster.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
@@ -233,7 +233,7 @@ describe("flags of Docker", function () {
 
   it("rm --volumes removes the volumes that docker run has created without a name", () => {
     const env = { ...process.env, DOCKER_HOST: `unix://${cluster.node("node1").dir}/run/docker.sock` };
-    const docker = join(unpackPackage("docker.io"), "usr/bin/docker");
+    const docker = debianDocker();
     const volumes = () => list(cluster, "node1", "volume", "ls").map(({ Name }) => Name);
     const before = volumes();
     execFileSync(docker, ["run", "-d", "--name", "kept", "-v", "/data", IMAGE], { env });

@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { unpackPackage } from "#base/testing/debian-package.ts";
+import { debianDocker } from "#base/testing/debian-package.ts";
 import { ControlDefinition, LogsRequest } from "#proto/gen/control.ts";
 import { NodeLocalDefinition } from "#proto/gen/node.ts";
 import { createClient, openChannel } from "#proto/rpc/client.ts";
@@ -30,7 +30,7 @@ describe("standalone containers on a worker", () => {
   const done = (out: string) => ({ code: 0, out, err: "" });
 
   before(async () => {
-    program = join(unpackPackage("docker.io"), "usr/bin/docker");
+    program = debianDocker();
     home = mkdtempSync(join(tmpdir(), "tswarm-docker-"));
     cluster = await sharedCluster(2);
     manager("run", "-d", "--name", "foreign", IMAGE, "sleep", "infinity");
