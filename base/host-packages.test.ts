@@ -13,6 +13,7 @@ describe("the packages of a host", () => {
     ["crun version 1.14.1", "1.5"],
     ["crun version 1.5", "1.5"],
     ["crun version UNKNOWN\nspec: 1.0.0", "1.5"],
+    ["WARN[0000] failed to read a file\nbuildah version 1.23.1", "1.28", "1.23.1"],
     ["conmon version 2.0.9", "2.0.24", "2.0.9"],
     ["HA-Proxy version 2.2.9-2+deb11u6 2023/12/23", "2.6", "2.2.9"],
     ["HAProxy version 2.6.12-1+deb12u4", "2.6"],

@@ -86,6 +86,6 @@ export const packageCommand = (
 
 /** The version that a program has printed, if it is below the minimum. Builds from a git checkout may print none. */
 export const versionBelow = (minimum: string, printed: string): string | undefined => {
-  const version = /^\S+ +version v?(\d+(?:\.\d+)+)/.exec(printed)?.[1];
+  const version = /^\S+ +version v?(\d+(?:\.\d+)+)/m.exec(printed)?.[1];
   return version !== undefined && naturalOrder(version, minimum) < 0 ? version : undefined;
 };

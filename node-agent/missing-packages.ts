@@ -2,6 +2,7 @@
 
 import { existsSync, readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
+import { CA_BUNDLES } from "#base/ca-bundles.ts";
 import { TswarmError } from "#base/errors.ts";
 import { COMPILER_PACKAGES, HOST_PACKAGES, type HostPackageName } from "#base/host-packages.ts";
 import { installCommand, whyTooOld } from "#base/linux/installed-programs.ts";
@@ -25,7 +26,7 @@ const IS_PRESENT: Readonly<Record<HostPackageName, () => boolean>> = {
   skopeo: () => isInstalled("skopeo"),
   "xz-utils": () => isInstalled("xz"),
   bzip2: () => isInstalled("bzip2"),
-  "ca-certificates": () => isInstalled("update-ca-certificates") || existsSync("/etc/pki/tls"),
+  "ca-certificates": () => CA_BUNDLES.some(existsSync),
   tcpdump: () => isInstalled("tcpdump"),
   busybox: () => isInstalled("busybox"),
   haproxy: () => isInstalled("haproxy"),

@@ -4,6 +4,7 @@
 // would inherit that.
 
 import { existsSync } from "node:fs";
+import { isAbsolute } from "node:path";
 import { fieldError } from "#base/errors.ts";
 import { closeFd } from "./descriptors.ts";
 import { SyscallError } from "./errno.ts";
@@ -42,7 +43,7 @@ export type Child = {
 };
 
 /**
- * Starts `argv[0]`, which is looked up in PATH.
+ * Starts `argv[0]`, which is a path or a name for `findProgram`.
  * @param fds the child's file descriptors 0, 1, 2, …; "null" is /dev/null. The caller's descriptors stay open.
  * @throws SyscallError with code ENOENT when the program does not exist
  */
@@ -72,7 +73,8 @@ export const spawn = (
     sigfillset(signals);
     setSigDefault(attributes, signals);
     setFlags(attributes, SETSIGDEF | SETSIGMASK | SETSID);
-    const error = cSpawn(pid, file, actions, attributes, [...argv, null], [...env, null]);
+    const path = file.includes("/") ? file : (findProgram(file) ?? file);
+    const error = cSpawn(pid, path, actions, attributes, [...argv, null], [...env, null]);
     if (error !== 0) throw new SyscallError(`start ${file}`, error);
   } finally {
     actionsDestroy(actions);
@@ -116,12 +118,13 @@ const awaitExit = (pid: number, ended: (code: number) => void): void => {
   }
 };
 
-const PATH = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
+const USUAL_FOLDERS = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
+const PATH = [...new Set([...(process.env.PATH ?? "").split(":").filter(isAbsolute), ...USUAL_FOLDERS])];
 
 /** The environment of programs that need no other one. */
 export const PROGRAM_ENV: readonly string[] = [`PATH=${PATH.join(":")}`];
 
-/** The path of a program. Undefined if it is not installed. */
+/** Searches PATH, and then the usual folders. Undefined if the program is not installed. */
 export const findProgram = (program: string): string | undefined =>
   PATH.map((folder) => `${folder}/${program}`).find((path) => existsSync(path));
 

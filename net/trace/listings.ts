@@ -2,7 +2,6 @@
 // block this process.
 
 import { followProgram } from "#base/linux/program.ts";
-import { findProgram } from "#base/linux/spawn.ts";
 import type { Rule } from "#net/codec/nft-trace.ts";
 
 const LIMIT_MS = 2_000;
@@ -13,7 +12,7 @@ const PLAIN_NAME = /^[a-z_.][\w./-]*$/i;
 
 /** Undefined if the program is missing, fails, or exceeds a limit. */
 const linesOf = async (netnsPath: string | null, command: readonly string[]): Promise<string[] | undefined> => {
-  const enter = netnsPath === null ? [] : ["/usr/bin/nsenter", `--net=${netnsPath}`];
+  const enter = netnsPath === null ? [] : ["nsenter", `--net=${netnsPath}`];
   const controller = new AbortController();
   const timer = setTimeout(() => controller.abort(), LIMIT_MS);
   const lines: string[] = [];
@@ -36,16 +35,7 @@ export const listChain = async (
   { family, table, chain }: Rule,
 ): Promise<Map<number, string>> => {
   if (!PLAIN_NAME.test(table) || !PLAIN_NAME.test(chain)) return new Map();
-  const lines = await linesOf(netnsPath, [
-    findProgram("nft") ?? "nft",
-    "--handle",
-    "--stateless",
-    "list",
-    "chain",
-    family,
-    table,
-    chain,
-  ]);
+  const lines = await linesOf(netnsPath, ["nft", "--handle", "--stateless", "list", "chain", family, table, chain]);
   return new Map(
     (lines ?? []).flatMap((line) => {
       const [, text, handle] = /^\t\t(.*) # handle (\d+)$/.exec(line) ?? [];
@@ -56,4 +46,4 @@ export const listChain = async (
 
 /** @param family "ip" or "ip6" */
 export const listLegacy = (netnsPath: string | null, family: string): Promise<string[] | undefined> =>
-  linesOf(netnsPath, [`/usr/sbin/${family}tables-legacy-save`, "--counters"]);
+  linesOf(netnsPath, [`${family}tables-legacy-save`, "--counters"]);

@@ -3,12 +3,14 @@
 import { existsSync, readFileSync } from "node:fs";
 import { release } from "node:os";
 import { TswarmError } from "#base/errors.ts";
+import { findProgram } from "#base/linux/spawn.ts";
 import { detectCgroups } from "./cgroup.ts";
 import type { HostFacts } from "./oci/bundle.ts";
 import { capabilitiesOfMask } from "./oci/capabilities.ts";
 
 /** Statically linked programs only, because they run in every image. */
-const INITS = ["/usr/bin/tini-static", "/usr/libexec/podman/catatonit", "/usr/bin/catatonit", "/usr/bin/docker-init"];
+const INITS = ["tini-static", "catatonit", "docker-init"];
+const INIT_OF_PODMAN = "/usr/libexec/podman/catatonit";
 
 export const hostFacts = (cgroupParent: string): HostFacts => {
   const { arch } = process;
@@ -27,6 +29,6 @@ export const hostFacts = (cgroupParent: string): HostFacts => {
     maxOpenFiles: openFiles === undefined || openFiles === "unlimited" ? 2 ** 20 : Number(openFiles),
     hasSwappiness: detectCgroups().version === 1,
     cgroupParent,
-    initPath: INITS.find((path) => existsSync(path)),
+    initPath: [...INITS.flatMap((name) => findProgram(name) ?? []), INIT_OF_PODMAN].find(existsSync),
   };
 };

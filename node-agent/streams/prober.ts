@@ -45,7 +45,7 @@ const MAX_TIMEOUT_MS = 10_000;
  * process. -t: without the elements of sets.
  */
 const listRules = async ({ netnsPath }: Place, { station }: Probe): Promise<string[]> => {
-  const enter = netnsPath === null ? [] : ["/usr/bin/nsenter", `--net=${netnsPath}`];
+  const enter = netnsPath === null ? [] : ["nsenter", `--net=${netnsPath}`];
   const command = [...enter, findProgram("nft") ?? "nft", "-t", "list", "ruleset"];
   const { code, text } = await programOutput("failed to list the rules of nftables", command, MAX_TIMEOUT_MS);
   if (code !== 0) throw new TswarmError("internal", `failed to list the rules of nftables: ${cleanMessage(text)}`);

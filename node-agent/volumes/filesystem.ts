@@ -95,7 +95,7 @@ export const mountFilesystem = async (target: string, options: DriverOptions): P
   const failure = `failed to mount ${options.device} (${options.type})`;
   try {
     // -i: without helpers such as mount.nfs, which need not be installed. The kernel gets the options, as in Docker.
-    await runProgram(failure, ["/bin/mount", "-i", "-T", table, target], LIMIT_MS);
+    await runProgram(failure, ["mount", "-i", "-T", table, target], LIMIT_MS);
     return true;
   } catch (thrown) {
     const { code, message } = TswarmError.from(thrown);
@@ -107,7 +107,7 @@ export const mountFilesystem = async (target: string, options: DriverOptions): P
 
 /** Unmounts the filesystem, even while files in it are open. */
 export const unmountFilesystem = (target: string): Promise<void> => {
-  const start = () => runProgram(`failed to unmount ${target}`, ["/bin/umount", "-i", "-l", target], LIMIT_MS);
+  const start = () => runProgram(`failed to unmount ${target}`, ["umount", "-i", "-l", target], LIMIT_MS);
   const work = unmounting.get(target) ?? start().finally(() => unmounting.delete(target));
   unmounting.set(target, work);
   return work;

@@ -9,11 +9,10 @@ import {
   setDefaultCACertificates,
 } from "node:tls";
 import { LRUCache } from "lru-cache";
+import { CA_BUNDLES } from "#base/ca-bundles.ts";
 import { badConfiguration } from "./failure.ts";
 import { containersPaths, type HostConfig, pathsIn } from "./host-config.ts";
 import type { Endpoint } from "./registries-conf.ts";
-
-const SYSTEM_BUNDLES = ["etc/ssl/certs/ca-certificates.crt", "etc/pki/tls/certs/ca-bundle.crt"];
 
 /** Parsing the system's CAs is slow. */
 const contexts = new LRUCache<string, SecureContext>({ max: 8 });
@@ -21,7 +20,7 @@ const contexts = new LRUCache<string, SecureContext>({ max: 8 });
 const read = (path: string): string => readFileSync(path, "utf8");
 
 const systemFiles = (config: HostConfig): { system: string[]; loose: string[] } => {
-  const system = SYSTEM_BUNDLES.map((path) => join(config.root, path)).filter(existsSync);
+  const system = CA_BUNDLES.map((path) => join(config.root, path)).filter(existsSync);
   // Go reads the whole folder. Its links lead to the CAs that the bundle has too.
   const loose = pathsIn(join(config.root, "etc/ssl/certs")).filter(
     (path) => !system.includes(path) && lstatSync(path).isFile(),

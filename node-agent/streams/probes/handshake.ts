@@ -1,4 +1,5 @@
 // Makes a TLS handshake with the certificates that a client's program trusts.
+import { CA_BUNDLES } from "#base/ca-bundles.ts";
 import { hostText } from "#base/text/host-port.ts";
 import { httpRequest } from "#net/probe/http.ts";
 import { connectTcp } from "#net/probe/tcp.ts";
@@ -9,13 +10,6 @@ import type { Probe } from "#proto/gen/control.ts";
 import { TlsHandshake } from "#proto/gen/ends.ts";
 
 const VARIABLES = ["SSL_CERT_FILE", "CURL_CA_BUNDLE", "REQUESTS_CA_BUNDLE", "NODE_EXTRA_CA_CERTS"];
-const BUNDLES = [
-  "/etc/ssl/certs/ca-certificates.crt",
-  "/etc/pki/tls/certs/ca-bundle.crt",
-  "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
-  "/etc/ssl/ca-bundle.pem",
-  "/etc/ssl/cert.pem",
-];
 /** Enough for one lost SYN. */
 const CONNECT_MS = 1_300;
 
@@ -25,7 +19,7 @@ type Environment = ReadonlyMap<string, string>;
 const trustStoreOf = async ({ pid, owner }: Place, env: Environment) => {
   const read = (path: string) => readInRoot(`/proc/${pid}/root`, path, owner);
   const named = await Promise.all([...new Set(VARIABLES.flatMap((name) => env.get(name) || []))].map(read));
-  for (const path of BUNDLES) {
+  for (const path of CA_BUNDLES) {
     const bundle = await read(path);
     if (bundle.state !== "missing") return [...named.filter((file) => file.path !== path), bundle];
   }
