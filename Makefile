@@ -81,7 +81,7 @@ deb: build ## Build the Debian package build/tswarm_VERSION_ARCHITECTURE.deb, fo
 	@$(NODEJS) scripts/deb.ts $(ARCH)
 
 host: root build ## Install tswarm on this machine, and create a cluster of one node, with ADVERTISE_ADDR if it has several addresses
-	@bin/tsctl host init $(ADVERTISE_ADDR:%=--advertise-addr %)
+	@bin/tsctl host init --allow-downgrade $(ADVERTISE_ADDR:%=--advertise-addr %)
 
 images: root install ## Build the example images in build/images, which `vagrant up` loads
 	@$(NODEJS) test-cluster/images/build.ts

@@ -7,6 +7,8 @@ usage="Usage: install.sh [PACKAGE]            install tswarm, or upgrade it with
                                        also create a cluster, unless this host is in one
        install.sh --no-firewall [PACKAGE]
                                        add no rules to ufw, firewalld, Docker or iptables, now or later
+       install.sh --no-downgrade [PACKAGE]
+                                       fail if this host has a newer version
        install.sh --uninstall          stop all containers and remove tswarm, but keep its data
        install.sh --uninstall --purge  also remove the data: identity, images and cluster state
 
@@ -78,7 +80,7 @@ port_user() {
   [ -z "$user" ] || printf ' by %s' "$user"
 }
 
-local_tsctl() { tsctl --host unix:/run/tswarm/tswarm.sock "$@"; }
+local_tsctl() { /usr/lib/tswarm/bin/tsctl --host unix:/run/tswarm/tswarm.sock "$@"; }
 # Prints facts about this node with the template $1.
 info() { local_tsctl info --format "$1" 2>/dev/null; }
 running_containers() { info '{{.containersRunning}}'; }
@@ -116,7 +118,10 @@ install_package() {
   before=$(running_containers) || before=0
   version=$(dpkg-deb --field "$package" Version)
   former=$(dpkg-query --show --showformat '${Version}' tswarm 2>/dev/null) || former=
-  if dpkg --compare-versions "$former" gt "$version"; then warn "this replaces the newer version $former"; fi
+  if dpkg --compare-versions "$former" gt "$version"; then
+    [ -n "$may_downgrade" ] || fail "this host has $former, which is newer than $version. Use a newer tsctl or package. To go back, read the upgrade guide and use \`tsctl host init --allow-downgrade\`"
+    warn "this replaces the newer version $former"
+  fi
   echo "Installing tswarm $version"
   # Without missing dependencies, no package source is needed.
   set -- install --reinstall --allow-downgrades --no-install-recommends "$package"
@@ -149,6 +154,7 @@ uninstall() {
 purge=remove
 action=install
 init=
+may_downgrade=yes
 address=
 while [ $# -gt 0 ]; do
   case $1 in
@@ -158,6 +164,7 @@ while [ $# -gt 0 ]; do
       ;;
     --uninstall) action=uninstall ;;
     --purge) purge=purge ;;
+    --no-downgrade) may_downgrade= ;;
     --init) init=yes ;;
     # The package's script reads this.
     --no-firewall) export TSWARM_FIREWALL=no ;;

@@ -398,7 +398,7 @@ const container: readonly Setting[] = [
     run: "--shm-size",
     stack: "shm_size",
     title: "Mounts",
-    text: "size of /dev/shm, the shared memory of the container's processes",
+    text: "a /dev/shm of this size, for the shared memory of the container's processes",
     preset: "64m",
     example: "1g",
     docker: "Docker Swarm ignores `shm_size`",

@@ -24,7 +24,7 @@ describe("make host", () => {
     rmSync(dir, { recursive: true, force: true });
   });
 
-  it("creates a cluster once, and names what the kernel lacks", () => {
+  it("creates a cluster once, names what the kernel lacks, and keeps a newer version", () => {
     const { sh, imitateSystemd } = makeDebianHost(cluster, "node1", join(dir, "key.pub"));
     imitateSystemd();
     const address = cluster.node("node1").ipv4;
@@ -35,5 +35,11 @@ describe("make host", () => {
     const lacking = Object.keys(description.capabilities).filter((name) => description.capabilities[name] !== "");
     expect(/this host lacks: (.*?)\./.exec(printed)?.[1]?.split(" ") ?? []).to.have.members(lacking);
     expect(sh(makeHost)).to.contain("already in a cluster");
+
+    const fields = "Package: tswarm\\nVersion: 0.1.0\\nArchitecture: $(dpkg --print-architecture)\\n";
+    sh(`cd /run; mkdir -p old/DEBIAN; printf "${fields}" >old/DEBIAN/control; dpkg-deb --build old`);
+    expect(sh("cd /run; tsctl host init --package old.deb 2>&1 || echo failed")).to.match(
+      /newer than 0\.1\.0.*--allow-downgrade.*\nfailed/,
+    );
   });
 });

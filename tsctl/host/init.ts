@@ -1,8 +1,14 @@
+import { resolve } from "node:path";
 import { TswarmError } from "#base/errors.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { OWN_ARCHITECTURE } from "#tsctl/deb/architectures.ts";
 
-type Options = { readonly advertiseAddr?: string; readonly firewall: boolean };
+type Options = {
+  readonly advertiseAddr?: string;
+  readonly firewall: boolean;
+  readonly package?: string;
+  readonly allowDowngrade?: boolean;
+};
 
 export const hostInit: Verb = (noun, cli) =>
   noun
@@ -12,12 +18,14 @@ export const hostInit: Verb = (noun, cli) =>
       "--advertise-addr <address>",
       "address or interface at which other nodes reach this machine, if it has several",
     )
+    .option("--package <file>", "Debian package to install (default: the version of tsctl)")
+    .option("--allow-downgrade", "install the package even if this machine has a newer version")
     .option("--no-firewall", "add no rules to ufw, firewalld, Docker or iptables")
     .addHelpText(
       "after",
       "\nThe command uses sudo unless you are root. A second run installs the version of tsctl, and keeps the cluster.",
     )
-    .action(async ({ advertiseAddr, firewall }: Options) => {
+    .action(async ({ advertiseAddr, firewall, package: given, allowDowngrade }: Options) => {
       if (process.platform !== "linux" || OWN_ARCHITECTURE === undefined)
         throw new TswarmError(
           "unsupported",
@@ -26,7 +34,8 @@ export const hostInit: Verb = (noun, cli) =>
       const flags = [
         ...(advertiseAddr ? ["--advertise-addr", advertiseAddr] : []),
         ...(firewall ? [] : ["--no-firewall"]),
+        ...(allowDowngrade ? [] : ["--no-downgrade"]),
       ];
-      const file = await cli.packageFor(OWN_ARCHITECTURE);
+      const file = given ? resolve(given) : await cli.packageFor(OWN_ARCHITECTURE);
       cli.exit(await cli.runAsRoot(["sh", cli.projectFile("deploy/install.sh"), "--init", ...flags, file]));
     });
