@@ -238,7 +238,7 @@ ${HEAD}
 ## Images, builds and volumes
 
 ${HEAD}
-| layers of an image | ${count(MAX_LAYERS)} | |
+| layers of an image | ${count(MAX_LAYERS)} | a container can start only from about 150, because the kernel limits the options of a mount |
 | attempts of a request to a registry, or of a push | ${count(MAX_ATTEMPTS)} | |
 | pause that a registry can ask for | ${duration(MAX_RETRY_AFTER_MS)} | for a longer one, the pull fails at once |
 | manifest, index or configuration from a registry | ${MAX_DOCUMENT_BYTES >> 20} MiB | |
