@@ -13,7 +13,7 @@ export type HostPackage = {
 };
 
 export const HOST_PACKAGES = [
-  // Since 1.5, crun creates a missing working directory, and does not allow /dev/net/tun in every container.
+  // Since 1.5, crun creates a missing working directory.
   { name: "crun", minimum: "1.5", neededFor: "always" },
   // For --full-attach.
   { name: "conmon", minimum: "2.0.24", neededFor: "always" },

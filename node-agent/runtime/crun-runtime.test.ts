@@ -1032,6 +1032,23 @@ exec crun $(echo "$*" | sed "s/--pid-file=[^ ]*/&.early/")
     }
   });
 
+  it("filters system calls after a power loss has emptied the files of crun", async () => {
+    const stateDir = join(dir, "unflushed");
+    for (const when of ["before", "after"]) {
+      const booted = new CrunRuntime({ ...options, stateDir });
+      const filtered = spec(["grep", "-q", "^Seccomp:.2", "/proc/self/status"]);
+      try {
+        await booted.create(filtered);
+        await booted.start(filtered.id);
+        expect(await booted.wait(filtered.id), when).to.include({ code: 0 });
+      } finally {
+        await booted.remove(filtered.id);
+        booted.close();
+      }
+      execFileSync("find", [stateDir, "-type", "f", "-exec", "truncate", "--size=0", "{}", "+"]);
+    }
+  });
+
   it("returns the exit code when the filesystem of the directory for exit codes is full", async () => {
     const run = join(dir, "run");
     mkdirSync(run);

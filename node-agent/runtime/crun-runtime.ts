@@ -184,6 +184,7 @@ export class CrunRuntime implements Runtime {
       this.#adopt(spec.id, record);
       return { pid, warning };
     } catch (e) {
+      this.#crun.clearCache();
       await this.#forget(spec.id);
       throw e;
     } finally {

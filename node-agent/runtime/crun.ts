@@ -1,11 +1,12 @@
 // The program crun, and what this runtime knows about the files in which crun keeps the state of a container.
 
-import { copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { TswarmError } from "#base/errors.ts";
 import { SIGKILL, sendSignal } from "#base/linux/pidfd.ts";
 import { runProgram } from "#base/linux/program.ts";
 import type { Logger } from "#base/log.ts";
+import { unlessMissing } from "#base/node/files.ts";
 import type { ContainerRecord } from "./container-record.ts";
 import { type OciConfig, parseConfig } from "./oci/bundle.ts";
 import { continueContainer, finishInterruptedStart, START_FIFO } from "./start-fifo.ts";
@@ -23,6 +24,20 @@ export class Crun {
     this.root = root;
     this.#options = options;
     mkdirSync(root, { recursive: true, mode: 0o700 });
+    this.clearCache();
+  }
+
+  /**
+   * crun 1.21 trusts its cache of compiled seccomp filters. If a full disk or a power loss has cut off a file there, it can
+   * create no container any more. The folder stays, because crun may be using it.
+   */
+  clearCache(): void {
+    const folder = join(this.root, ".cache/seccomp");
+    try {
+      for (const name of unlessMissing(() => readdirSync(folder)) ?? []) rmSync(join(folder, name), { force: true });
+    } catch (error) {
+      this.#options.logger.warn("failed to clear the cache of crun", { folder, error });
+    }
   }
 
   command(args: readonly string[], root = this.root): string[] {

@@ -198,7 +198,7 @@ describeWithCrun("container limits", fileURLToPath(import.meta.url), () => {
   it("allows creating every device node, but opening only the listed devices", async () => {
     const id = await launch("sleep 1000", {});
     expect(await execCode(id, "mknod /dev/void c 1 3 && echo x >/dev/void")).to.equal(0);
-    const handle = await runtime.exec(id, { args: ["sh", "-c", "mknod /dev/tunnel c 10 200 && cat /dev/tunnel"] });
+    const handle = await runtime.exec(id, { args: ["sh", "-c", "mknod /dev/loops c 10 237 && cat /dev/loops"] });
     handle.stdout.resume();
     let text = "";
     handle.stderr.on("data", (chunk) => {
