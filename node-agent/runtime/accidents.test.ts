@@ -1,6 +1,7 @@
 import { closeSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
+import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import { MNT_DETACH, mount, umount } from "#base/linux/mount.ts";
 import { Mount } from "#proto/gen/types.ts";
@@ -89,6 +90,8 @@ describeWithCrun("a real container", import.meta.filename, () => {
     const pid = await launch();
     const probe = runtime.probe("box", ["true"]);
     await probe.run(10_000);
+    // The process that has started the check ends just after its answer.
+    while ((await runtime.pids("box")).length > 2) await sleep(10);
     const shown = (await runtime.pids("box")).filter((other) => !isEnterProcess(other));
     probe.close();
     expect(shown).to.deep.equal([pid]);

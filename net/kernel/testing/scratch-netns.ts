@@ -29,7 +29,9 @@ export const removeScratchNetns = (pid: number): void => {
 export const scratchNetns = (): ScratchNetns => {
   const name = `${prefixOf(process.pid)}${++count}`;
   const path = `${FOLDER}/${name}`;
-  createNetns(path);
+  // The first `ip netns add` after a boot mounts the folder on itself. Namespaces that exist by then can't be deleted any more.
+  if (count === 1) execFileSync("ip", ["netns", "add", name]);
+  else createNetns(path);
   const json = (program: string, args: string[]) =>
     JSON.parse(execFileSync(program, ["-n", name, "-j", "-d", ...args], { encoding: "utf8" }) || "[]");
   return {
