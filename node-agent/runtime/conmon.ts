@@ -86,7 +86,7 @@ export const createWithConmon = async (options: ConmonOptions): Promise<{ pid: n
   await conmon.exit;
   const reason = cleanMessage(message.replace(/^\[conmon:.\]: /gm, "")) || `code ${data}`;
   // A missing file may also be a mount or a library.
-  const info = reason.includes("executable") ? crunErrorInfo(reason) : undefined;
+  const info = /executable|is not a regular file/.test(reason) ? crunErrorInfo(reason) : undefined;
   throw creationError(options, `failed to create container: ${reason}`, info);
 };
 
