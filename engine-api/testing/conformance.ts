@@ -61,6 +61,8 @@ const valuesOf = ({ headers, body, isComplete }: HttpMessage): unknown[] => {
 const exchangeProblems = ({ request, answer }: Exchange): string[] => {
   const { method } = request;
   const url = new URL(request.url, "http://docker");
+  // dockerd serves BuildKit there, but its specification does not say so.
+  if (url.pathname === "/grpc") return [];
   const path = findOperation(method, splitVersion(url.pathname).path)?.route.path;
   if (path === undefined) return [`${method} ${url.pathname} is unknown`];
   const parameters = queryParameters(method, path);

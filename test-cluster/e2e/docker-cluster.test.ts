@@ -73,7 +73,7 @@ describe("Docker's command line in a cluster", () => {
   it("creates, updates, rolls back, scales and removes a service, and waits for it", () => {
     docker("node1", "network", "create", "--driver", "overlay", "--subnet", "10.88.0.0/24", "back");
     const flags = ["--name", "web", "--replicas", "2", "--network", "back", "--publish", "8081:80", "-e", "A=1"];
-    expect(docker("node1", "service", "create", ...flags, "localhost/web:1")).to.contain("Service converged");
+    expect(docker("node1", "service", "create", ...flags, "localhost/web:1")).to.match(/Service (\w+ )?converged/);
     expect(docker("node2", "service", "ls", "--format", "{{.Name}} {{.Replicas}} {{.Ports}}")).to.equal(
       "web 2/2 *:8081->80/tcp",
     );

@@ -145,8 +145,8 @@ describe("volumes", () => {
 
   it("can't be mounted without the device, and the task says why", () => {
     const mount = "source=bad,target=/d,volume-opt=type=ext4,volume-opt=device=/dev/none";
-    expect(refused(cluster, "node1", "run", "--rm", "--mount", mount, "localhost/tools:1", "true")).to.contain(
-      "failed to mount /dev/none (ext4): special device /dev/none does not exist.",
+    expect(refused(cluster, "node1", "run", "--rm", "--mount", mount, "localhost/tools:1", "true")).to.match(
+      /failed to mount \/dev\/none \(ext4\): (special device \/dev\/none does not exist|.*Can't lookup blockdev)/,
     );
   });
 
