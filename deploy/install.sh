@@ -137,6 +137,7 @@ install_package() {
 # $1 is the advertised address, or empty.
 create_cluster() {
   if [ "$(info '{{.state}}')" = inactive ]; then
+    echo "Creating a cluster"
     local_tsctl cluster init ${1:+--advertise-addr "$1"}
   else
     echo "This host is already in a cluster."

@@ -9,17 +9,20 @@ const DELAY_MS = 4_000;
 /** Collecting 15 MiB takes about 20 ms. A process with a larger heap allocates enough to trigger collections itself. */
 const MAX_HEAP_BYTES = 64 << 20;
 
+export const collectGarbage = (): void => {
+  setFlagsFromString("--expose-gc");
+  // All threads share the flag, so another one may just have cleared it.
+  const collect = runInNewContext("globalThis.gc") as NodeJS.GCFunction | undefined;
+  setFlagsFromString("--no-expose-gc");
+  collect?.({ type: "major", flavor: "last-resort" });
+};
+
 /**
  * Runs one garbage collection after a short delay, and returns the memory to the system. Call it when the process or thread is
  * ready.
  */
 export const collectStartGarbage = (clock: Clock): void => {
   clock.after(DELAY_MS, () => {
-    if (getHeapStatistics().used_heap_size > MAX_HEAP_BYTES) return;
-    setFlagsFromString("--expose-gc");
-    // All threads share the flag, so another one may just have cleared it.
-    const collect = runInNewContext("globalThis.gc") as NodeJS.GCFunction | undefined;
-    setFlagsFromString("--no-expose-gc");
-    collect?.({ type: "major", flavor: "last-resort" });
+    if (getHeapStatistics().used_heap_size <= MAX_HEAP_BYTES) collectGarbage();
   });
 };

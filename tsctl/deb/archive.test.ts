@@ -17,7 +17,7 @@ describe("the format of Debian packages", () => {
     needsCompiler: false,
   };
 
-  it("is unpacked by dpkg, with long paths, links and modes", () => {
+  it("is unpacked by dpkg, with long paths, links and modes", async () => {
     const long = `usr/${"folder/".repeat(20)}file`;
     const data = new Map<string, Member>([
       [long, Buffer.from("odd")],
@@ -25,7 +25,7 @@ describe("the format of Debian packages", () => {
       ["usr/bin/link", { linkTo: "script" }],
     ]);
     const file = join(dir, "test.deb");
-    writeFileSync(file, debArchive(new Map([["control", Buffer.from(controlFile(facts))]]), data, 1_800_000_000));
+    writeFileSync(file, await debArchive(new Map([["control", Buffer.from(controlFile(facts))]]), data, 1_800_000_000));
     // dpkg has a reader of its own, which accepts less than the tar that dpkg-deb runs.
     const root = join(dir, "root");
     const flags = [`--root=${root}`, "--log=/dev/null", "--force-architecture,not-root,bad-path"];
@@ -38,9 +38,9 @@ describe("the format of Debian packages", () => {
     ]);
   });
 
-  it("shows damage to dpkg, and to tsctl before it changes a host", () => {
+  it("shows damage to dpkg, and to tsctl before it changes a host", async () => {
     const control = new Map([["control", Buffer.from(controlFile(facts))]]);
-    const data = debArchive(control, new Map([["file", randomBytes(100_000)]]), 1_800_000_000);
+    const data = await debArchive(control, new Map([["file", randomBytes(100_000)]]), 1_800_000_000);
     expect(damageOf(data)).to.equal(undefined);
     expect(damageOf(data.subarray(0, -2))).to.equal("incomplete");
     data[data.length - 50_000] ^= 1;

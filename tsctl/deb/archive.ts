@@ -1,7 +1,8 @@
 // Writes and checks the file format of Debian packages, see deb(5): an ar archive of two compressed tar archives.
 
 import { posix } from "node:path";
-import { constants, zstdCompressSync, zstdDecompressSync } from "node:zlib";
+import { Readable } from "node:stream";
+import { constants, createZstdCompress, zstdDecompressSync } from "node:zlib";
 import { succeeds } from "#base/attempt.ts";
 import { type NewEntry, paddingFor, tarEnd, tarHeader } from "#base/node/tar/write-header.ts";
 
@@ -36,7 +37,7 @@ const foldersAbove = (path: string): readonly string[] => {
   return folder === "." ? [] : [`${folder}/`, ...foldersAbove(folder)];
 };
 
-const tarOf = (tree: Tree, time: number): Buffer => {
+const tarOf = (tree: Tree, time: number): readonly Buffer[] => {
   const paths = new Set(["", ...tree.keys(), ...[...tree.keys()].flatMap(foldersAbove)]);
   const blocks = [...paths].sort().flatMap((path) => {
     const member = tree.get(path);
@@ -51,29 +52,33 @@ const tarOf = (tree: Tree, time: number): Buffer => {
     });
     return [header, member, paddingFor(member.length)];
   });
-  return Buffer.concat([...blocks, tarEnd()]);
+  return [...blocks, tarEnd()];
 };
 
 /** See ar(5). Members begin at even offsets. */
-const arMember = (name: string, data: Buffer, time: number): readonly Buffer[] => {
+const arMember = (name: string, pieces: readonly Buffer[], time: number): readonly Buffer[] => {
+  const size = pieces.reduce((sum, { length }) => sum + length, 0);
   const owners = "0".padEnd(6).repeat(2);
-  const header = `${name.padEnd(16)}${`${time}`.padEnd(12)}${owners}100644  ${`${data.length}`.padEnd(10)}\`\n`;
-  return [Buffer.from(header), data, Buffer.from("\n".repeat(data.length % 2))];
+  const header = `${name.padEnd(16)}${`${time}`.padEnd(12)}${owners}100644  ${`${size}`.padEnd(10)}\`\n`;
+  return [Buffer.from(header), ...pieces, Buffer.from("\n".repeat(size % 2))];
 };
 
 const AR_MAGIC = "!<arch>\n";
 const AR_HEADER_BYTES = 60;
 
 /** The checksum is all that shows damage to dpkg. */
-const compress = (data: Buffer): Buffer => zstdCompressSync(data, { params: { [constants.ZSTD_c_checksumFlag]: 1 } });
+const compress = (blocks: readonly Buffer[]): Promise<Buffer[]> =>
+  Readable.from(blocks)
+    .pipe(createZstdCompress({ chunkSize: 1 << 20, params: { [constants.ZSTD_c_checksumFlag]: 1 } }))
+    .toArray();
 
 /** @param time of all files, in seconds since the epoch */
-export const debArchive = (control: Tree, data: Tree, time: number): Buffer =>
+export const debArchive = async (control: Tree, data: Tree, time: number): Promise<Buffer> =>
   Buffer.concat([
     Buffer.from(AR_MAGIC),
-    ...arMember("debian-binary", Buffer.from("2.0\n"), time),
-    ...arMember("control.tar.zst", compress(tarOf(control, time)), time),
-    ...arMember("data.tar.zst", compress(tarOf(data, time)), time),
+    ...arMember("debian-binary", [Buffer.from("2.0\n")], time),
+    ...arMember("control.tar.zst", await compress(tarOf(control, time)), time),
+    ...arMember("data.tar.zst", await compress(tarOf(data, time)), time),
   ]);
 
 const canDecompress = (data: Buffer): boolean => succeeds(() => zstdDecompressSync(data));

@@ -109,7 +109,7 @@ export const writePackage = async (root: string, architecture: Architecture, fol
   ]);
   const path = join(folder, `tswarm_${version}_${architecture}.deb`);
   mkdirSync(folder, { recursive: true });
-  writeFileSync(`${path}.part`, debArchive(control, data, time));
+  writeFileSync(`${path}.part`, await debArchive(control, data, time));
   renameSync(`${path}.part`, path);
   return path;
 };

@@ -36,6 +36,7 @@ export const hostInit: Verb = (noun, cli) =>
         ...(firewall ? [] : ["--no-firewall"]),
         ...(allowDowngrade ? [] : ["--no-downgrade"]),
       ];
+      if (!given) cli.out.write("Making the Debian package\n");
       const file = given ? resolve(given) : await cli.packageFor(OWN_ARCHITECTURE);
       cli.exit(await cli.runAsRoot(["sh", cli.projectFile("deploy/install.sh"), "--init", ...flags, file]));
     });
