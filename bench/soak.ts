@@ -5,12 +5,13 @@
 // Usage, as root: node bench/soak.ts [MINUTES = 45]
 import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { SharedFileSpec } from "#proto/gen/types.ts";
 import { folderStorage } from "#test-cluster/e2e/backup-storage.ts";
 import { inventory } from "#test-cluster/interruptions/inventory.ts";
 import { ROOT, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
 import { run, sleep } from "#test-cluster/netns/system.ts";
 import { parseCount } from "./measure/arguments.ts";
-import { restartAgent, withCluster } from "./measure/cluster.ts";
+import { type Control, restartAgent, withCluster } from "./measure/cluster.ts";
 import { spread } from "./measure/figures.ts";
 
 type Sample = Record<string, number>;
@@ -44,7 +45,7 @@ const applicationOf = (release: number): object => ({
     db: { ...SERVER, volumes: ["data:/etc"], deploy: { placement: { constraints: ["node.hostname==node2"] } } },
     job: { image: SERVER.image, command: "true", deploy: { mode: "global-job", "x-schedule": "* * * * *" } },
   },
-  volumes: { data: { "x-backup": { schedule: "*/3 * * * *", keep: { last: 2 } } } },
+  volumes: { data: { "x-backup": { schedule: "*/10 * * * *", keep: { last: 2 } } } },
 });
 
 const visitorOf = (minute: number): object => ({
@@ -95,6 +96,7 @@ const sampleOf = (cluster: TestCluster): Sample => {
 
 const judge = (samples: readonly Sample[]): void => {
   const thirds = [...Map.groupBy(samples, (_, i) => Math.floor((3 * i) / samples.length)).values()];
+  console.log("medians of the three thirds:");
   for (const figure of Object.keys(samples[0]!)) {
     const medians = thirds.map((third) => spread(third.map((sample) => sample[figure]!)).median);
     const grows = medians[2]! > medians[1]! * TOLERANCE;
@@ -103,7 +105,22 @@ const judge = (samples: readonly Sample[]): void => {
   }
 };
 
-const soak = async (cluster: TestCluster): Promise<void> => {
+/** Managers keep their last 10,000 to 20,000 commands and events. Otherwise these histories would grow for hours, like a leak. */
+const fillHistories = (control: Control): Promise<unknown> =>
+  Promise.all(
+    Array.from({ length: 50 }, async (_, client) => {
+      const name = `filler${client}`;
+      for (let i = 0; i < 250; i++) {
+        await control.createFile({
+          spec: SharedFileSpec.fromPartial({ annotations: { name }, data: Buffer.alloc(1024) }),
+        });
+        await control.removeFile({ secret: false, ref: name });
+      }
+    }),
+  );
+
+const soak = async (cluster: TestCluster, control: Control): Promise<void> => {
+  await fillHistories(control);
   const at = (line: string): string => tsctl(cluster.node("node1"), ...line.split(" "));
   const deploy = (name: string, stack: object): void => {
     const file = join(cluster.layout.dir, "stack.json");
@@ -125,6 +142,7 @@ const soak = async (cluster: TestCluster): Promise<void> => {
     deploy(`visitor${minute}`, visitorOf(minute));
     at(`stack rm visitor${minute}`);
     deploy("app", applicationOf(minute));
+    if (minute % 3 === 0) at("backup now");
     samples.push(sampleOf(cluster));
     console.log(`minute ${minute}: ${JSON.stringify(samples.at(-1))}`);
     await end;
