@@ -133,13 +133,14 @@ export const planRespread = (tx: ReadTx, returned: readonly Node[], now: number)
   const targets = returned.filter(isOpen).map(({ id }) => nodes.get(id)!);
   const planned = new Map<Task, Node>();
   const moveOne = (group: Group, to: Candidate): boolean => {
-    const sources = [...group.movable].flatMap(([id, tasks]) => (tasks.length > 0 && nodes.get(id)) || []);
+    const hasMissedNode = (task: Task): boolean => createdAt(task) <= to.node.status!.since;
+    const sources = [...group.movable].flatMap(([id, tasks]) => (tasks.some(hasMissedNode) && nodes.get(id)) || []);
     const change = ({ node }: Candidate): number => spreadChange(group, node, to.node);
     const [from] = sources.filter((each) => each !== to).sort((a, b) => change(a) - change(b) || b.tasks - a.tasks);
     if (from === undefined || !accepts(group, to)) return false;
     const relieves = isStartFirst(group.service) && from.tasks - to.tasks >= IMBALANCE;
     if (change(from) >= (relieves ? 1 : 0)) return false;
-    planned.set(apply({ group, to }, from), to.node);
+    planned.set(apply({ group, to }, from, hasMissedNode), to.node);
     return true;
   };
   for (const id of serviceIds) {
@@ -249,8 +250,9 @@ const nextMove = (present: ReadonlySet<Group>, from: Candidate, targets: readonl
 };
 
 /** Counts a move in the measures of both nodes. @return the task that moves */
-const apply = ({ group, to }: Planned, from: Candidate): Task => {
-  const task = group.movable.get(from.node.id)!.pop()!;
+const apply = ({ group, to }: Planned, from: Candidate, mayMove: (task: Task) => boolean = () => true): Task => {
+  const tasks = group.movable.get(from.node.id)!;
+  const task = tasks.splice(tasks.findLastIndex(mayMove), 1)[0]!;
   countMove(group, from.node, to.node);
   add(group.taken, to.node.id, 1);
   append(group.movable, to.node.id, task);

@@ -495,6 +495,21 @@ describe("tasks of nodes that do not report", () => {
         expect([...cluster.state.all("node")].filter(({ status }) => status!.absentSince)).to.deep.equal([]);
       });
 
+    it("don't move if they were created after the return", () => {
+      const setAvailability = (availability: NodeAvailability) =>
+        cluster.commit((tx) => tx.put("node", { ...tx.get("node", "n2")!, spec: { availability } }));
+      start(2, 2);
+      fail(["n2"], ANSWERS);
+      bringBack("n2");
+      cluster.settle(1_000);
+      setAvailability(NodeAvailability.PAUSE);
+      deploy(6);
+      cluster.settle(1_000);
+      setAvailability(NodeAvailability.ACTIVE);
+      passTime(SETTLE_MS);
+      expect(counts()).to.deep.equal([5, 1, 0, 0]);
+    });
+
     it("don't move if they were crowded before", () => {
       start(1, 4);
       cluster.commit((tx) => tx.put("node", { ...tx.get("node", "n1")!, id: "n2", meta: undefined }));
