@@ -57,6 +57,10 @@ const claimsOf = (table: TableName, object: Tables[TableName] | undefined): Clai
   return table === "network" ? ofNetwork(object as Network) : [];
 };
 
+/** A container that never had a node has not used its addresses, so its successor may get any node. */
+const mayInherit = (slot: string, former: string): boolean =>
+  slot === former || (former.startsWith("/") && slot.endsWith(former));
+
 const isAddress = (key: string): boolean => !key.startsWith("port ") && !key.startsWith("vni ");
 
 export class ClaimChecks {
@@ -85,7 +89,7 @@ export class ClaimChecks {
         this.#violate("one owner of each address, port and VNI", `${key}: ${other.owner} and ${held.owner}`);
       this.#owners.set(key, held);
       const quarantine = this.#quarantined.get(key);
-      if (quarantine !== undefined && quarantine.slot !== held.slot)
+      if (quarantine !== undefined && !mayInherit(held.slot, quarantine.slot))
         this.#violate(
           "a released address is quarantined",
           `${key}: reused by ${held.owner} after ${time - quarantine.at} ms`,
