@@ -128,6 +128,16 @@ export const describeHosts = (title: string, { profiles, ...options }: Options):
         const held = cellsOf(rows).filter(
           ({ from, probe }) => probe.protocol === "tcp" && ["neighbour", "overlay-client"].includes(from.name),
         );
+        // After a flush, an answer leaves untranslated, and the client sends a reset to the container's own address.
+        // Usual clients have no route there, but the neighbour has.
+        for (const { neighbour, ipv4, ipv6 } of sites) {
+          const rules = `ip daddr ${ipv4} accept; ip6 daddr ${ipv6} accept; tcp flags == rst drop`;
+          await runAt(
+            neighbour,
+            "nft",
+            `table inet stray { chain out { type filter hook output priority 0; ${rules}; }; }`,
+          );
+        }
         const broken = await holdConnections(held, async () => {
           await Promise.all(
             sites.map(async (site) => {
