@@ -1,6 +1,7 @@
 // Groups changes that must stay in one command when a pass is split into several. An address must be released and
 // quarantined, or handed over to its next holder, in the same command. Otherwise a new leader could take over in
-// between and never finish the other half.
+// between and never finish the other half. The tasks of a slot change together too: if only the command that ends a task had a
+// conflict, its successor would run beside it.
 import { claimsOf } from "#control-plane/state/keys.ts";
 import { isTableName } from "#control-plane/state/tables.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
@@ -25,10 +26,10 @@ const addressesOf = ({ table, id, object }: Change): [string, string][] => {
 };
 
 /**
- * Groups the changes of one transaction over `state`. Changes that affect the same address are in the same bundle. The
+ * Groups the changes of one transaction over `state`. Changes that affect the same address or slot are in the same bundle. The
  * order of changes within a bundle is kept, and bundles are ordered by their first change.
  */
-export const bundlesOf = (changes: readonly Change[], state: Pick<ReadTx, "addressHolder">): Change[][] => {
+export const bundlesOf = (changes: readonly Change[], state: Pick<ReadTx, "addressHolder" | "get">): Change[][] => {
   // A union-find structure over object names.
   const parents = new Map<string, string>();
   const rootOf = (name: string): string => {
@@ -47,5 +48,10 @@ export const bundlesOf = (changes: readonly Change[], state: Pick<ReadTx, "addre
       join(own, `lease/${networkId}/${address}`);
       if (holder !== undefined) join(own, objectOf(holder, networkId));
     }
+  for (const { table, id, object } of changes) {
+    if (table !== "task") continue;
+    const task = object?.object?.$case === "task" ? object.object.value : state.get("task", id);
+    if (task?.serviceId) join(`task/${id}`, `slot/${task.serviceId}/${task.slot}`);
+  }
   return [...Map.groupBy(changes, ({ table, id }) => rootOf(`${table}/${id}`)).values()];
 };
