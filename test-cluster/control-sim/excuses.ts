@@ -52,7 +52,9 @@ export class Excuses {
   }
 
   isAsked({ id, serviceId, name }: Task): boolean {
-    return this.#asked.has(id) || (serviceId === "" && this.touchedContainers.has(name));
+    // As in Docker, a name that no container has may be the beginning of an id.
+    const isNamed = (ref: string): boolean => (serviceId === "" && ref === name) || id.startsWith(ref);
+    return this.#asked.has(id) || this.touchedContainers.values().some(isNamed);
   }
 
   /** The task's node was removed, or its host really was unreachable. */
