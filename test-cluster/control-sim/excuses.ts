@@ -104,7 +104,9 @@ export class Excuses {
     if (previous === undefined) this.#checkSurplus(task.serviceId);
     if (task.nodeId === "") return;
     if (!previous?.nodeId) {
-      const absent = [...this.#state.all("node")].filter(isAbsent).map(({ id }) => id);
+      // A node may return between the pass and its commit.
+      const wasAbsent = (node: Node): boolean => isAbsent(node) || node.status!.since >= task.meta!.updatedAt;
+      const absent = [...this.#state.all("node")].filter(wasAbsent).map(({ id }) => id);
       this.#absentAtPlacement.set(task.id, absent);
     }
     if (task.moveTo !== previous?.moveTo && this.#mayMove(task)) this.#asked.add(task.id);
