@@ -12,6 +12,10 @@
 #include <bpf/bpf_endian.h>
 #include <bpf/bpf_helpers.h>
 
+// The libbpf of Debian 13 replaces this by a macro that is no constant expression.
+#undef offsetof
+#define offsetof __builtin_offsetof
+
 typedef __u8 u8;
 typedef __u16 u16;
 typedef __u32 u32;
