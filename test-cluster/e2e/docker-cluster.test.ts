@@ -88,7 +88,7 @@ describe("Docker's command line in a cluster", () => {
     docker("node1", "service", "rm", "web");
     expect(refused("node1", "service", "inspect", "web")).to.contain("no such service: web");
     docker("node1", "network", "rm", "back");
-    expect(refused("node1", "network", "inspect", "back")).to.contain("No such network: back");
+    expect(refused("node1", "network", "inspect", "back")).to.match(/No such network: back|network back not found/);
   });
 
   it("waits for a job until it is complete, also on the network of the host", () => {
