@@ -1,5 +1,5 @@
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
@@ -23,6 +23,13 @@ describe("a program", () => {
 
   it("is found and started from PATH, or else from the usual folders", () =>
     expect(withPath(dir)).to.deep.equal([join(dir, "true"), 7, 7]));
+
+  it("is neither a folder nor a file that is not executable", () => {
+    mkdirSync(join(dir, "a/true"), { recursive: true });
+    mkdirSync(join(dir, "b"));
+    writeFileSync(join(dir, "b/true"), "");
+    expect(withPath(`${dir}/a:${dir}/b:${dir}/true`)).to.deep.equal(["/usr/bin/true", 0, 0]);
+  });
 
   it("does not come from a relative folder", () => expect(withPath(".:")).to.deep.equal(["/usr/bin/true", 0, 0]));
 });

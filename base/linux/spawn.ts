@@ -3,7 +3,8 @@
 // session without a controlling terminal, and has default signal handling: Node ignores SIGPIPE, and the child
 // would inherit that.
 
-import { existsSync } from "node:fs";
+import { existsSync, statSync } from "node:fs";
+import { constants } from "node:os";
 import { isAbsolute } from "node:path";
 import { fieldError } from "#base/errors.ts";
 import { closeFd } from "./descriptors.ts";
@@ -12,9 +13,7 @@ import { cFunction } from "./glibc.ts";
 import { watchProcess } from "./pidfd.ts";
 
 const cWaitid = cFunction("int waitid(int type, uint id, void *info, int options)");
-const cSpawn = cFunction(
-  "int posix_spawnp(void *pid, str file, void *actions, void *attributes, str *argv, str *envp)",
-);
+const cSpawn = cFunction("int posix_spawn(void *pid, str path, void *actions, void *attributes, str *argv, str *envp)");
 const actionsInit = cFunction("int posix_spawn_file_actions_init(void *actions)");
 const actionsDestroy = cFunction("int posix_spawn_file_actions_destroy(void *actions)");
 const addDup2 = cFunction("int posix_spawn_file_actions_adddup2(void *actions, int fd, int target)");
@@ -58,6 +57,8 @@ export const spawn = (
     throw new RangeError("a file descriptor would be overwritten");
   if ([...argv, ...env].some((text) => text.includes("\0")))
     throw fieldError("invalid", file, "an argument or a variable contains a zero byte", "Remove it");
+  const path = file.includes("/") ? file : findProgram(file);
+  if (path === undefined) throw new SyscallError(`start ${file}`, constants.errno.ENOENT);
   const actions = Buffer.alloc(STRUCT_BYTES);
   const attributes = Buffer.alloc(STRUCT_BYTES);
   const signals = Buffer.alloc(128);
@@ -73,7 +74,6 @@ export const spawn = (
     sigfillset(signals);
     setSigDefault(attributes, signals);
     setFlags(attributes, SETSIGDEF | SETSIGMASK | SETSID);
-    const path = file.includes("/") ? file : (findProgram(file) ?? file);
     const error = cSpawn(pid, path, actions, attributes, [...argv, null], [...env, null]);
     if (error !== 0) throw new SyscallError(`start ${file}`, error);
   } finally {
@@ -124,9 +124,19 @@ const PATH = [...new Set([...(process.env.PATH ?? "").split(":").filter(isAbsolu
 /** The environment of programs that need no other one. */
 export const PROGRAM_ENV: readonly string[] = [`PATH=${PATH.join(":")}`];
 
-/** Searches PATH, and then the usual folders. Undefined if the program is not installed. */
-export const findProgram = (program: string): string | undefined =>
-  PATH.map((folder) => `${folder}/${program}`).find((path) => existsSync(path));
+const isExecutable = (path: string): boolean => {
+  const stats = statSync(path, { throwIfNoEntry: false });
+  return stats?.isFile() === true && (stats.mode & 0o111) !== 0;
+};
+
+/**
+ * Searches PATH, and then the usual folders. Undefined if the program is not installed. A file that is not executable is
+ * the last choice, so that its start fails with the true reason.
+ */
+export const findProgram = (program: string): string | undefined => {
+  const paths = PATH.map((folder) => `${folder}/${program}`).filter((path) => existsSync(path));
+  return paths.find(isExecutable) ?? paths[0];
+};
 
 /** For a program that another one starts, whose error would not be ENOENT. */
 export const isInstalled = (program: string): boolean => findProgram(program) !== undefined;
