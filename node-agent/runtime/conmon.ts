@@ -10,7 +10,7 @@ import { pipe } from "#base/linux/descriptors.ts";
 import { cleanMessage, readLine, withinLimit } from "#base/linux/program.ts";
 import { type Child, PROGRAM_ENV, spawnAndClose } from "#base/linux/spawn.ts";
 import { unlessMissing } from "#base/node/files.ts";
-import { crunErrorInfo } from "#proto/model/crun-error.ts";
+import { crunCreateErrorInfo } from "#proto/model/crun-error.ts";
 import type { TerminalSize } from "./runtime.ts";
 
 export type ConmonOptions = {
@@ -85,9 +85,7 @@ export const createWithConmon = async (options: ConmonOptions): Promise<{ pid: n
   if (data > 0) return { pid: data, conmon };
   await conmon.exit;
   const reason = cleanMessage(message.replace(/^\[conmon:.\]: /gm, "")) || `code ${data}`;
-  // A missing file may also be a mount or a library.
-  const info = /executable|is not a regular file/.test(reason) ? crunErrorInfo(reason) : undefined;
-  throw creationError(options, `failed to create container: ${reason}`, info);
+  throw creationError(options, `failed to create container: ${reason}`, crunCreateErrorInfo(reason));
 };
 
 /** The exit code that conmon wrote to `path`, and the time in whole ms. Undefined when conmon wrote none. */

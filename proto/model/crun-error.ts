@@ -11,6 +11,10 @@ export const crunErrorInfo = (message: string): ErrorInfo | undefined => {
   return undefined;
 };
 
+/** For `crun create`, where a missing file may also be a mount or a library. */
+export const crunCreateErrorInfo = (message: string): ErrorInfo | undefined =>
+  /executable|is not a regular file/.test(message) ? crunErrorInfo(message) : undefined;
+
 /** The exit code that a shell reports for a program that does not exist or can't be executed. */
 export const startFailureCode = (info: ErrorInfo | undefined): number | undefined => {
   if (taskErrorArgs(info, "program_not_found")) return 127;
