@@ -245,7 +245,7 @@ const INSTALLATION = [
   ),
   area(
     "base/host-packages.ts package*.json bin/{tsctl,*.cjs} scripts/{build,bundle-node,helpers,lazy-imports,version}.ts scripts/prepare.mjs",
-    "install/{npm,install}",
+    "install/{npm,install} install/tutorial",
   ),
   area("deploy/{stacks,monitoring,examples}/**", "e2e/example-stacks.long"),
 ];
