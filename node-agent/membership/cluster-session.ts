@@ -58,7 +58,8 @@ export const createClusterSession = (options: ClusterSessionOptions): ClusterSes
         description: withHost(options, addresses),
         managers: () => sessionManagers(store.state(), leader),
         // Read the identity again, because the CA certificates may have changed.
-        dial: (address) => dialManager(address, clientCredentials(store.state().identity ?? identity)),
+        dial: (address, onConnected) =>
+          dialManager(address, clientCredentials(store.state().identity ?? identity), onConnected),
         formerSessionId: () => sessionId,
         onAccepted(accepted) {
           sessionId = accepted.sessionId;

@@ -5,7 +5,7 @@ import type { ChannelCredentials, Client } from "@grpc/grpc-js";
 import { openChannel } from "#proto/rpc/client.ts";
 
 /** Closing the channel resets its connection if the handshake has not ended. */
-export const dialManager = (address: string, credentials: ChannelCredentials): Client => {
+export const dialManager = (address: string, credentials: ChannelCredentials, onConnected?: () => void): Client => {
   const handshaking = new Set<Socket>();
   let isClosed = false;
   const watched: ChannelCredentials = Object.create(credentials);
@@ -14,6 +14,7 @@ export const dialManager = (address: string, credentials: ChannelCredentials): C
     const connect = connector.connect.bind(connector);
     connector.connect = (socket) => {
       if (isClosed) return Promise.reject(new Error("the channel was closed"));
+      onConnected?.();
       handshaking.add(socket);
       return connect(socket).finally(() => handshaking.delete(socket));
     };

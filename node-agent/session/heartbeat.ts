@@ -12,6 +12,8 @@ const ACCEPT_TIMEOUT_MS = 5_000;
 const ACCEPT_PERIODS = 0.5;
 /** A leader that another manager has just named is alive. If it is slow, it is busy with other agents. */
 const NAMED_ACCEPT_PERIODS = 1;
+/** The limit for a manager that has missed the usual one. Otherwise a slow host would give up each attempt, and never get a session. */
+const SLOW_ACCEPT_TIMEOUT_MS = 30_000;
 /**
  * After this many periods without a message from the manager, the session ends. The manager's host may be unreachable
  * without a TCP reset. One period would be too short, because the answer to a heartbeat can take almost that long. With
@@ -33,6 +35,8 @@ const SLOTS_PER_PERIOD = 10;
 export type Heartbeat = {
   /** Must be called for each message from the manager. */
   received(): void;
+  /** Gives the manager more time to accept the session. */
+  waitLonger(): void;
   /** Must be called when the manager accepts the session. Then a heartbeat is sent in every period. */
   start(periodMs: number): void;
   /** Must be called with the period that the manager answers to each heartbeat. Format 1 answers 0: no change. */
@@ -95,6 +99,10 @@ export const createHeartbeat = ({
   return {
     received() {
       receivedAt = clock.monotonic();
+    },
+    waitLonger() {
+      cancelSilence();
+      cancelSilence = clock.after(Math.max(SLOW_ACCEPT_TIMEOUT_MS, formerPeriodMs), reportSilence);
     },
     start(ms) {
       cancelSilence();

@@ -55,7 +55,9 @@ const watchManager = (
     logger.warn("manager does not respond", { manager: address });
     stopping.abort();
   };
+  let isConnected = false;
   const onSilence = (silentMs: number): void => {
+    if (isConnected) choice.late(address);
     choice.silent(address, silentMs);
     giveUp();
   };
@@ -72,6 +74,11 @@ const watchManager = (
   };
   return {
     period: heartbeat.period,
+    /** Only a host that answers gets more time. TCP would notice the return of another one later than a new attempt. */
+    connected(): void {
+      isConnected = true;
+      if (choice.needsMoreTime(address)) heartbeat.waitLonger();
+    },
     received({ message }: ManagerMessage): void {
       heartbeat.received();
       witness?.leaderHeard();
@@ -141,7 +148,7 @@ export const createLeaderLink = (options: SessionOptions, choice: ManagerChoice)
     unsent = undefined;
     // This can take seconds on a busy host, which must not count as the manager's silence.
     const description = await options.description();
-    const channel = options.dial(address);
+    const channel = options.dial(address, () => watch.connected());
     const outbox = createOutbox<AgentMessage>();
     const watch = watchManager(options, outbox, formerPeriodMs, { choice, address, stopping });
     try {

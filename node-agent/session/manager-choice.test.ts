@@ -21,6 +21,23 @@ describe("choice of a manager", () => {
     expect(choice.next()).to.equal("leader");
   });
 
+  it("gives a late manager more time only if no other one can help", () => {
+    const { choice } = setup();
+    const favoured = () => ["leader", "follower"].filter(choice.needsMoreTime);
+    choice.ended("follower", namesLeader);
+    expect(favoured()).to.deep.equal([]);
+    choice.late("leader");
+    choice.ended("leader");
+    expect(favoured()).to.deep.equal([]);
+    choice.late("follower");
+    choice.ended("follower");
+    expect(favoured()).to.deep.equal(["leader", "follower"]);
+    choice.ended("follower", namesLeader);
+    expect(favoured()).to.deep.equal(["leader"]);
+    choice.accepted("leader");
+    expect(favoured()).to.deep.equal([]);
+  });
+
   it("waits for an election if the leader has only just fallen silent", async () => {
     const { clock, choice } = setup();
     choice.silent("leader", 2_000);

@@ -13,6 +13,10 @@ export type ManagerChoice = {
   next(): string | undefined;
   /** Whether the last manager that answered has named this one as the leader. */
   isPreferred(address: string): boolean;
+  /** The manager's host has accepted the connection, but the manager has not responded in time. */
+  late(address: string): void;
+  /** Whether the manager was too late last time, and no other one can help: they name it as the leader, or were too late as well. */
+  needsMoreTime(address: string): boolean;
   /** The manager has accepted the session, so it is the leader. It is the first choice for the next session. */
   accepted(address: string): void;
   /** The manager has not responded for `silentMs`. It is avoided for a while, unless another one names it as the leader. */
@@ -30,6 +34,8 @@ export const createManagerChoice = (clock: Clock, random: Random, managers: () =
   let preferred = "";
   /** The last manager that did not respond. Until `distrustedUntil`, ignore other managers that name it as the leader. */
   let silent = { address: "", until: 0, distrustedUntil: 0, isStillSilent: (): boolean => true };
+  /** The managers that were late, and have not answered since. */
+  const late = new Set<string>();
   let turn = 0;
   const isSilent = (address: string, until = silent.until): boolean =>
     address === silent.address && clock.monotonic() < until && silent.isStillSilent();
@@ -42,7 +48,11 @@ export const createManagerChoice = (clock: Clock, random: Random, managers: () =
       return candidates[turn++ % Math.max(1, candidates.length)];
     },
     isPreferred: (address) => address === preferred,
+    late: (address) => void late.add(address),
+    needsMoreTime: (address) =>
+      late.has(address) && (address === preferred || managers().every((manager) => late.has(manager))),
     accepted(address) {
+      late.clear();
       preferred = address;
       // When this leader is lost, the agents don't all ask the same manager.
       turn = Math.floor(random.float() * managers().length);
@@ -57,6 +67,7 @@ export const createManagerChoice = (clock: Clock, random: Random, managers: () =
       silent = { address, until, distrustedUntil: until, isStillSilent };
     },
     ended(address, error) {
+      if (error?.code === "not_leader") late.delete(address);
       const leader = error?.leaderAddr ?? "";
       preferred = isSilent(leader, silent.distrustedUntil) ? "" : leader;
       return preferred !== "" && preferred !== address;

@@ -22,7 +22,8 @@ export type SessionOptions = {
   readonly formerSessionId?: () => string | undefined;
   /** Returns the managers that are known now, as "host:port". */
   readonly managers: () => readonly string[];
-  readonly dial: (address: string) => Client;
+  /** Calls `onConnected` when the TCP connection is established. */
+  readonly dial: (address: string, onConnected: () => void) => Client;
   readonly description: () => Promise<NodeDescription>;
   /** Returns the statuses of all tasks, with which a new session begins. */
   readonly statuses: () => TaskStatusUpdate[];

@@ -7,6 +7,7 @@ import { seededRandom } from "#base/random.ts";
 import { createSkippingClock } from "#base/testing/skipping-clock.ts";
 import { startTestManager, type TestManager } from "#control-plane/manager/testing/manager.ts";
 import { registerNode, removeNode, resolveNode, updateNode } from "#control-plane/operations/index.ts";
+import { dialManager } from "#node-agent/session/dial-manager.ts";
 import type { SessionOptions } from "#node-agent/session/options.ts";
 import { type Session, startSession } from "#node-agent/session/session.ts";
 import { applyAssignments, emptyView, type View } from "#node-agent/session/view.ts";
@@ -410,6 +411,21 @@ describe("session with a manager", () => {
     };
     const { seen } = await open({ clock, description });
     await until("accepted", () => seen.accepted === 1);
+  });
+
+  it("gets a session although each attempt takes 20 s", async () => {
+    const clock = createSkippingClock();
+    const credentials = clientCredentials(await manager.identity("w1", "worker"));
+    let attempts = 0;
+    const dial = (address, onConnected) =>
+      dialManager(address, credentials, () => {
+        attempts++;
+        onConnected();
+        setImmediate(() => clock.skip(20_000));
+      });
+    const { seen } = await open({ clock, dial });
+    await until("accepted", () => seen.accepted === 1 || attempts > 2);
+    expect([seen.accepted, attempts]).to.deep.equal([1, 2]);
   });
 
   it("tries the next manager if one does not answer", async () => {

@@ -87,7 +87,7 @@ const startAgent = async (index: number): Promise<Session> => {
     logger: silentLogger,
     addr,
     managers: () => known,
-    dial: (address) => dialManager(address, credentials),
+    dial: (address, onConnected) => dialManager(address, credentials, onConnected),
     description: async () => describe(hostname),
     statuses: () => [...statuses.values()],
     onAccepted: () => void viewedAt.delete(session),
