@@ -12,8 +12,6 @@ const ACCEPT_TIMEOUT_MS = 5_000;
 const ACCEPT_PERIODS = 0.5;
 /** A leader that another manager has just named is alive. If it is slow, it is busy with other agents. */
 const NAMED_ACCEPT_PERIODS = 1;
-/** The limit for a manager that has missed the usual one. Otherwise a slow host would give up each attempt, and never get a session. */
-const SLOW_ACCEPT_TIMEOUT_MS = 30_000;
 /**
  * After this many periods without a message from the manager, the session ends. The manager's host may be unreachable
  * without a TCP reset. One period would be too short, because the answer to a heartbeat can take almost that long. With
@@ -35,8 +33,8 @@ const SLOTS_PER_PERIOD = 10;
 export type Heartbeat = {
   /** Must be called for each message from the manager. */
   received(): void;
-  /** Gives the manager more time to accept the session. */
-  waitLonger(): void;
+  /** Gives the manager more time to accept the session, unless it already has that much. */
+  waitAtLeast(ms: number): void;
   /** Must be called when the manager accepts the session. Then a heartbeat is sent in every period. */
   start(periodMs: number): void;
   /** Must be called with the period that the manager answers to each heartbeat. Format 1 answers 0: no change. */
@@ -69,7 +67,8 @@ export const createHeartbeat = ({
   let receivedAt = clock.monotonic();
   const reportSilence = (): void => onSilence(clock.monotonic() - receivedAt);
   const acceptPeriods = isNamed ? NAMED_ACCEPT_PERIODS : ACCEPT_PERIODS;
-  let cancelSilence = clock.after(Math.max(ACCEPT_TIMEOUT_MS, acceptPeriods * formerPeriodMs), reportSilence);
+  const acceptMs = Math.max(ACCEPT_TIMEOUT_MS, acceptPeriods * formerPeriodMs);
+  let cancelSilence = clock.after(acceptMs, reportSilence);
   let cancelBeat = (): void => {};
   let periodMs = 0;
   /** Sends the next heartbeat in the slot that is nearest to this time. */
@@ -100,9 +99,10 @@ export const createHeartbeat = ({
     received() {
       receivedAt = clock.monotonic();
     },
-    waitLonger() {
+    waitAtLeast(ms) {
+      if (ms <= acceptMs) return;
       cancelSilence();
-      cancelSilence = clock.after(Math.max(SLOW_ACCEPT_TIMEOUT_MS, formerPeriodMs), reportSilence);
+      cancelSilence = clock.after(ms, reportSilence);
     },
     start(ms) {
       cancelSilence();

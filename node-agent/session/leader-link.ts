@@ -77,7 +77,7 @@ const watchManager = (
     /** Only a host that answers gets more time. TCP would notice the return of another one later than a new attempt. */
     connected(): void {
       isConnected = true;
-      if (choice.needsMoreTime(address)) heartbeat.waitLonger();
+      heartbeat.waitAtLeast(choice.patienceMs(address));
     },
     received({ message }: ManagerMessage): void {
       heartbeat.received();

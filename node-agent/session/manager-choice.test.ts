@@ -23,7 +23,7 @@ describe("choice of a manager", () => {
 
   it("gives a late manager more time only if no other one can help", () => {
     const { choice } = setup();
-    const favoured = () => ["leader", "follower"].filter(choice.needsMoreTime);
+    const favoured = () => ["leader", "follower"].filter((address) => choice.patienceMs(address) > 0);
     choice.ended("follower", namesLeader);
     expect(favoured()).to.deep.equal([]);
     choice.late("leader");
@@ -36,6 +36,24 @@ describe("choice of a manager", () => {
     expect(favoured()).to.deep.equal(["leader"]);
     choice.accepted("leader");
     expect(favoured()).to.deep.equal([]);
+  });
+
+  it("asks every manager, although each is silent", () => {
+    for (const managers of ["ab", "abc", "abcde", "abcdefg"].map((names) => [...names])) {
+      const choice = createManagerChoice(createManualClock(), seededRandom(1), () => managers);
+      const asked = managers.map(() => {
+        const address = choice.next();
+        choice.silent(address, 5_000);
+        return address;
+      });
+      expect(asked).to.have.members(managers);
+    }
+  });
+
+  it("has patience although one manager is dead, but less than a new leader", () => {
+    const choice = createManagerChoice(createManualClock(), seededRandom(1), () => ["a", "b", "dead"]);
+    for (const address of ["a", "b"]) choice.late(address);
+    expect(choice.patienceMs("a")).to.equal(10_000);
   });
 
   it("waits for an election if the leader has only just fallen silent", async () => {

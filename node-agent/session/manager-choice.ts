@@ -7,6 +7,9 @@ import type { Random } from "#base/random.ts";
 const AVOID_MS = 5_000;
 /** Managers that still name a leader after it has been silent for this long can hear it. Otherwise they had replaced it. */
 const ELECTION_MS = 3_000;
+/** Less than the 15 s that a new leader gives to nodes, because the awaited manager may be frozen. */
+const PATIENCE_MS = 10_000;
+const ONLY_MANAGER_PATIENCE_MS = 30_000;
 
 export type ManagerChoice = {
   /** Undefined when no manager is known. */
@@ -15,8 +18,11 @@ export type ManagerChoice = {
   isPreferred(address: string): boolean;
   /** The manager's host has accepted the connection, but the manager has not responded in time. */
   late(address: string): void;
-  /** Whether the manager was too late last time, and no other one can help: they name it as the leader, or were too late as well. */
-  needsMoreTime(address: string): boolean;
+  /**
+   * The time to accept a session for a manager that was late, if the others name it as the leader or most were late as well. Otherwise 0.
+   * Without it, a slow host would give up each attempt.
+   */
+  patienceMs(address: string): number;
   /** The manager has accepted the session, so it is the leader. It is the first choice for the next session. */
   accepted(address: string): void;
   /** The manager has not responded for `silentMs`. It is avoided for a while, unless another one names it as the leader. */
@@ -43,14 +49,16 @@ export const createManagerChoice = (clock: Clock, random: Random, managers: () =
     next() {
       if (preferred !== "") return preferred;
       const known = managers();
-      const others = known.filter((address) => !isSilent(address));
-      const candidates = others.length > 0 ? others : known;
-      return candidates[turn++ % Math.max(1, candidates.length)];
+      if (isSilent(known[turn % known.length] ?? "")) turn++;
+      return known[turn++ % known.length];
     },
     isPreferred: (address) => address === preferred,
     late: (address) => void late.add(address),
-    needsMoreTime: (address) =>
-      late.has(address) && (address === preferred || managers().every((manager) => late.has(manager))),
+    patienceMs(address) {
+      const count = managers().length;
+      if (!late.has(address) || (address !== preferred && late.size <= count / 2)) return 0;
+      return count === 1 ? ONLY_MANAGER_PATIENCE_MS : PATIENCE_MS;
+    },
     accepted(address) {
       late.clear();
       preferred = address;

@@ -413,7 +413,7 @@ describe("session with a manager", () => {
     await until("accepted", () => seen.accepted === 1);
   });
 
-  it("gets a session although each attempt takes 20 s", async () => {
+  it("gets a session with the only manager, although each attempt takes the agent 20 s", async () => {
     const clock = createSkippingClock();
     const credentials = clientCredentials(await manager.identity("w1", "worker"));
     let attempts = 0;
