@@ -133,7 +133,8 @@ export const planRespread = (tx: ReadTx, returned: readonly Node[], now: number)
   const targets = returned.filter(isOpen).map(({ id }) => nodes.get(id)!);
   const planned = new Map<Task, Node>();
   const moveOne = (group: Group, to: Candidate): boolean => {
-    const hasMissedNode = (task: Task): boolean => createdAt(task) <= to.node.status!.since;
+    const { absentSince, since: returnedAt } = to.node.status!;
+    const hasMissedNode = (task: Task): boolean => createdAt(task) >= absentSince! && createdAt(task) <= returnedAt;
     const sources = [...group.movable].flatMap(([id, tasks]) => (tasks.some(hasMissedNode) && nodes.get(id)) || []);
     const change = ({ node }: Candidate): number => spreadChange(group, node, to.node);
     const [from] = sources.filter((each) => each !== to).sort((a, b) => change(a) - change(b) || b.tasks - a.tasks);

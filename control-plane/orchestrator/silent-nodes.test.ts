@@ -329,6 +329,24 @@ describe("tasks of nodes that do not report", () => {
       expect(unended()).to.deep.equal(replaced);
     });
 
+    for (const [what, state, pid] of [
+      ["starts", TaskState.TASK_STARTING, 0],
+      ["has just started", TaskState.TASK_RUNNING, 1],
+    ])
+      it(`leave their slot to a replacement that ${what}, if they have exited during a silence`, () => {
+        const node = start(2, 1, {}, { silentNodeMs: 0 });
+        fail([node], ANSWERS);
+        cluster.control();
+        const [old, next] = [running()[0], cluster.tasks().find((task) => !isRunning(task))];
+        cluster.commit((tx) => {
+          tx.put("task", { ...old, status: { ...old.status, pid: 0 } });
+          tx.put("task", { ...next, status: { ...next.status, state, pid } });
+        });
+        bringBack(node);
+        cluster.control();
+        expect(ids(cluster.tasks().filter(isLive))).to.deep.equal([next.id]);
+      });
+
     it("displace a replacement whose container has exited", () => {
       const node = start(3, 1);
       fail([node]);
@@ -508,6 +526,21 @@ describe("tasks of nodes that do not report", () => {
       setAvailability(NodeAvailability.ACTIVE);
       passTime(SETTLE_MS);
       expect(counts()).to.deep.equal([5, 1, 0, 0]);
+    });
+
+    it("don't move to a node that left after they were created, although another one was absent then", () => {
+      const setAvailability = (id, availability) =>
+        cluster.commit((tx) => tx.put("node", { ...tx.get("node", id), spec: { availability } }));
+      start(3, 3);
+      fail(["n3"], ANSWERS);
+      for (const id of ["n2", "n3"]) setAvailability(id, NodeAvailability.PAUSE);
+      deploy(7);
+      cluster.settle(1_000);
+      fail(["n2"], ANSWERS);
+      bringBack("n2", "n3");
+      setAvailability("n2", NodeAvailability.ACTIVE);
+      passTime(SETTLE_MS);
+      expect(counts()).to.deep.equal([5, 1, 1, 0]);
     });
 
     it("don't move if they were crowded before", () => {

@@ -20,7 +20,7 @@ import {
 import { hasCanary } from "#proto/model/canary.ts";
 import { nodeNameOr } from "#proto/model/object-names.ts";
 import { isInProgress, isJob, isPaused, isRollback } from "#proto/model/service.ts";
-import { changedAt, createdAt, isLive, isRunning, observed } from "#proto/model/task.ts";
+import { changedAt, createdAt, hasExited, isLive, isRunning, observed } from "#proto/model/task.ts";
 import { withoutLiveSettings } from "#specs/policy/live-settings.ts";
 import { formatDuration } from "#specs/quantities.ts";
 import { isHeld, isHeldReplica } from "./needs-patience.ts";
@@ -141,6 +141,9 @@ const agentWaitOf = ({ tx }: Pass, slot: Slot): string | undefined => {
 export const isUpdating = (service: Service): boolean =>
   isInProgress(updateStateOf(service)) || isPaused(updateStateOf(service));
 
+/** A task whose container has exited, as in a power loss, is worth less than one that has yet to start. */
+const worthOf = (task: Task): number => (hasExited(task) ? -1 : Number(isRunning(task)));
+
 /**
  * Leaves one task per slot. Outdated tasks stop as soon as a current one exists or, with start-first, runs. Of several
  * current tasks only one stays, preferably one that runs. Tasks that move to other nodes are left to `drain`, and replicas on
@@ -159,7 +162,7 @@ const endDuplicates = (pass: Pass, slot: Slot, config: UpdateConfig): void => {
   if (current.length > 0 && ready) for (const task of old) endTask(tx, task, TaskState.TASK_SHUTDOWN);
   const [, ...duplicates] = current
     .filter((task) => !leavesNode(pass, task) && !isHeldReplica(tx, task))
-    .sort((a, b) => Number(isRunning(b)) - Number(isRunning(a)) || createdAt(a) - createdAt(b));
+    .sort((a, b) => worthOf(b) - worthOf(a) || createdAt(a) - createdAt(b));
   for (const task of duplicates) endTask(tx, task, TaskState.TASK_SHUTDOWN);
   for (const task of current) if (!duplicates.includes(task)) adoptSpec(pass, task);
 };
