@@ -42,7 +42,7 @@ const BUILD_VERSION = /^(engine)?version$/i;
 /** Keys whose numbers depend on the moment or on the build. 0 stays, because it means "none". */
 const CHANGING_NUMBER = /^((agent|manager)?pid|(cluster)?version|index)$/i;
 /** Keys of times since 1970. Their number of digits shows the unit. */
-const TIMESTAMP = /^(time|timeNano|certificateShown)$/;
+const TIMESTAMP = /^(time|timeNano|certificateShown|runningSince)$/;
 
 const replaceTexts = (text: string, names: Names): string => {
   let result = text;
@@ -54,6 +54,8 @@ export const isObject = (value: unknown): value is Record<string, unknown> =>
   typeof value === "object" && value !== null && !Array.isArray(value);
 
 const mask = (value: unknown, key: string, names: Names): unknown => {
+  // The kernel chooses it at random.
+  if (key === "linkMac" && typeof value === "string") return value.replaceAll(/[0-9a-f]/g, "x");
   if (typeof value === "string")
     return BUILD_VERSION.test(key) && /^\d+\.\d+\.\d+/.test(value) ? "<version>" : replaceTexts(value, names);
   if (Array.isArray(value)) return value.map((item) => mask(item, key, names));
