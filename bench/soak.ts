@@ -1,7 +1,7 @@
 // Looks for leaks. Three managers serve steady requests through a virtual IP, a published port and a route. In each minute a service
 // is updated, a job runs, and a stack with new names comes and goes. Every third minute has a backup and a restart of the agent of
 // node3. The other nodes keep their processes, so a leak there adds up. Exits with 1 if the median of a figure in the last third
-// of the run exceeds that in the second third by more than 5 %.
+// of the run exceeds that in the second third by more than 5 %, or if a request or the job has failed.
 // Usage, as root: node bench/soak.ts [MINUTES = 45]
 import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -149,11 +149,14 @@ const soak = async (cluster: TestCluster, control: Control): Promise<void> => {
   }
   judge(samples);
   console.log(at("backup ls"));
+  const jobs = at("service ps --format {{.CurrentState}} app_job");
+  console.log(`last tasks of the job:\n${jobs}`);
+  if (!jobs.includes("Complete") || /Failed|Rejected/.test(jobs)) process.exitCode = 1;
   for (const client of Object.keys(clients)) {
     const logs = `"$0" --host unix:"$1" service logs --raw clients_${client} 2>&1 | sort | uniq -c`;
-    console.log(
-      `statuses by ${client}:\n${run("sh", ["-c", logs, join(ROOT, "bin/tsctl"), cluster.node("node1").socket])}`,
-    );
+    const statuses = run("sh", ["-c", logs, join(ROOT, "bin/tsctl"), cluster.node("node1").socket]);
+    console.log(`statuses by ${client}:\n${statuses}`);
+    if (!/^\d+ 200$/.test(statuses.trim())) process.exitCode = 1;
   }
 };
 
