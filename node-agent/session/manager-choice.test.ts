@@ -56,6 +56,12 @@ describe("choice of a manager", () => {
     expect(choice.patienceMs("a")).to.equal(10_000);
   });
 
+  it("does not count a late manager that was removed", () => {
+    const choice = createManagerChoice(createManualClock(), seededRandom(1), () => ["a", "b", "c"]);
+    for (const address of ["a", "removed"]) choice.late(address);
+    expect(choice.patienceMs("a")).to.equal(0);
+  });
+
   it("waits for an election if the leader has only just fallen silent", async () => {
     const { clock, choice } = setup();
     choice.silent("leader", 2_000);

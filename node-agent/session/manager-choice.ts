@@ -56,7 +56,8 @@ export const createManagerChoice = (clock: Clock, random: Random, managers: () =
     late: (address) => void late.add(address),
     patienceMs(address) {
       const count = managers().length;
-      if (!late.has(address) || (address !== preferred && late.size <= count / 2)) return 0;
+      const mostAreLate = managers().filter((each) => late.has(each)).length > count / 2;
+      if (!late.has(address) || (address !== preferred && !mostAreLate)) return 0;
       return count === 1 ? ONLY_MANAGER_PATIENCE_MS : PATIENCE_MS;
     },
     accepted(address) {
