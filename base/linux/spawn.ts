@@ -134,8 +134,8 @@ const isExecutable = (path: string): boolean => {
  * the last choice, so that its start fails with the true reason.
  */
 export const findProgram = (program: string): string | undefined => {
-  const paths = PATH.map((folder) => `${folder}/${program}`).filter((path) => existsSync(path));
-  return paths.find(isExecutable) ?? paths[0];
+  const paths = PATH.map((folder) => `${folder}/${program}`);
+  return paths.find((path) => existsSync(path) && isExecutable(path)) ?? paths.find((path) => existsSync(path));
 };
 
 /** For a program that another one starts, whose error would not be ENOENT. */
