@@ -3,9 +3,11 @@
 // node3. The other nodes keep their processes, so a leak there adds up. Exits with 1 if the median of a figure in the last third
 // of the run exceeds that in the second third by more than 5 %, or if a request or the job has failed.
 // Usage, as root: node bench/soak.ts [MINUTES = 45]
+
 import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { SharedFileSpec } from "#proto/gen/types.ts";
+import { SharedFileSpec, TaskState } from "#proto/gen/types.ts";
+import { observed } from "#proto/model/task.ts";
 import { folderStorage } from "#test-cluster/e2e/backup-storage.ts";
 import { inventory } from "#test-cluster/interruptions/inventory.ts";
 import { ROOT, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
@@ -136,6 +138,7 @@ const soak = async (cluster: TestCluster, control: Control): Promise<void> => {
   deploy("clients", { services: clients, networks: { default: { name: "app_default", external: true } } });
 
   const samples: Sample[] = [];
+  const jobs = new Map<string, TaskState>();
   for (let minute = 1; minute <= minutes; minute++) {
     const end = sleep(60_000);
     if (minute % 3 === 0) await restartAgent(cluster, "node3", minute % 2 === 0 ? "SIGTERM" : "SIGKILL");
@@ -146,12 +149,15 @@ const soak = async (cluster: TestCluster, control: Control): Promise<void> => {
     samples.push(sampleOf(cluster));
     console.log(`minute ${minute}: ${JSON.stringify(samples.at(-1))}`);
     await end;
+    const { tasks } = await control.listTasks({ filters: [{ key: "service", values: ["app_job"] }] });
+    for (const task of tasks) jobs.set(task.id, observed(task));
   }
   judge(samples);
   console.log(at("backup ls"));
-  const jobs = at("service ps --format {{.CurrentState}} app_job");
-  console.log(`last tasks of the job:\n${jobs}`);
-  if (!jobs.includes("Complete") || /Failed|Rejected/.test(jobs)) process.exitCode = 1;
+  const count = (...states: TaskState[]): number => [...jobs.values()].filter((state) => states.includes(state)).length;
+  const [completed, failed] = [count(TaskState.TASK_COMPLETE), count(TaskState.TASK_FAILED, TaskState.TASK_REJECTED)];
+  console.log(`tasks of the job: ${completed} completed, ${failed} failed`);
+  if (completed === 0 || failed > 0) process.exitCode = 1;
   for (const client of Object.keys(clients)) {
     const logs = `"$0" --host unix:"$1" service logs --raw clients_${client} 2>&1 | sort | uniq -c`;
     const statuses = run("sh", ["-c", logs, join(ROOT, "bin/tsctl"), cluster.node("node1").socket]);
