@@ -241,7 +241,7 @@ const CLIENTS = [
 const INSTALLATION = [
   area(
     "tsctl/{deb,host}/** scripts/deb.ts scripts/deb/** deploy/install.sh deploy/{debian,systemd}/** bin/tswarm-{agent,compile-helpers,private-mounts}",
-    "install/{install,make-host,cluster-upgrade} install/{machine,shutdown,https,arm64}",
+    "install/{install,make-host,cluster-upgrade} install/{machine,shutdown,https,arm64,tutorial}",
   ),
   area(
     "base/host-packages.ts package*.json bin/{tsctl,*.cjs} scripts/{build,bundle-node,helpers,lazy-imports,version}.ts scripts/prepare.mjs",
@@ -259,6 +259,7 @@ const SHARED = [
 
 /** Tests that follow the docs, and code that only some tests share. */
 const TEST_CODE = [
+  area("docs/tutorial.md", "install/tutorial"),
   area("docs/guides/policy.md", "e2e/policy-guide.long"),
   area("docs/guides/firewalls.md", "hosts/firewall-doctor"),
   area("test-cluster/{sim,sim-kit}/**", "raft mutation-gate/raft"),
