@@ -68,7 +68,7 @@ const setup = (delayMs = 5, clock = createManualClock(), prefetch?: LeaderLoopOp
   const advance = (to: TaskState): void =>
     write((tx) => {
       for (const task of [...tx.all("task")])
-        if (isLive(task)) tx.put("task", { ...task, status: { ...task.status!, state: to } });
+        if (isLive(task)) tx.put("task", { ...task, status: { ...task.status!, state: to, pid: 7 } });
     });
   return { state, clock, proposed, log, loop, write, deploy, advance };
 };

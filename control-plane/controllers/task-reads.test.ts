@@ -24,7 +24,7 @@ const recording = <T extends ReadTx>(tx: T, read: Set<string>): T =>
     },
   });
 
-const inState = (task: Task, state: TaskState): Task => ({ ...task, status: { ...task.status!, state } });
+const inState = (task: Task, state: TaskState): Task => ({ ...task, status: { ...task.status!, state, pid: 1 } });
 
 /** A cluster of 100 nodes, whose services have been running for a minute. */
 const setup = (names: readonly string[], replicas: number) => {

@@ -10,7 +10,7 @@ import { canMove } from "#control-plane/scheduler/replacement.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { isDrained } from "#proto/model/node.ts";
 import { isGlobal } from "#proto/model/service.ts";
-import { changedAt, isAssigned, isLive, isRebalanced, isRunning } from "#proto/model/task.ts";
+import { changedAt, isAssigned, isLive, isRebalanced, isRunning, isWorking } from "#proto/model/task.ts";
 import type { Pass } from "./pass.ts";
 import { byNumber, isCurrent, isFinal, runsOnce } from "./slot.ts";
 import { isStartFirst, leavesNode, yieldsTo } from "./takeover.ts";
@@ -64,7 +64,7 @@ const freeMoves = (pass: Pass, slots: readonly (readonly Task[])[]): number => {
 /** Rebalancing has moved the slot, and its new task has not run for the delay of the update settings yet. */
 const isSettling = ({ service, ctx, wake }: Pass, members: readonly Task[]): boolean => {
   const delayMs = service.spec?.update?.delayMs ?? 0;
-  const moved = members.find((task) => isRunning(task) && task.moveTo !== "" && task.moveTo === task.nodeId);
+  const moved = members.find((task) => isWorking(task) && task.moveTo !== "" && task.moveTo === task.nodeId);
   if (moved === undefined || changedAt(moved) + delayMs <= ctx.now) return false;
   wake(changedAt(moved) + delayMs);
   return true;
@@ -72,13 +72,13 @@ const isSettling = ({ service, ctx, wake }: Pass, members: readonly Task[]): boo
 
 /** The slot has a task that leaves its node, and the replacement does not run yet. */
 const isMoving = (pass: Pass, members: readonly Task[]): boolean =>
-  members.some((task) => isLive(task) && !isRunning(task)) &&
+  members.some((task) => isLive(task) && !isWorking(task)) &&
   members.some((task) => leavesNode(pass, task)) &&
-  !members.some((task) => isRunning(task) && !leavesNode(pass, task));
+  !members.some((task) => isWorking(task) && !leavesNode(pass, task));
 
 /** The replacement runs, so that the old task can be stopped. */
 const hasMoved = (pass: Pass, members: readonly Task[], leaving: readonly Task[]): boolean =>
-  members.some((task) => isRunning(task) && !leaving.includes(task) && !yieldsTo(pass, task, leaving[0]!));
+  members.some((task) => isWorking(task) && !leaving.includes(task) && !yieldsTo(pass, task, leaving[0]!));
 
 /**
  * Checks whether a slot that rebalancing wants to move must stay: the service is being updated, so that all its tasks
@@ -92,7 +92,7 @@ const shouldStay = (pass: Pass, members: readonly Task[], leaving: readonly Task
   if (isUpdating(service) || !isCurrent(pass, task) || members.some(isFinal)) return true;
   if (pass.imageWaits?.get(task.id)?.error !== undefined) return true;
   const replacement = members.find((other) => isLive(other) && !leaving.includes(other));
-  if (replacement !== undefined && !isRunning(replacement)) {
+  if (replacement !== undefined && !isWorking(replacement)) {
     const hasNoNode = !isAssigned(replacement) && (replacement.status?.error ?? "") !== "";
     return replacement.moveTo === "" || hasNoNode;
   }
@@ -123,7 +123,7 @@ const move = (pass: Pass, members: readonly Task[], leaving: readonly Task[]): v
   const isReplacement = (task: Task): boolean =>
     isLive(task) && !leaving.includes(task) && !yieldsTo(pass, task, newest);
   const replacement = members.find(isReplacement);
-  const replacementRuns = replacement !== undefined && isRunning(replacement);
+  const replacementRuns = replacement !== undefined && isWorking(replacement);
   const running = leaving.filter((task) => isRunning(task) && !isOverdue(pass, task));
   const keepsOne = isStartFirst(service) && !once && !replacementRuns;
   const kept = keepsOne ? (running.find((task) => isCurrent(pass, task)) ?? running[0]) : undefined;

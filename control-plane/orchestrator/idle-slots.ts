@@ -10,7 +10,7 @@ import type { Tx } from "#control-plane/state/types.ts";
 import { type Service, type Task, TaskState } from "#proto/gen/types.ts";
 import { isSilent } from "#proto/model/node.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";
-import { isAssigned, isLeaving, isRunning, isWanted } from "#proto/model/task.ts";
+import { isAssigned, isLeaving, isWanted, isWorking } from "#proto/model/task.ts";
 import { isGivenUp } from "./needs-patience.ts";
 import type { IdleKind, OmittedSlots, Pass } from "./pass.ts";
 import { isOccupied, isOutdated, type Slot, slotsOf } from "./slot.ts";
@@ -37,7 +37,7 @@ const kindOf = (pass: Pass, slot: Slot, isUpToDate: boolean): IdleKind | undefin
   if (isSilent(tx.get("node", task.nodeId))) return undefined;
   if (slot.tasks.some((each) => isLeaving(each) || imageWaits?.has(each.id))) return undefined;
   if (isTied(task) && isOutdated(slot)) return undefined;
-  if (isRunning(task) && isPastTrial(pass, slot)) return isOutdated(slot) ? "outdated" : "current";
+  if (isWorking(task) && isPastTrial(pass, slot)) return isOutdated(slot) ? "outdated" : "current";
   return isUpToDate && slot.tasks.length === 1 && task.moveTo === "" ? "new" : undefined;
 };
 

@@ -15,6 +15,7 @@ import {
   isRevocable,
   isRunning,
   isStartingUp,
+  isWorking,
   observed,
 } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
@@ -35,7 +36,7 @@ const mayHaveStarted = ({ tx }: Pass, task: Task): boolean =>
 
 const serves = ({ tx }: Pass, task: Task): boolean => {
   const node = tx.get("node", task.nodeId);
-  return isRunning(task) && !hasExited(task) && !isGone(node) && !isUnanswered(node, task.id);
+  return isWorking(task) && !isGone(node) && !isUnanswered(node, task.id);
 };
 
 /** The task of a job has succeeded while its node was away. */

@@ -3,7 +3,7 @@
 
 import type { Node, Service, Task } from "#proto/gen/types.ts";
 import { isDrained, isUnanswered } from "#proto/model/node.ts";
-import { isRunning } from "#proto/model/task.ts";
+import { isWorking } from "#proto/model/task.ts";
 import { isHeldReplica } from "./needs-patience.ts";
 import type { Pass } from "./pass.ts";
 import { isFinal, runsOnce } from "./slot.ts";
@@ -28,7 +28,7 @@ export const replaceHeld = ({ tx, ctx, service, slots, isFull, wake }: Pass): vo
     if (isFull()) return;
     const held = live.find((task) => isHeldReplica(tx, task));
     if (held === undefined) continue;
-    if (live.some((task) => task !== held && isRunning(task))) endRevocably(tx, held);
+    if (live.some((task) => task !== held && isWorking(task))) endRevocably(tx, held);
     if (live.length > 1 || tasks.some(isFinal) || runsOnce(held.spec)) continue;
     const at = replacedAt(service, tx.get("node", held.nodeId)!, held);
     if (at <= ctx.now) createTask(tx, ctx, service, held.slot, { from: held });

@@ -5,7 +5,7 @@ import { type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { hasCanary } from "#proto/model/canary.ts";
 import { isUnanswered } from "#proto/model/node.ts";
 import { isBetweenRuns, isGlobal, isJob } from "#proto/model/service.ts";
-import { changedAt, isLive, isLocalVolume, isRecovering, isRunning } from "#proto/model/task.ts";
+import { changedAt, isLive, isLocalVolume, isRecovering, isRunning, isWorking } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { nodesFor } from "./modes.ts";
 import type { Pass } from "./pass.ts";
@@ -108,9 +108,12 @@ const RECENT_MS = 5 * 60_000;
 const surplus = ({ tx, ctx }: Pass, slots: readonly Slot[], count: number, hasData: boolean): readonly Slot[] => {
   if (count <= 0) return [];
   const hasEndedLately = (task: Task): boolean => endedByItself(task) && changedAt(task) > ctx.now - RECENT_MS;
-  const answers = ({ id, nodeId }: Task): boolean => hasData || !isUnanswered(tx.get("node", nodeId), id);
+  const isUp = (task: Task): boolean =>
+    hasData
+      ? isRunning(task) || isRecovering(task)
+      : isWorking(task) && !isUnanswered(tx.get("node", task.nodeId), task.id);
   const healthOf = (slot: Slot): number => {
-    if (!slot.live.some((task) => (isRunning(task) && answers(task)) || (hasData && isRecovering(task)))) return 0;
+    if (!slot.live.some(isUp)) return 0;
     return !hasData && slot.tasks.some(hasEndedLately) ? 1 : 2;
   };
   const seen = new Map<string, number>();

@@ -83,6 +83,51 @@ describe("tasks of nodes that do not report", () => {
     bringBack(nodeId);
   };
 
+  describe("beside a replacement whose container has exited", () => {
+    const startFirst = { update: { parallelism: 1, order: UpdateOrder.START_FIRST }, silentNodeMs: 0 };
+    const exitReplacement = () => {
+      cluster.control();
+      const next = cluster.tasks().find(({ id }) => !first.includes(id));
+      cluster.commit((tx) =>
+        tx.put("task", { ...next, status: { ...next.status, state: TaskState.TASK_RUNNING, pid: 0 } }),
+      );
+      cluster.control();
+      cluster.now += 20_000;
+      cluster.control();
+    };
+    const causes = {
+      "an update": () => deploy(1, { drainMs: 1 }, startFirst),
+      "a silence": (id) => fail([id], ANSWERS),
+      "a drain": (id) =>
+        cluster.commit((tx) => {
+          const node = tx.get("node", id);
+          tx.put("node", { ...node, spec: { ...node.spec, availability: NodeAvailability.DRAIN } });
+        }),
+    };
+    for (const [cause, begin] of Object.entries(causes))
+      it(`keep running in ${cause}`, () => {
+        begin(start(2, 1, {}, startFirst));
+        exitReplacement();
+        expect(ids()).to.include.members(first);
+      });
+
+    it("are not the next to be updated", () => {
+      start(2, 2, {}, startFirst);
+      deploy(2, { drainMs: 1 }, startFirst);
+      exitReplacement();
+      expect(cluster.tasks()).to.have.length(3);
+    });
+
+    it("stay when the service is scaled down", () => {
+      start(2, 2);
+      const [dead, alive] = running().sort((a, b) => a.slot - b.slot);
+      cluster.commit((tx) => tx.put("task", { ...dead, status: { ...dead.status, pid: 0 } }));
+      deploy(1);
+      cluster.control();
+      expect(ids()).to.deep.equal([alive.id]);
+    });
+  });
+
   describe("while they answer", () => {
     it("stay, and stay backends, for five minutes", () => {
       fail([start(4, 8)], ANSWERS);

@@ -13,7 +13,7 @@ import {
 } from "#proto/gen/types.ts";
 import { isLost } from "#proto/model/node.ts";
 import { isGlobal } from "#proto/model/service.ts";
-import { avoidedBy, changedAt, hasEnded, isLive, isRunning, isWanted } from "#proto/model/task.ts";
+import { avoidedBy, changedAt, hasEnded, isLive, isWanted, isWorking } from "#proto/model/task.ts";
 import { withPlainName } from "#proto/model/used-images.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { hostPorts, ingressPorts, samePort } from "#specs/network/ports.ts";
@@ -196,7 +196,7 @@ export const isOutdated = (slot: Slot): boolean =>
 export const settledSince = (slot: Slot): number | undefined => {
   const task = slot.current.find(isLive);
   if (task === undefined) return slot.finished && !isOutdated(slot) ? 0 : undefined;
-  return isRunning(task) ? (task.runningSince ?? changedAt(task)) : undefined;
+  return isWorking(task) ? (task.runningSince ?? changedAt(task)) : undefined;
 };
 
 /**

@@ -24,8 +24,8 @@ describe("reports about a task in its rollout", () => {
 
   it("don't restart the monitor time of a running task", () => {
     const report = deployed();
-    const { stableInMs } = report(0, { state: TaskState.TASK_RUNNING });
-    const later = report(1_000, { state: TaskState.TASK_RUNNING, oomKills: { count: 1, lastAt: 1 } });
+    const { stableInMs } = report(0, { state: TaskState.TASK_RUNNING, pid: 1 });
+    const later = report(1_000, { state: TaskState.TASK_RUNNING, pid: 1, oomKills: { count: 1, lastAt: 1 } });
     expect(later.stableInMs).to.equal(stableInMs - 1_000);
   });
 

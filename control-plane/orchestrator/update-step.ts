@@ -3,7 +3,7 @@
 import { createRoom, type Obstacle } from "#control-plane/scheduler/replacement.ts";
 import { hasVolumes } from "#control-plane/scheduler/volumes.ts";
 import { type Task, TaskState, type UpdateConfig, UpdateOrder } from "#proto/gen/types.ts";
-import { isAssigned, isLive, isRecovering, isRunning } from "#proto/model/task.ts";
+import { isAssigned, isLive, isRecovering, isRunning, isWorking } from "#proto/model/task.ts";
 import { isHeld } from "./needs-patience.ts";
 import type { ImageWait, Pass } from "./pass.ts";
 import { isFinal, isOutdated, type Slot, settledSince } from "./slot.ts";
@@ -106,7 +106,7 @@ export const isTied = (task: Task): boolean => task.fixedNodeId !== "" || hasVol
 
 /** The old task that runs until the new one does. */
 const keptIn = ({ tx }: Pass, { order }: UpdateConfig, slot: Slot): Task | undefined =>
-  slot.live.find(order === UpdateOrder.START_FIRST ? isRunning : (task) => isHeld(tx, task));
+  slot.live.find(order === UpdateOrder.START_FIRST ? isWorking : (task) => isHeld(tx, task));
 
 export const replaceTasks = (pass: Pass, config: UpdateConfig, slots: readonly Slot[]): void => {
   const { tx, ctx, service } = pass;

@@ -20,7 +20,7 @@ import {
 import { hasCanary } from "#proto/model/canary.ts";
 import { nodeNameOr } from "#proto/model/object-names.ts";
 import { isInProgress, isJob, isPaused, isRollback } from "#proto/model/service.ts";
-import { changedAt, createdAt, hasExited, isLive, isRunning, observed } from "#proto/model/task.ts";
+import { changedAt, createdAt, hasExited, isLive, isRunning, isWorking, observed } from "#proto/model/task.ts";
 import { withoutLiveSettings } from "#specs/policy/live-settings.ts";
 import { formatDuration } from "#specs/quantities.ts";
 import { isHeld, isHeldReplica } from "./needs-patience.ts";
@@ -158,7 +158,7 @@ const endDuplicates = (pass: Pass, slot: Slot, config: UpdateConfig): void => {
   }
   const current = slot.live.filter((task) => isCurrent(pass, task));
   const old = slot.live.filter((task) => !current.includes(task) && !isHeldReplica(tx, task));
-  const ready = config.order !== UpdateOrder.START_FIRST || current.some(isRunning);
+  const ready = config.order !== UpdateOrder.START_FIRST || current.some(isWorking);
   if (current.length > 0 && ready) for (const task of old) endTask(tx, task, TaskState.TASK_SHUTDOWN);
   const [, ...duplicates] = current
     .filter((task) => !leavesNode(pass, task) && !isHeldReplica(tx, task))

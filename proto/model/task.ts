@@ -89,6 +89,9 @@ export const isRevocable = (task: Task): boolean =>
 /** The container has exited, and its agent asks whether the managers answer before it reports the end. */
 export const hasExited = ({ status }: Task): boolean => status?.state === TaskState.TASK_RUNNING && status.pid === 0;
 
+/** The task runs and has not exited, so another one may be stopped in its favour. */
+export const isWorking = (task: Task): boolean => isRunning(task) && !hasExited(task);
+
 /** A revocable task as it was before it was replaced. Other tasks stay the same. */
 export const beforeReplacement = (task: Task): Task =>
   isRevocable(task) ? { ...task, desiredState: TaskState.TASK_RUNNING, revocable: undefined } : task;

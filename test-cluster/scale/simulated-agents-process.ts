@@ -76,7 +76,7 @@ const startAgent = async (index: number): Promise<Session> => {
     const state = desiredState > TaskState.TASK_RUNNING ? TaskState.TASK_SHUTDOWN : desiredState;
     const reported = statuses.get(id)?.status?.state ?? status?.state ?? 0;
     if (reported >= state) return;
-    const simulated = TaskStatus.fromPartial({ state, at: Date.now(), message: "simulated" });
+    const simulated = TaskStatus.fromPartial({ state, pid: 1, at: Date.now(), message: "simulated" });
     const update = { taskId: id, status: simulated, addresses: [] };
     statuses.set(id, update);
     session.report(update);

@@ -79,7 +79,7 @@ export class FakeCluster {
         nodeId: this.nodes[(slot - 1) % 3]!.id,
         spec: service.spec!.task!,
         specVersion: service.specVersion,
-        status: { state: TaskState.TASK_NEW, at: NOW - 120_000 },
+        status: { state: TaskState.TASK_NEW, pid: 1, at: NOW - 120_000 },
         desiredState: TaskState.TASK_RUNNING,
       });
       this.putTask(task);
