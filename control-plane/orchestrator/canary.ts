@@ -7,7 +7,7 @@ import { CanaryStatus } from "#proto/gen/traffic.ts";
 import { type Service, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { hasCanary, isObserved } from "#proto/model/canary.ts";
 import { objectName } from "#proto/model/object-names.ts";
-import { isAssigned, isLive, isRecovering, isRunning } from "#proto/model/task.ts";
+import { isAssigned, isLive, isRunning, isWorking } from "#proto/model/task.ts";
 import { PROGRAM_ENDED, withoutTaskPrefix } from "#proto/model/task-error.ts";
 import { formatDuration } from "#specs/quantities.ts";
 import type { Pass } from "./pass.ts";
@@ -69,7 +69,7 @@ const keepTasks = (pass: Pass, service: Service): boolean => {
     createTask(tx, ctx, service, number, { isCanary: true });
     count++;
   }
-  return own.filter(({ live }) => live.some((task) => isRunning(task) && !isRecovering(task))).length >= wanted;
+  return own.filter(({ live }) => live.some((task) => isWorking(task))).length >= wanted;
 };
 
 /** Begins the canary of an update, keeps its tasks, and rolls the update back if one fails. Returns the service as it is then. */

@@ -126,7 +126,9 @@ const move = (pass: Pass, members: readonly Task[], leaving: readonly Task[]): v
   const replacementRuns = replacement !== undefined && isWorking(replacement);
   const running = leaving.filter((task) => isRunning(task) && !isOverdue(pass, task));
   const keepsOne = isStartFirst(service) && !once && !replacementRuns;
-  const kept = keepsOne ? (running.find((task) => isCurrent(pass, task)) ?? running[0]) : undefined;
+  const kept = keepsOne
+    ? (running.find((task) => isWorking(task) && isCurrent(pass, task)) ?? running.find(isWorking) ?? running[0])
+    : undefined;
   for (const task of leaving) if (task !== kept) endTask(tx, task, TaskState.TASK_SHUTDOWN);
   const gaveUp = kept !== undefined && members.some(isFinal);
   if (replacement === undefined && !once && !gaveUp)

@@ -4,10 +4,10 @@
 import { RolloutPhase, type RolloutReason, ServiceRollout, type SlotRollout } from "#proto/gen/control.ts";
 import { type Service, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { hasCanary } from "#proto/model/canary.ts";
-import { isUnanswered } from "#proto/model/node.ts";
+import { isSilent, isUnanswered } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { isBetweenRuns, isInProgress, isJob, isPaused, isRollback } from "#proto/model/service.ts";
-import { byAge, isLive, isRunning, isWanted, observed } from "#proto/model/task.ts";
+import { byAge, hasExited, isLive, isRunning, isWanted, observed } from "#proto/model/task.ts";
 import { PROGRAM_ENDED } from "#proto/model/task-error.ts";
 import { progressOf } from "#proto/model/task-progress.ts";
 import { wantedSlots } from "./modes.ts";
@@ -75,8 +75,9 @@ export const rolloutOf = (target: ServiceInState, tasks: readonly Task[], now: n
 /** A task that keeps its slot only because the leader is in doubt does not count as running. */
 const asKnown = ({ tx }: ServiceInState, task: Task): Task => {
   const node = tx.get("node", task.nodeId);
-  if (!isUnanswered(node, task.id) || !isRunning(task)) return task;
-  const error = `${nodeName(node!)} is down, and the task does not answer`;
+  const isInDoubt = isUnanswered(node, task.id) || (hasExited(task) && isSilent(node));
+  if (!isInDoubt || !isRunning(task)) return task;
+  const error = `${nodeName(node!)} is down, and the task ${hasExited(task) ? "has exited" : "does not answer"}`;
   return { ...task, status: { ...task.status!, state: TaskState.TASK_ASSIGNED, error } };
 };
 

@@ -83,14 +83,15 @@ describe("tasks of nodes that do not report", () => {
     bringBack(nodeId);
   };
 
-  describe("beside a replacement whose container has exited", () => {
+  describe("beside a task whose container has exited", () => {
     const startFirst = { update: { parallelism: 1, order: UpdateOrder.START_FIRST }, silentNodeMs: 0 };
+    const exit = (task) =>
+      cluster.commit((tx) =>
+        tx.put("task", { ...task, status: { ...task.status, state: TaskState.TASK_RUNNING, pid: 0 } }),
+      );
     const exitReplacement = () => {
       cluster.control();
-      const next = cluster.tasks().find(({ id }) => !first.includes(id));
-      cluster.commit((tx) =>
-        tx.put("task", { ...next, status: { ...next.status, state: TaskState.TASK_RUNNING, pid: 0 } }),
-      );
+      exit(cluster.tasks().find(({ id }) => !first.includes(id)));
       cluster.control();
       cluster.now += 20_000;
       cluster.control();
@@ -118,10 +119,43 @@ describe("tasks of nodes that do not report", () => {
       expect(cluster.tasks()).to.have.length(3);
     });
 
+    it("are updated after it", () => {
+      start(2, 2);
+      const [alive, dead] = running().sort((a, b) => a.slot - b.slot);
+      exit(dead);
+      deploy(2, { drainMs: 1 });
+      cluster.control();
+      expect(ids()).to.deep.equal([alive.id]);
+    });
+
+    it("keep running in a drain of the node of both", () => {
+      const node = start(1, 1, {}, startFirst);
+      causes["an update"]();
+      exitReplacement();
+      causes["a drain"](node);
+      cluster.control();
+      expect(ids()).to.deep.equal(first);
+    });
+
+    it("leave it its traffic if a silent agent may have restarted it, and the rollout names it", () => {
+      const node = start(2, 1);
+      exit(running()[0]);
+      fail([node], ANSWERS);
+      const { reasons } = rolloutOf(
+        { tx: cluster.state, service: cluster.state.get("service", "web") },
+        cluster.tasks(),
+        cluster.now,
+      );
+      deploy(1, { drainMs: 1 }, { update: startFirst.update });
+      cluster.control();
+      expect(backends()).to.deep.equal(first);
+      expect(reasons[0].error).to.include("has exited");
+    });
+
     it("stay when the service is scaled down", () => {
       start(2, 2);
       const [dead, alive] = running().sort((a, b) => a.slot - b.slot);
-      cluster.commit((tx) => tx.put("task", { ...dead, status: { ...dead.status, pid: 0 } }));
+      exit(dead);
       deploy(1);
       cluster.control();
       expect(ids()).to.deep.equal([alive.id]);

@@ -57,8 +57,8 @@ export const nextStep = (
   const free = Math.max(0, Math.min(batch - busy, Math.max(batch, proven) - onTrial));
   const alive = outdated.filter((slot) => processIn(slot) && imageWaitOf(pass, slot)?.error === undefined);
   const wasUnhealthy = (slot: Slot): boolean =>
-    !hasRunning(slot) && (processIn(slot)!.status!.health!.failingSince ?? 0) < startedAt;
-  const up = alive.filter((slot) => !wasUnhealthy(slot)).sort((a, b) => Number(hasRunning(a)) - Number(hasRunning(b)));
+    !slot.live.some(isRunning) && (processIn(slot)!.status!.health!.failingSince ?? 0) < startedAt;
+  const up = alive.filter((slot) => !wasUnhealthy(slot)).sort((a, b) => Number(hasWorking(a)) - Number(hasWorking(b)));
   const room = createRoom(tx);
   const next: Slot[] = [];
   const obstacles: Obstacle[] = [];
@@ -106,7 +106,8 @@ export const isTied = (task: Task): boolean => task.fixedNodeId !== "" || hasVol
 
 /** The old task that runs until the new one does. */
 const keptIn = ({ tx }: Pass, { order }: UpdateConfig, slot: Slot): Task | undefined =>
-  slot.live.find(order === UpdateOrder.START_FIRST ? isWorking : (task) => isHeld(tx, task));
+  (order === UpdateOrder.START_FIRST ? slot.live.find(isWorking) : undefined) ??
+  slot.live.find((task) => isHeld(tx, task));
 
 export const replaceTasks = (pass: Pass, config: UpdateConfig, slots: readonly Slot[]): void => {
   const { tx, ctx, service } = pass;
@@ -127,7 +128,7 @@ export const replaceTasks = (pass: Pass, config: UpdateConfig, slots: readonly S
 export const imageWaitOf = ({ imageWaits }: Pass, slot: Slot): ImageWait | undefined =>
   slot.tasks.map(({ id }) => imageWaits?.get(id)).find((wait) => wait !== undefined);
 
-const hasRunning = (slot: Slot): boolean => slot.live.some(isRunning);
+const hasWorking = (slot: Slot): boolean => slot.live.some(isWorking);
 
 /** The task that must not be stopped without a node for its replacement. */
 const processIn = ({ live }: Slot): Task | undefined => live.find(isRunning) ?? live.find(isRecovering);

@@ -121,7 +121,7 @@ const failsAtDeadline = (pass: Pass, service: Service, slots: readonly Slot[]): 
   }
   const late = slots
     .toSorted(byNumber)
-    .flatMap(({ current }) => current.filter((task) => isLive(task) && !isRunning(task)))[0];
+    .flatMap(({ current }) => current.filter((task) => isLive(task) && !isWorking(task)))[0];
   const cause = [
     service.waitsFor && `it waits for ${service.waitsFor}`,
     isRollback(state) ? "" : message,

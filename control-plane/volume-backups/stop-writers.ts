@@ -7,7 +7,7 @@ import { createRoom } from "#control-plane/scheduler/replacement.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type BackupSeries, type Task, UpdateState } from "#proto/gen/types.ts";
 import { isInProgress, isJob } from "#proto/model/service.ts";
-import { isLive, isRunning, writtenVolumes } from "#proto/model/task.ts";
+import { isLive, isWorking, writtenVolumes } from "#proto/model/task.ts";
 import { tasksWith } from "./copies.ts";
 
 export type Stopped = { readonly old: Task; readonly replacement: Task };
@@ -30,7 +30,7 @@ export const stopWriters = (tx: Tx, ctx: WriteContext, series: BackupSeries): St
     };
     if (isInProgress(service.updateStatus?.state ?? UpdateState.UPDATE_STATE_UNSPECIFIED))
       refuse("it is being updated");
-    const isMissing = (other: Task): boolean => isLive(other) && !isRunning(other) && other.nodeId !== task.nodeId;
+    const isMissing = (other: Task): boolean => isLive(other) && !isWorking(other) && other.nodeId !== task.nodeId;
     const missing = tx.tasksOfService(service.id).find(isMissing);
     if (missing !== undefined) refuse(`${missing.name} does not run either`);
     const obstacle = room.take(service, task, { keepsSpec: true, to: task.nodeId });

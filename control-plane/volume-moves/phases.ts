@@ -7,7 +7,7 @@ import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { MovePhase, TaskState, type VolumeMove } from "#proto/gen/types.ts";
 import { isReady } from "#proto/model/node.ts";
 import { isJob } from "#proto/model/service.ts";
-import { changedAt, isAssigned, isRunning } from "#proto/model/task.ts";
+import { changedAt, isAssigned, isWorking } from "#proto/model/task.ts";
 import { hasSwitched } from "#proto/model/volume-move.ts";
 import { followersOf, obstacleOf, usersOf } from "./users.ts";
 
@@ -87,7 +87,7 @@ export const stableAt = (tx: ReadTx, { slots, toNodeId }: VolumeMove): number | 
           "a task was removed before it was stable. Start it again, or remove one copy with tsctl volume rm --node",
       };
     for (const task of tasks) {
-      if (!isRunning(task) || task.nodeId !== toNodeId) return { reason: `${task.name} does not run there yet` };
+      if (!isWorking(task) || task.nodeId !== toNodeId) return { reason: `${task.name} does not run there yet` };
       at = Math.max(at, (task.runningSince ?? changedAt(task)) + updateConfigOf(service).monitorMs);
     }
   }
