@@ -21,6 +21,7 @@ import {
   type ServiceSpec,
   Task,
   TaskState,
+  UpdateOrder,
   UpdateState,
 } from "#proto/gen/types.ts";
 import { isLive, observed } from "#proto/model/task.ts";
@@ -726,3 +727,48 @@ describe("splitting changes", () => {
     expect(state.addressHolder("net1", "10.0.0.3")).to.equal("task/next");
   });
 });
+
+for (const [mode, publishMode] of Object.entries({ ingress: PortMode.INGRESS, host: PortMode.HOST }))
+  describe(`a task with a port in ${mode} mode that a rollback has kept`, () => {
+    let leader: ReturnType<typeof setup>;
+    let old: Task;
+    const live = () => [...leader.state.all("task")].filter(isLive);
+    beforeEach(async () => {
+      leader = setup();
+      const ports = [{ target: 80, published: 8080, protocol: PortProtocol.TCP, mode: publishMode }];
+      const update = { parallelism: 1, order: UpdateOrder.START_FIRST };
+      const spec = makeSpec("web", 1, { restart: { delayMs: 60_000 } }, { ports, update });
+      leader.write((tx) => {
+        const network = { annotations: { name: "ingress" }, driver: "overlay", ingress: true };
+        tx.put("network", Network.fromPartial({ id: "mesh", spec: network, subnets: [{ subnet: "10.9.0.0/24" }] }));
+        setSpec(tx, "web", spec);
+      });
+      leader.loop.start();
+      await leader.clock.pass(1_000);
+      leader.advance(TaskState.TASK_RUNNING);
+      leader.write((tx) => setSpec(tx, "web", spec));
+      await leader.clock.pass(10_000);
+      [old] = live();
+      expect(old.specVersion).to.equal(1);
+    });
+    afterEach(() => leader.loop.stop());
+
+    it("leaves a drained node", async () => {
+      leader.write((tx) => {
+        const node = tx.get("node", old.nodeId);
+        tx.put("node", { ...node, spec: { ...node.spec, availability: NodeAvailability.DRAIN } });
+      });
+      await leader.clock.pass(1_000);
+      expect(live()).to.have.length(2);
+      leader.advance(TaskState.TASK_RUNNING);
+      await leader.clock.pass(1_000);
+      expect(live().map(({ nodeId }) => nodeId === old.nodeId)).to.deep.equal([false]);
+    });
+
+    it("is restarted by its policy, and not by an update", async () => {
+      leader.advance(TaskState.TASK_FAILED);
+      await leader.clock.pass(1_000);
+      expect(live().map(({ desiredState }) => desiredState)).to.deep.equal([TaskState.TASK_READY]);
+      expect(leader.state.get("service", "web").updateStatus).to.equal(undefined);
+    });
+  });

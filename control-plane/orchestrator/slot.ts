@@ -13,7 +13,7 @@ import {
 } from "#proto/gen/types.ts";
 import { isLost } from "#proto/model/node.ts";
 import { isGlobal } from "#proto/model/service.ts";
-import { avoidedBy, changedAt, hasEnded, isLive, isWanted, isWorking } from "#proto/model/task.ts";
+import { avoidedBy, changedAt, hasEnded, isLive, isWanted, isWorking, observed } from "#proto/model/task.ts";
 import { withPlainName } from "#proto/model/used-images.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { hostPorts, ingressPorts, samePort } from "#specs/network/ports.ts";
@@ -152,6 +152,8 @@ const meetsAvoided = (tx: Pick<ReadTx, "tasksOfNode">, task: Task): boolean =>
  * @param mesh id of the ingress network
  */
 const hasWantedPorts = ({ spec }: Service, task: Task, mesh: string | undefined): boolean => {
+  // The allocator has yet to give it the present ports.
+  if (observed(task) === TaskState.TASK_NEW) return true;
   const { ports: wanted = [], routes = [] } = spec ?? {};
   const ports = hostPorts(wanted);
   const same = ports.every((port, i) => {
