@@ -108,19 +108,22 @@ describe("a route", () => {
     expect(findings()).to.eql([]);
 
     request(400, 20);
-    const [rejected] = findings();
+    // An agent whose proxy is slow to answer reports its previous reading.
+    const rejected = await eventually("a finding counts all requests", 20_000, () =>
+      findings().find(({ args }) => args.requests === 20),
+    );
     expect(rejected).to.include({ kind: "wrong", command: "tsctl net why outside https://shop.test" });
     expect(rejected!.args).to.deep.include({ statusClass: "4xx", percent: 100, requests: 20, nodes: ["node1"] });
     request(200, 1);
-    // An agent whose proxy is slow to answer reports its previous reading.
     await eventually("the finding has ended", 20_000, () => findings().length === 0);
 
     request(404, 20);
     expect(findings()).to.eql([]);
     request(502, 20);
+    await eventually("a finding counts all requests", 20_000, () => findings()[0]?.args.percent === 50);
     expect(findings().map(({ args }) => [args.statusClass, args.percent])).to.eql([["5xx", 50]]);
     request(200, 20);
-    expect(findings()).to.eql([]);
+    await eventually("the finding has ended", 20_000, () => findings().length === 0);
   });
 
   it("is served again after the proxies were killed", async () => {
