@@ -12,7 +12,7 @@ import type { World } from "#test-cluster/control-sim/world.ts";
 
 /** The time after which a manager must have sent a change, in ms. The dispatcher collects changes for 10 ms. */
 const SENT_AFTER_MS = 30;
-/** How much longer a manager that was busy may collect changes, in ms. */
+/** How much longer a manager that was busy may collect changes, in ms. That includes changes which come afterwards. */
 const BUSY_MS = 500;
 
 type Sent = {
@@ -115,8 +115,8 @@ export class SentViews {
         continue;
       }
       const { pausedUntil } = instance.actor;
-      const calmFrom = pausedUntil === 0 ? 0 : pausedUntil + BUSY_MS;
-      const busyUntil = Math.max(this.#appliedAt.get(instance) ?? 0, calmFrom) + SENT_AFTER_MS;
+      const collectMs = SENT_AFTER_MS + (pausedUntil === 0 ? 0 : BUSY_MS);
+      const busyUntil = Math.max(this.#appliedAt.get(instance) ?? 0, pausedUntil) + collectMs;
       if (busyUntil > time.now || instance.leadership?.leading() !== true) continue;
       const { state } = instance.replicated;
       const versions = `${state.index} ${sent.sequence}`;
