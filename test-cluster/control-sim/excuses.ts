@@ -18,6 +18,8 @@ import type { World } from "#test-cluster/control-sim/world.ts";
 /** A verdict on a host may rest on probes that are this many heartbeat periods old, plus their timeouts. */
 const EVIDENCE_PERIODS = 2;
 const PROBING_MS = 6_000;
+/** A node that leaves again within this time counts as absent in between. */
+const BRIEF_RETURN_MS = 20_000;
 
 const isAbsent = (node: Node | undefined): boolean => node?.status?.state !== NodeState.NODE_READY;
 
@@ -41,8 +43,9 @@ export class Excuses {
   readonly #asked = new Set<string>();
   /** Tasks whose node was absent while its host could not be reached. */
   readonly #lost = new Set<string>();
-  /** For each task, the nodes that were absent when it got its own. */
-  readonly #absentAtPlacement = new Map<string, string[]>();
+  /** For each task, when it got its node, and the nodes that were absent then. */
+  readonly #placements = new Map<string, { readonly at: number; readonly absent: string[] }>();
+  readonly #wereAbsent = new Set<string>();
   readonly #unreachableAt = new Map<SimHost, number>();
 
   constructor(world: World, state: State, hosts: readonly SimHost[]) {
@@ -86,9 +89,16 @@ export class Excuses {
       if (event.table === "move")
         for (const task of this.#state.tasksOfNode(event.object.fromNodeId)) this.#checkWishes(task);
       if (event.table !== "node") continue;
+      if (isAbsent(event.object) && !isAbsent(event.previous)) this.#left(event.object, event.previous!.status!.since);
       this.lookAtLinks();
       for (const task of this.#state.tasksOfNode(event.object.id)) this.#checkWishes(task);
     }
+  }
+
+  #left({ id, status }: Node, readySince: number): void {
+    if (this.#wereAbsent.has(id) && status!.since - readySince <= BRIEF_RETURN_MS)
+      for (const { at, absent } of this.#placements.values()) if (at >= readySince) absent.push(id);
+    this.#wereAbsent.add(id);
   }
 
   #service(service: Service, previous: Service | undefined): void {
@@ -107,7 +117,7 @@ export class Excuses {
       // A node may return between the pass and its commit.
       const wasAbsent = (node: Node): boolean => isAbsent(node) || node.status!.since >= task.meta!.updatedAt;
       const absent = [...this.#state.all("node")].filter(wasAbsent).map(({ id }) => id);
-      this.#absentAtPlacement.set(task.id, absent);
+      this.#placements.set(task.id, { at: task.meta!.updatedAt, absent });
     }
     if (task.moveTo !== previous?.moveTo && this.#mayMove(task)) this.#asked.add(task.id);
   }
@@ -124,7 +134,7 @@ export class Excuses {
   /** A task may move to a node that was absent when it was placed, while another replica serves. */
   #mayMove({ id, serviceId, moveTo }: Task): boolean {
     const serves = (other: Task): boolean => other.id !== id && other.status?.state === TaskState.TASK_RUNNING;
-    return this.#absentAtPlacement.get(id)!.includes(moveTo) && this.#state.tasksOfService(serviceId).some(serves);
+    return this.#placements.get(id)!.absent.includes(moveTo) && this.#state.tasksOfService(serviceId).some(serves);
   }
 
   #checkWishes(task: Task): void {
