@@ -1,7 +1,7 @@
 // Measures how long a raft group with the managers' settings accepts no writes after the loss of its leader. The leader
 // is killed (SIGKILL), suspended (SIGSTOP) or shut down (SIGTERM), in which case it transfers the leadership first.
-// There is no other load.
-// Usage, as root: node bench/raft-failover.ts [runs of each kind = 10]
+// There is no other load. Members wait longer for a silent leader for 30 s after an election.
+// Usage, as root: node bench/raft-failover.ts [runs of each kind = 10] [seconds before each SIGSTOP = 0]
 import { isAlive, sleep } from "#test-cluster/netns/system.ts";
 import { printFigures } from "./measure/figures.ts";
 import { openPutClient, type PutClient } from "./measure/put-client.ts";
@@ -37,6 +37,7 @@ const firstWrite = async (clients: readonly PutClient[]): Promise<void> => {
 enterOwnNamespace();
 await inSandbox(async ({ dir, children }) => {
   const times = Number(process.argv[2] ?? 10);
+  const quietMs = Number(process.argv[3] ?? 0) * 1_000;
   const start = async (raftId: number): Promise<PutMember> => {
     const member = await startMember(raftId, dir, BASE);
     children.push(member.child);
@@ -47,6 +48,7 @@ await inSandbox(async ({ dir, children }) => {
     const took: number[] = [];
     for (let i = 0; i < times; i++) {
       const leader = await waitUntilSynced(members);
+      if (signal === "SIGSTOP") await sleep(quietMs);
       // Vary the moment between two heartbeats.
       await sleep(500 + Math.random() * 200);
       const others = members.filter((m) => m !== leader);
