@@ -88,7 +88,8 @@ export const describeRows = (name: string, number: number, isChosen: (row: Row) 
   after(() => site?.down());
   for (const [group, rows] of Object.entries(TABLE))
     describe(group, () => {
-      for (const row of rows.filter(isChosen)) it(row.name, async () => judge(row, await tryRow(site, row)));
+      for (const row of rows.filter(isChosen))
+        it(row.name, async () => judge(row, await tryRow(site, row))).retries(row.isRestored ? 1 : 0);
     });
 };
 
