@@ -3,6 +3,7 @@
 // There is no other load. Members wait longer for a silent leader for 30 s after an election.
 // Usage, as root: node bench/raft-failover.ts [runs of each kind = 10] [seconds before each SIGSTOP = 0]
 import { isAlive, sleep } from "#test-cluster/netns/system.ts";
+import { parseCount } from "./measure/arguments.ts";
 import { printFigures } from "./measure/figures.ts";
 import { openPutClient, type PutClient } from "./measure/put-client.ts";
 import { http2Port, leaderOf, MEMBERS, type PutMember, startMember } from "./measure/put-cluster.ts";
@@ -34,10 +35,11 @@ const firstWrite = async (clients: readonly PutClient[]): Promise<void> => {
   }
 };
 
+const times = parseCount("runs", process.argv[2] ?? "10");
+const quietMs = parseCount("seconds", process.argv[3] ?? "0", 0) * 1_000;
+
 enterOwnNamespace();
 await inSandbox(async ({ dir, children }) => {
-  const times = Number(process.argv[2] ?? 10);
-  const quietMs = Number(process.argv[3] ?? 0) * 1_000;
   const start = async (raftId: number): Promise<PutMember> => {
     const member = await startMember(raftId, dir, BASE);
     children.push(member.child);
