@@ -89,7 +89,10 @@ export const describeRows = (name: string, number: number, isChosen: (row: Row) 
   for (const [group, rows] of Object.entries(TABLE))
     describe(group, () => {
       for (const row of rows.filter(isChosen))
-        it(row.name, async () => judge(row, await tryRow(site, row))).retries(row.isRestored ? 1 : 0);
+        it(row.name, async () => {
+          const trial = await tryRow(site, row);
+          judge(row, row.isRestored && (trial.requestsWork || trial.status === 0) ? await tryRow(site, row) : trial);
+        });
     });
 };
 
