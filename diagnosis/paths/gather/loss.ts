@@ -6,7 +6,7 @@ import type { Examination } from "#diagnosis/paths/gather/examination.ts";
 import { withLostFlows } from "#diagnosis/paths/gather/flow-loss.ts";
 import { backendIn, sendWatched, type Watched } from "#diagnosis/paths/gather/tracing.ts";
 import { commonNetworks } from "#diagnosis/paths/model/cluster-view.ts";
-import type { Destination, Measurements, TraceResult } from "#diagnosis/paths/model/evidence.ts";
+import { type Destination, type Measurements, type TraceResult, unmeasured } from "#diagnosis/paths/model/evidence.ts";
 import type { Path } from "#diagnosis/paths/model/path.ts";
 import { connectionTo, seriesTo } from "#diagnosis/paths/model/probes.ts";
 import { isTakenIn } from "#diagnosis/paths/model/traced-flow.ts";
@@ -123,7 +123,7 @@ export const confirmLoss = async (
     lost.length === pace.count &&
     (await exam.ask(connectionTo(path, to, waitMs))).outcome === "answered"
   )
-    return { notes: ["Loss was not measured: connections open, but single test packets get no answer"] };
+    return unmeasured("Loss was not measured: connections open, but single test packets get no answer");
   const found = await explainLost(path, to, watched, lost);
   if (found.loss === undefined) return found;
   const { trace } = found.loss;
@@ -153,7 +153,13 @@ export const measureDatagrams = async (
   if (lost.length === 0) return {};
   const found = await explainLost(path, to, watched, lost);
   const trace = (found.loss ?? found.failure)?.trace;
-  if (trace?.problem?.code === undefined || socketFull.is(trace.problem)) return {};
+  if (trace?.problem?.code === undefined)
+    return trace?.isComplete
+      ? {}
+      : unmeasured(
+          `Loss was not measured: ${lost.length} of ${DATAGRAMS.count} datagrams got no answer, and their trace is incomplete`,
+        );
+  if (socketFull.is(trace.problem)) return {};
   const isMildLimit = isRateLimit(trace) && DATAGRAMS.count - lost.length >= SLOW.count / 2;
   return isMildLimit ? { notes: [`Datagrams in quick succession are lost: ${trace.problem.reason}`] } : found;
 };

@@ -10,8 +10,7 @@ import { examineStaleFlows } from "#diagnosis/paths/gather/stale-flows.ts";
 import { interruptionIn, retracing, sendWatched, type Watched } from "#diagnosis/paths/gather/tracing.ts";
 import { noteText } from "#diagnosis/paths/judge/run-checks.ts";
 import type { Destination, Measurements } from "#diagnosis/paths/model/evidence.ts";
-import { attemptAt, type Evidence, together, wasTried } from "#diagnosis/paths/model/evidence.ts";
-import type { Path } from "#diagnosis/paths/model/path.ts";
+import { attemptAt, type Evidence, together, unmeasured, wasTried } from "#diagnosis/paths/model/evidence.ts";
 import { connectionTo, seriesTo, waitFor } from "#diagnosis/paths/model/probes.ts";
 
 const DATA = { carrier: "data", count: 16, intervalMs: 2 } as const;
@@ -37,20 +36,32 @@ const measure = async (exam: Examination, evidence: Evidence, to: Destination, w
 
 const examineDatagrams = async (
   exam: Examination,
-  path: Path,
+  evidence: Evidence,
   whole: Destination,
   destinations: readonly Destination[],
   shown: Watched,
-  waitMs: number,
 ): Promise<Measurements> => {
+  const { path, connect } = evidence;
+  const waitMs = waitFor(evidence, whole);
+  const hasAnswered = [connect, shown.result].some((result) => result?.outcome === "answered");
   const far = destinations.find(({ task }) => task?.nodeId !== path.client.node?.id) ?? destinations[0]!;
   const [loss, ...others] = await Promise.all([
     measureDatagrams(exam, path, whole, waitMs),
     examineStaleFlows(exam, path, whole, shown),
-    examineFragments(exam, path, far, waitMs),
+    examineFragments(exam, path, far, waitMs, hasAnswered),
   ]);
   // Loss hits fragments too.
   return loss.loss ? loss : together(loss, ...others);
+};
+
+/** Adds to `errors` why probes could not be made. Their empty results would look like a path without faults. */
+const collectingErrors = (exam: Examination, errors: Set<string>): Examination => {
+  const ask: Examination["ask"] = async (probe) => {
+    const result = await exam.ask(probe);
+    if (!wasTried(result)) errors.add(result.error);
+    return result;
+  };
+  return { ...exam, ask, send: (probes) => Promise.all(probes.map(ask)) };
 };
 
 /**
@@ -59,7 +70,7 @@ const examineDatagrams = async (
  * @param withLoad also look for limits of rate outside of the nodes. The loads of several clients would add up
  */
 export const examineQuality = async (
-  exam: Examination,
+  examination: Examination,
   evidence: Evidence,
   whole: Destination,
   destinations: readonly Destination[],
@@ -67,6 +78,8 @@ export const examineQuality = async (
 ): Promise<Measurements> => {
   const { path } = evidence;
   const { protocol } = path.to;
+  const errors = new Set<string>();
+  const exam = collectingErrors(examination, errors);
   const opening = (to: Destination) =>
     seriesTo(path, to, protocol === "tcp" ? DATA : { count: 1 }, waitFor(evidence, to));
   const [shown, ...opened] = await sendWatched(
@@ -80,7 +93,7 @@ export const examineQuality = async (
     shown!.trace(),
     cut && interruptionIn(exam, path, cut.probe, cut.seen()),
     Promise.all(destinations.map((to, i) => measure(exam, evidence, to, opened[i]!, withLoad))),
-    protocol === "udp" ? examineDatagrams(exam, path, whole, destinations, shown!, waitFor(evidence, whole)) : {},
+    protocol === "udp" ? examineDatagrams(exam, evidence, whole, destinations, shown!) : {},
   ]);
   const worst = measured.toSorted((a, b) => b.lost - a.lost)[0]!;
   const sounding = measured.find((each) => each.sounding)?.sounding;
@@ -91,18 +104,18 @@ export const examineQuality = async (
       : {},
     sounding && locateBlackHole(exam, evidence, sounding),
   ]);
-  const unmeasured = measured.find(({ series }) => series !== undefined && series.series === undefined)?.series;
-  const notes = unmeasured
-    ? [`Loss was not measured: ${unmeasured.error || "the agent of the client's node is too old"}`]
-    : [];
+  const unsent = measured.find(({ series }) => series !== undefined && series.series === undefined)?.series;
+  const gaps = unsent
+    ? [`Loss was not measured: ${unsent.error || "the agent of the client's node is too old"}`]
+    : [...errors].map((error) => `A measurement has failed: ${error}`);
   // The kernel repeats a SYN without ECN, so the connection opens a second late.
-  if (tcpOptions.is(trace.problem)) notes.push(`First attempts fail: ${noteText(trace.problem!)}`);
+  const notes = tcpOptions.is(trace.problem) ? [`First attempts fail: ${noteText(trace.problem!)}`] : [];
   const answered =
     worst.lost > 0 ? 0 : measured.reduce((sum, { series }) => sum + (series?.series?.rttUs.length ?? 0), 0);
   const passed = trace.problem === undefined || shown!.result.outcome === "silent" ? trace : undefined;
-  const isUnmeasured = unmeasured !== undefined || measured.some(({ load }) => load && !wasTried(load));
   return together(
-    { passed, interruption, blackHole, notes, answered, isUnmeasured },
+    { passed, interruption, blackHole, notes, answered },
+    ...gaps.map(unmeasured),
     loss,
     datagrams,
     ...measured.map(({ slowness, notes }) => ({ slowness, notes })),

@@ -85,7 +85,7 @@ export type Measurements = Optional<{
   gaps: readonly string[];
   /** The deadline has ended the examination. */
   isCutShort: boolean;
-  /** A measurement has failed. */
+  /** A measurement has failed, or has shown nothing. */
   isUnmeasured: boolean;
   notes: readonly string[];
 }>;
@@ -205,11 +205,15 @@ export const isAnswered = (result: ProbeResult | undefined): boolean =>
 /** Whether the result is the kernel's answer to the client, and no failure of the probe itself. */
 export const wasTried = ({ outcome, errno }: ProbeResult): boolean => outcome !== "failed" || Boolean(errno);
 
-/** Of each kind of measurement the first that there is, and all notes. */
+export const unmeasured = (gap: string): Measurements => ({ isUnmeasured: true, gaps: [gap] });
+
+/** Of each kind of measurement the first that there is, and all gaps and notes. */
 export const together = (...parts: readonly Measurements[]): Measurements => ({
   ...Object.fromEntries(
     parts.toReversed().flatMap((part) => Object.entries(part).filter(([, value]) => value !== undefined)),
   ),
   answered: parts.reduce((sum, { answered = 0 }) => sum + answered, 0),
+  isUnmeasured: parts.some(({ isUnmeasured }) => isUnmeasured),
+  gaps: parts.flatMap(({ gaps = [] }) => gaps),
   notes: parts.flatMap(({ notes = [] }) => notes),
 });
