@@ -4,9 +4,12 @@
 // of the run exceeds that in the second third by more than 5 %, or if a request or the job has failed.
 // Usage, as root: node bench/soak.ts [MINUTES = 45]
 
-import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { createReadStream, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { decodeBackup, openBackup } from "#control-plane/backup/format.ts";
+import { SnapshotReader } from "#control-plane/state/snapshot.ts";
 import { SharedFileSpec, TaskState } from "#proto/gen/types.ts";
+import { REQUEST_LOG } from "#proto/model/requests.ts";
 import { observed } from "#proto/model/task.ts";
 import { folderStorage } from "#test-cluster/e2e/backup-storage.ts";
 import { inventory } from "#test-cluster/interruptions/inventory.ts";
@@ -72,7 +75,20 @@ const KERNEL_OBJECTS = {
 const IN_ALL_NAMESPACES = `sh -c "$1"
 for netns in $(findmnt -rn -t nsfs -o TARGET | grep "^$0/"); do nsenter --net="$netns" sh -c "$1"; done 2>/dev/null; true`;
 
-const sampleOf = (cluster: TestCluster): Sample => {
+/** Leaves out the bounded list of command ids, whose size would hide a leak of objects. Each id has a tag and a length. */
+const stateBytes = async (cluster: TestCluster): Promise<number> => {
+  const file = join(cluster.layout.dir, "state");
+  tsctl(cluster.node("node1"), "cluster", "backup", "--key-file", `${file}.key`, file);
+  const { chunks, bytes } = openBackup(
+    await decodeBackup(createReadStream(file)),
+    readFileSync(`${file}.key`, "utf8").trim(),
+  );
+  const reader = new SnapshotReader();
+  for (const chunk of chunks) reader.add(chunk);
+  return reader.finish().header.recentCommandIds.reduce((rest, id) => rest - id.length - 2, bytes);
+};
+
+const sampleOf = async (cluster: TestCluster): Promise<Sample> => {
   const sample: Sample = {};
   const add = (figure: string, count: number): void => {
     sample[figure] = (sample[figure] ?? 0) + count;
@@ -90,9 +106,7 @@ const sampleOf = (cluster: TestCluster): Sample => {
     for (const [kind, script] of Object.entries(KERNEL_OBJECTS))
       add(kind, cluster.onHost(name, "sh", "-c", IN_ALL_NAMESPACES, dir, script).split("\n").length - 1);
   }
-  const backup = join(cluster.layout.dir, "state");
-  tsctl(cluster.node("node1"), "cluster", "backup", "--key-file", `${backup}.key`, backup);
-  add("bytes of the state", statSync(backup).size);
+  add("bytes of the state", await stateBytes(cluster));
   return sample;
 };
 
@@ -134,6 +148,14 @@ const soak = async (cluster: TestCluster, control: Control): Promise<void> => {
   at(`cluster update --backup-repository ${storage.url} --backup-secret restic`);
   deploy("app", applicationOf(0));
   const node = `http://${cluster.node("node2").ipv4}`;
+  // The agent's log of requests is bounded too, and the steady clients would need an hour to fill it.
+  const requests = `${node}/passwd?[1-${REQUEST_LOG.kept}]`;
+  cluster.onHost(
+    "node1",
+    "sh",
+    "-c",
+    `curl -fs --noproxy '*' --rate 500/s -H Host:soak.localhost '${requests}' >/dev/null`,
+  );
   const clients = { vip: clientOf("http://web"), port: clientOf(`${node}:8080`), route: clientOf(node) };
   deploy("clients", { services: clients, networks: { default: { name: "app_default", external: true } } });
 
@@ -146,7 +168,7 @@ const soak = async (cluster: TestCluster, control: Control): Promise<void> => {
     at(`stack rm visitor${minute}`);
     deploy("app", applicationOf(minute));
     if (minute % 3 === 0) at("backup now");
-    samples.push(sampleOf(cluster));
+    samples.push(await sampleOf(cluster));
     console.log(`minute ${minute}: ${JSON.stringify(samples.at(-1))}`);
     await end;
     const { tasks } = await control.listTasks({ filters: [{ key: "service", values: ["app_job"] }] });
