@@ -238,10 +238,12 @@ export const encodeLinkSet = (index: number, change: LinkAttributes, port?: Brid
 export const encodeLinkDel = (index: number): Uint8Array =>
   message(RTM_LINK.DEL, NLM_F.REQUEST | NLM_F.ACK, (w) => ifinfo(w, index, undefined));
 
-export const encodeLinkGet = (name: string): Uint8Array =>
-  message(RTM_LINK.GET, NLM_F.REQUEST | NLM_F.ACK, (w) =>
-    ifinfo(w, 0, undefined).attrU32(IFLA.EXT_MASK, RTEXT_FILTER_SKIP_STATS).attrString(IFLA.IFNAME, name),
-  );
+export const encodeLinkGet = (nameOrIndex: string | number): Uint8Array =>
+  message(RTM_LINK.GET, NLM_F.REQUEST | NLM_F.ACK, (w) => {
+    const isName = typeof nameOrIndex === "string";
+    ifinfo(w, isName ? 0 : nameOrIndex, undefined).attrU32(IFLA.EXT_MASK, RTEXT_FILTER_SKIP_STATS);
+    if (isName) w.attrString(IFLA.IFNAME, nameOrIndex);
+  });
 
 export const encodeLinkDump = (): Uint8Array =>
   message(RTM_LINK.GET, NLM_F.REQUEST | NLM_F.DUMP, (w) =>

@@ -5,6 +5,7 @@ import { message, NLM_F, parseAttributes, readU32 } from "./nlmsg.ts";
 
 export const RTM_ROUTE = { NEW: 24, DEL: 25, GET: 26 } as const;
 const RTA = { DST: 1, SRC: 2, OIF: 4, GATEWAY: 5, PRIORITY: 6, PREFSRC: 7, METRICS: 8, TABLE: 15 } as const;
+export const RTM_F = { LOOKUP_TABLE: 0x1000, FIB_MATCH: 0x2000 } as const;
 const RTAX_MTU = 2;
 const TYPES = {
   unicast: 1,
@@ -88,15 +89,16 @@ export const encodeRouteAppend = (r: Route): Uint8Array => encode(RTM_ROUTE.NEW,
 export const encodeRouteDel = (r: Route): Uint8Array => encode(RTM_ROUTE.DEL, 0, r);
 export const encodeRouteDump = (family: Family): Uint8Array =>
   message(RTM_ROUTE.GET, NLM_F.REQUEST | NLM_F.DUMP, (w) => w.u8(familyNumber(family)).zeros(11));
-/** Requests the route that a packet to `address` would take. */
-export const encodeRouteGet = (address: string, from = ""): Uint8Array => {
+/** Requests the route that a packet to `address` would take. `asConfigured`: without what the kernel has learned from ICMP. */
+export const encodeRouteGet = (address: string, from = "", asConfigured = false): Uint8Array => {
   const bytes = addressBytes(address);
   const source = from === "" ? undefined : addressBytes(from);
   return message(RTM_ROUTE.GET, NLM_F.REQUEST | NLM_F.ACK, (w) => {
     w.u8(familyNumber(familyOf(address)))
       .u8(bytes.length * 8)
       .u8((source?.length ?? 0) * 8)
-      .zeros(9);
+      .zeros(5)
+      .u32(asConfigured ? RTM_F.FIB_MATCH : 0);
     w.attr(RTA.DST, bytes);
     if (source !== undefined) w.attr(RTA.SRC, source);
   });

@@ -26,6 +26,7 @@ import {
   VTEPS6,
 } from "#net/exec/testing/encrypted-hosts.ts";
 import { capturedFrames, sendFrame, udpFrame, vxlanPayload } from "#net/exec/testing/raw-frames.ts";
+import { reportMtu } from "#net/exec/testing/report-mtu.ts";
 import { probeCapabilities } from "#net/kernel/capabilities.ts";
 import { Xfrm } from "#net/kernel/xfrm.ts";
 import { CIPHERS } from "#net/model/encryption.ts";
@@ -168,6 +169,15 @@ describe("encrypted overlay of two hosts", function () {
       expect(frames.length).to.be.greaterThan(7);
       for (const side of SIDES)
         expect(expectApplied(hosts[side].reconciler.repair(pair.desired(side))).drift).to.deep.equal([]);
+    });
+
+    it("carries the full MTU after a port of the other host has reported a smaller one", () => {
+      reportMtu(hosts[0].netns, hosts[1].netns, VTEPS[1], 1450);
+      expectApplied(hosts[0].reconciler.repair(pair.desired(0)));
+      expect(pingFrom(1, "-c3", "-W5", "-M", "do", "-s", "1388")).to.match(/ [23] received/);
+      expect(ping("-c3", "-W5", "-M", "want", "-s", "1388")).to.match(/ [23] received/);
+      hosts[0].netns.exec("ip", "route", "flush", "cache");
+      hosts[0].inside("c-t2", "ip", "route", "flush", "cache");
     });
 
     it("drops VXLAN packets that are not encrypted", async () => {

@@ -12,6 +12,7 @@ import { readOwnForwarding } from "#net/exec/own-forwarding.ts";
 import { NO_TABLE, namespaceInode } from "#net/exec/tables.ts";
 import { readFlows } from "#net/kernel/conntrack.ts";
 import { withNetns } from "#net/kernel/netns.ts";
+import { routeMtu } from "#net/kernel/route-mtu.ts";
 import type { Rtnl } from "#net/kernel/rtnl.ts";
 import { unlessErrno } from "#net/kernel/unless-errno.ts";
 import { routesOfAddress } from "#net/model/address-routes.ts";
@@ -360,22 +361,8 @@ export const learnPaths = (kernel: Kernel, desired: HostNetworks, { pathMtuBytes
   const unknown = peersOf(desired).filter((peer) => !pathMtuBytes.has(peer));
   if (unknown.length === 0) return;
   const rtnl = kernel.rtnl("");
-  const links = new Map(rtnl.linkDump().map(({ index, mtu }) => [index, mtu]));
-  for (const peer of unknown) pathMtuBytes.set(peer, pathMtu(rtnl, desired.node.vtep, peer, links));
+  for (const peer of unknown) pathMtuBytes.set(peer, routeMtu(rtnl, desired.node.vtep, peer).bytes);
 };
-
-/**
- * The MTU of the route to a peer (configured, or learned by the kernel), else that of the link; 0 when there is no
- * route.
- */
-const pathMtu = (rtnl: Rtnl, vtep: string, peer: string, links: ReadonlyMap<number, number>): number => {
-  // Rules may select the route by the source address.
-  const from = vtep.includes(":") === peer.includes(":") ? vtep : "";
-  const { mtuBytes = 0, linkIndex = 0 } = unlessErrno(() => rtnl.routeGet(peer, from), UNREACHABLE) ?? {};
-  return mtuBytes || (links.get(linkIndex) ?? 0);
-};
-/** The errors for a missing route, and for routes of the types unreachable, prohibit and blackhole. */
-const UNREACHABLE = ["ENETUNREACH", "EHOSTUNREACH", "EACCES", "EINVAL"];
 
 /** Adds, unless known, whether the host forwards and which links accept routes from router advertisements. */
 export const learnRouters = (kernel: Kernel, { namespaces }: HostState): void => {

@@ -18,6 +18,8 @@ export const FAMILIES = {
 } as const;
 /** IP_PMTUDISC_DO: never send fragments. */
 export const FORBID_FRAGMENTS = 2;
+/** IP_PMTUDISC_PROBE: the same, but ignore the MTU that ICMP errors have reported. */
+const IGNORE_PATH_MTU = 3;
 export const ICMP_HEADER = 8;
 /** Room for the headers of an answer. The rest is not needed. */
 const RECEIVE_BYTES = 128;
@@ -57,6 +59,7 @@ export type EchoSocket = {
  * @param onReply called with the sequence number of each answer
  * @param onError called with the errno that an ICMP error has caused
  * @param source the address to send from. Empty: the kernel chooses it
+ * @param assumedMtu replaces what the kernel knows of the path
  */
 export const openEchoSocket = (
   netnsPath: string | null,
@@ -65,6 +68,7 @@ export const openEchoSocket = (
   onReply: (sequence: number) => void,
   onError: (errno: string) => void,
   source = "",
+  assumedMtu?: number,
 ): EchoSocket => {
   const is = FAMILIES[address.includes(":") ? 6 : 4];
   const what = `ping ${address}`;
@@ -73,7 +77,7 @@ export const openEchoSocket = (
   ownFd(fd);
   const buffer = new Uint8Array(RECEIVE_BYTES);
   setUpFd(fd, () => {
-    call(what, c.setOption(fd, is.level, is.discover, FORBID_FRAGMENTS));
+    call(what, c.setOption(fd, is.level, is.discover, assumedMtu ? IGNORE_PATH_MTU : FORBID_FRAGMENTS));
     attachFilter(fd, answersTo(id, is.reply, is.ipHeader === 20 ? AFTER_IPV4_HEADER : AT_START), what);
     if (source !== "") call(what, libc.bind(fd, sockaddr(source, 0), target.length));
     // A connected socket receives packets and errors of this address only.
@@ -97,7 +101,7 @@ export const openEchoSocket = (
   };
   const stopWatching = watchFd(fd, "readable", receive);
   return {
-    mtu: () => c.getOption(fd, is.level, is.mtu) ?? 0,
+    mtu: () => assumedMtu ?? c.getOption(fd, is.level, is.mtu) ?? 0,
     send(sequence, bytes) {
       const packet = new Uint8Array(Math.max(bytes - is.ipHeader, ICMP_HEADER));
       const header = new DataView(packet.buffer);

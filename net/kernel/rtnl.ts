@@ -6,7 +6,7 @@
 //   linkAdd(LinkAdd) linkSet(name, LinkChange) linkDel(name) linkDump() linkGet(name) linkIndex(name)
 //   linkTraffic()
 //   addrAdd/addrDel({link, cidr}) addrDump() floatingSet/floatingDel(linkIndex, address)
-//   routeReplace/routeAppend/routeDel(RouteSpec) routeDump() routeGet(address, from?)
+//   routeReplace/routeAppend/routeDel(RouteSpec) routeDump() routeGet(address, from?, asConfigured?)
 //   ruleAdd/ruleDel(Rule) ruleDump()
 //   queueSet(name, Bucket) queueDel(name) qdiscDump() redirectAdd(name, to) redirectDel(name) redirectOf(index)
 //   guardClose(name) guardDel(name) stampAdd(name) stampDel(name) hasStamp(index)
@@ -158,8 +158,8 @@ export class Rtnl {
   }
 
   /** The link of that name; undefined when there is none. */
-  linkGet(name: string): link.Link | undefined {
-    const payload = this.#linkPayload(name);
+  linkGet(nameOrIndex: string | number): link.Link | undefined {
+    const payload = this.#linkPayload(nameOrIndex);
     return payload && link.decodeLink(payload);
   }
 
@@ -169,9 +169,9 @@ export class Rtnl {
     return link.decodeLinkIndex(payload);
   }
 
-  #linkPayload(name: string): Uint8Array | undefined {
-    const request = link.encodeLinkGet(name);
-    return unlessErrno(() => this.#socket.request(request, `link get ${name}`)[0]?.payload, ["ENODEV"]);
+  #linkPayload(nameOrIndex: string | number): Uint8Array | undefined {
+    const request = link.encodeLinkGet(nameOrIndex);
+    return unlessErrno(() => this.#socket.request(request, `link get ${nameOrIndex}`)[0]?.payload, ["ENODEV"]);
   }
 
   addrAdd(a: AddressSpec): void {
@@ -212,8 +212,8 @@ export class Rtnl {
     );
   }
   /** The route that a packet from this namespace to `address` would take. */
-  routeGet(address: string, from = ""): route.ReportedRoute {
-    const [found] = this.#socket.request(route.encodeRouteGet(address, from), `route get ${address}`);
+  routeGet(address: string, from = "", asConfigured = false): route.ReportedRoute {
+    const [found] = this.#socket.request(route.encodeRouteGet(address, from, asConfigured), `route get ${address}`);
     if (found === undefined) throw new TswarmError("not_found", `there is no route to ${address}`);
     return route.decodeRoute(found.payload);
   }

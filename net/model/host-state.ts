@@ -9,7 +9,7 @@ export type HostState = {
   readonly ipv6: "enabled" | "disabled" | "missing";
   /** The sysctls of `FORWARDING` that tswarm has enabled on the host. */
   readonly ownForwarding: Set<string>;
-  /** MTU of the path to other hosts, by address, as far as it was needed; 0 when there is no route. */
+  /** Configured MTU of the route to other hosts, by address, as far as it was needed; 0 when there is no route. */
   readonly pathMtuBytes: Map<string, number>;
   /** The routing rules of others in the host's namespace, by family. Absent: not read yet. */
   foreignRules?: Readonly<Record<4 | 6, ForeignRules>> | undefined;

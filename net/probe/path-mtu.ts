@@ -67,8 +67,9 @@ export const probePathMtu = (
   address: string,
   timeoutMs: number,
   pingSource = "",
+  assumedMtu?: number,
 ): Promise<PathMtu> =>
-  findMtu(CARRIERS.icmp({ netnsPath, address, port: 0, pingSource }), timeoutMs).catch((error: Error) => ({
+  findMtu(CARRIERS.icmp({ netnsPath, address, port: 0, pingSource, assumedMtu }), timeoutMs).catch((error: Error) => ({
     outcome: outcomeOf(errnoOf(error)),
     error: error.message,
     bytes: 0,

@@ -4,6 +4,7 @@ import { silentLogger as logger } from "#base/log.ts";
 import { createManualClock, type ManualClock } from "#base/testing/manual-clock.ts";
 import type { Reconciler } from "#net/exec/reconciler.ts";
 import { PatientReconciler } from "#net/exec/testing/patient-reconciler.ts";
+import { reportMtu } from "#net/exec/testing/report-mtu.ts";
 import { type ScratchHost, scratchHost } from "#net/exec/testing/scratch-host.ts";
 import { type ScratchNetns, scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
 import type { HostNetworks, MeshMember, PathLimits } from "#net/model/host-networks.ts";
@@ -12,6 +13,7 @@ import { attach, container, host, overlayNetwork, remote } from "#net/plan/testi
 import { followPathLimits, type PathLimitWatch } from "./path-limits.ts";
 
 const VTEPS = ["192.0.2.1", "192.0.2.2"] as const;
+const VTEPS6 = ["2001:db8::1", "2001:db8::2"] as const;
 const network = overlayNetwork(1);
 const member = (side: number): MeshMember => ({
   ipv4: `10.1.0.20${side}`,
@@ -27,12 +29,13 @@ describe("paths that carry less than their links", () => {
   let clock: ManualClock;
   let limits: PathLimits;
   let hasMesh: boolean;
+  let vteps: readonly string[];
   const desired = (side: number): HostNetworks =>
     host({
-      node: { vtep: VTEPS[side]!, dataPathPort: 4789, managers: [], pathLimits: side === 0 ? limits : {} },
+      node: { vtep: vteps[side]!, dataPathPort: 4789, managers: [], pathLimits: side === 0 ? limits : {} },
       networks: [hasMesh ? { ...network, mesh: { self: member(side), others: [member(1 - side)] } } : network],
       containers: [container("t", attach(network, 2 + side))],
-      remotes: [remote(network, 3 - side, VTEPS[1 - side]!)],
+      remotes: [remote(network, 3 - side, vteps[1 - side]!)],
     });
   const apply = (side: number): void => void expect(reconcilers[side]!.apply(desired(side)).errors).to.deep.equal([]);
   const containerMtu = (): number => JSON.parse(hosts[0]!.inside("c-t", "ip", "-j", "link", "show", "eth0"))[0].mtu;
@@ -66,6 +69,7 @@ describe("paths that carry less than their links", () => {
       {},
       false,
     ];
+    vteps = VTEPS;
     reconcilers = hosts.map(({ place }) => new PatientReconciler(place));
     segment.exec("ip", "link", "add", "br0", "up", "type", "bridge");
     for (const [side, { netns }] of hosts.entries()) {
@@ -93,6 +97,49 @@ describe("paths that carry less than their links", () => {
     drop();
     await measureUntil(restarted, 8951);
   });
+
+  const repair = () => {
+    for (const side of [0, 1]) expect(reconcilers[side]!.repair(desired(side)).errors).to.deep.equal([]);
+  };
+  const useUnderlay = (addresses, mtu) => {
+    vteps = addresses;
+    for (const [side, { netns }] of hosts.entries())
+      netns.exec("sh", "-ec", `ip link set eth0 mtu ${mtu}; ip addr add ${VTEPS6[side]}/64 dev eth0 nodad`);
+    repair();
+  };
+
+  for (const [addresses, overhead] of [
+    [VTEPS, 50],
+    [VTEPS6, 70],
+  ]) {
+    const peer = addresses[1];
+
+    for (const mtu of [1500, 9001])
+      it(`are not inferred from an ICMP error of a port at ${peer}, with the MTU ${mtu}`, async () => {
+        useUnderlay(addresses, mtu);
+        reportMtu(hosts[0]!.netns, hosts[1]!.netns, peer, mtu - overhead);
+        await start().measure();
+        repair();
+        expect(containerMtu()).to.equal(mtu - overhead);
+        // The kernel tells the container of the smaller MTU, which costs a packet. The answers have the full size.
+        const ping = `ping -c3 -i0.2 -W5 -M want -s ${mtu - overhead - 28} 10.1.0.3`;
+        expect(hosts[0]!.inside("c-t", ...ping.split(" "))).to.match(/ [23] received/);
+      });
+
+    it(`are measured without jumbo frames after an ICMP error about ${peer}`, async () => {
+      useUnderlay(addresses, 1500);
+      reportMtu(hosts[0]!.netns, hosts[1]!.netns, peer, 1400);
+      drop("ip length > 1400", "ip6 length > 1360");
+      await measureUntil(start(), 1400 - overhead);
+    });
+
+    it(`need no measurement if the route to ${peer} states their MTU`, () => {
+      useUnderlay(addresses, 1500);
+      hosts[0]!.netns.exec("ip", "route", "add", peer, "dev", "eth0", "mtu", "1420");
+      repair();
+      expect(containerMtu()).to.equal(1420 - overhead);
+    });
+  }
 
   it("are measured on the ingress network if hosts get no pings", async () => {
     hasMesh = true;

@@ -1,5 +1,6 @@
-// Measures which packets reach the other nodes, if the route to them promises jumbo frames. Clouds give every link such an MTU,
-// and carry less between regions, often without an ICMP error. Overlays then get the MTU that fits (net/plan/overlay/mtu.ts).
+// Measures which packets reach the other nodes, if the route to them promises jumbo frames, or an ICMP error disputes its MTU.
+// Clouds give every link jumbo frames, and carry less between regions, often without an error. Overlays then get the MTU that fits
+// (net/plan/overlay/mtu.ts).
 //
 // A limit is kept until a measurement refutes it, and survives a restart of the agent. So the MTU of running containers does
 // not change because a node is down.
@@ -8,7 +9,8 @@ import { attempt } from "#base/attempt.ts";
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import { readReplacedFile, replaceFile } from "#base/node/replaced-file.ts";
-import { openEchoSocket } from "#net/kernel/echo-socket.ts";
+import { type RouteMtu, routeMtu } from "#net/kernel/route-mtu.ts";
+import { Rtnl } from "#net/kernel/rtnl.ts";
 import { familyOf } from "#net/model/cidr.ts";
 import type { HostNetworks, PathLimits } from "#net/model/host-networks.ts";
 import { containerNs, overlayNs } from "#net/model/ifname.ts";
@@ -51,13 +53,9 @@ const meshDetours = ({ networks }: HostNetworks, peer: string): Detour[] =>
     return { ns: overlayNs(vni), source: mesh.self.ipv4 || mesh.self.ipv6, address: other.ipv4 || other.ipv6 };
   });
 
-/** 0 without a route. Sends nothing. */
-const routeMtu = (netnsPath: string | null, peer: string): number => {
-  const ignore = (): void => {};
-  const socket = attempt(() => openEchoSocket(netnsPath, peer, 0, ignore, ignore));
-  const bytes = socket?.mtu() ?? 0;
-  socket?.close();
-  return bytes;
+const readRoute = (netnsPath: string | null, vtep: string, peer: string): RouteMtu => {
+  using rtnl = Rtnl.open(netnsPath);
+  return routeMtu(rtnl, vtep, peer);
 };
 
 const readLimits = (file: string): Map<string, number> => {
@@ -96,12 +94,12 @@ export const followPathLimits = (options: PathLimitsOptions): PathLimitWatch => 
 
   /** Resolves to whether there is a result. */
   const measurePeer = async (peer: string): Promise<boolean> => {
-    const promised = routeMtu(hostNetns, peer);
-    if (promised <= ETHERNET_MTU_BYTES && !limits.has(peer)) return true;
-    const { bytes } = await probePathMtu(hostNetns, peer, TIMEOUT_MS);
+    const { bytes: promised, isDisputed, source } = readRoute(hostNetns, desired().node.vtep, peer);
+    if (promised === 0 || (promised <= ETHERNET_MTU_BYTES && !isDisputed && !limits.has(peer))) return true;
+    const { bytes } = await probePathMtu(hostNetns, peer, TIMEOUT_MS, source, promised);
     if (bytes < IPV6_MINIMUM_BYTES) return overDetours(peer);
-    // The route may only fit because of an ICMP error, which the kernel forgets after some minutes.
-    if (bytes < promised || limits.has(peer)) limits.set(peer, bytes);
+    if (bytes < promised) limits.set(peer, bytes);
+    else limits.delete(peer);
     return true;
   };
 
@@ -120,7 +118,7 @@ export const followPathLimits = (options: PathLimitsOptions): PathLimitWatch => 
     const hasResult = await measurePeer(peer);
     dueAt.set(peer, clock.monotonic() + (hasResult ? REPEAT_MS : RETRY_MS));
     if (isStopped || limits.get(peer) === before) return;
-    logger.info("path to another node has a new MTU", { peer, bytes: limits.get(peer) });
+    logger.info("path to another node has a new MTU", { peer, bytes: limits.get(peer) ?? "as its route" });
     const all = Object.fromEntries(limits);
     onChange(all);
     replaceFile(file, Buffer.from(JSON.stringify(all)));

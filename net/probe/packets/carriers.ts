@@ -23,6 +23,8 @@ export type Destination = Steering & {
   readonly firstFlow?: number | undefined;
   /** The address from which pings are sent. Absent: the kernel chooses it. */
   readonly pingSource?: string;
+  /** Pings may have this size, whatever ICMP errors have reported. */
+  readonly assumedMtu?: number | undefined;
   readonly onExpiry?: (router: string) => void;
 };
 
@@ -67,7 +69,7 @@ const sourceFor = ({ netnsPath, address, link }: Destination): string => {
   return own.cidr.split("/")[0]!;
 };
 
-const icmp = ({ netnsPath, address, firstFlow, pingSource }: Destination): Carrier => {
+const icmp = ({ netnsPath, address, firstFlow, pingSource, assumedMtu }: Destination): Carrier => {
   const nextFlow = flowsFrom(firstFlow);
   return {
     send(bytes, onAnswer) {
@@ -76,7 +78,7 @@ const icmp = ({ netnsPath, address, firstFlow, pingSource }: Destination): Carri
       const onReply = (answered: number): void => {
         if (answered === sequence) onAnswer({});
       };
-      const socket = openEchoSocket(netnsPath, address, nextFlow(), onReply, () => {}, pingSource);
+      const socket = openEchoSocket(netnsPath, address, nextFlow(), onReply, () => {}, pingSource, assumedMtu);
       socket.send(sequence, bytes || SMALL_BYTES);
       return { mtu: socket.mtu(), close: socket.close };
     },

@@ -3,7 +3,7 @@
 import { errnoOf } from "#base/linux/errno.ts";
 import { addressBytes, familyNumber, familyOf } from "#net/codec/address.ts";
 import { message, NLM_F } from "#net/codec/nlmsg.ts";
-import { decodeRoute, encodeRouteDump, type ReportedRoute, RTM_ROUTE } from "#net/codec/route.ts";
+import { decodeRoute, encodeRouteDump, type ReportedRoute, RTM_F, RTM_ROUTE } from "#net/codec/route.ts";
 import { encodeRuleDump } from "#net/codec/rule.ts";
 import { contains, splitPrefix } from "#net/model/cidr.ts";
 import { MAIN_TABLE, MASKED_RULE_PROTOCOL, ROUTE_PROTOCOL } from "#net/model/host-state.ts";
@@ -12,7 +12,6 @@ import { type Packet, protocolNumber } from "#net/probe/station/packet.ts";
 import { evaluateRule, type PolicyRule, tableName } from "#net/probe/station/policy-rules.ts";
 
 const RTA = { DST: 1, SRC: 2, IIF: 3, MARK: 16, UID: 25, IP_PROTO: 27, SPORT: 28, DPORT: 29 } as const;
-const RTM_F = { LOOKUP_TABLE: 0x1000, FIB_MATCH: 0x2000 } as const;
 const RTN_THROW = "9";
 const ORIGINS: Readonly<Record<number, string>> = {
   2: "kernel",

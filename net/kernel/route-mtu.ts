@@ -1,0 +1,27 @@
+// Reads the MTU of the route to another node.
+import type { Rtnl } from "./rtnl.ts";
+import { unlessErrno } from "./unless-errno.ts";
+
+export type RouteMtu = {
+  /** As configured for the route, or else for its link. 0 without a route. */
+  readonly bytes: number;
+  /**
+   * Whether an ICMP error has told the kernel of a smaller MTU. That proves nothing about the path, because the other node sends
+   * such an error when a datagram is too large for the network behind a published port.
+   */
+  readonly isDisputed: boolean;
+  /** The source address of the look-up, by which rules may select the route. */
+  readonly source: string;
+};
+
+/** The errors for a missing route, and for routes of the types unreachable, prohibit and blackhole. */
+const UNREACHABLE = ["ENETUNREACH", "EHOSTUNREACH", "EACCES", "EINVAL"];
+
+export const routeMtu = (rtnl: Rtnl, vtep: string, peer: string): RouteMtu => {
+  const source = vtep.includes(":") === peer.includes(":") ? vtep : "";
+  const lookUp = (asConfigured: boolean) => unlessErrno(() => rtnl.routeGet(peer, source, asConfigured), UNREACHABLE);
+  const { mtuBytes = 0, linkIndex = 0 } = lookUp(false) ?? {};
+  const configured = mtuBytes > 0 ? lookUp(true)?.mtuBytes : undefined;
+  const bytes = configured || (linkIndex > 0 ? (rtnl.linkGet(linkIndex)?.mtu ?? 0) : 0);
+  return { bytes, isDisputed: mtuBytes > 0 && mtuBytes < bytes, source };
+};
