@@ -56,7 +56,7 @@ const managers = ({ probe, start = () => [CLIENT, SERVER].map(ready), finish = (
     async *probe({ probes }) {
       yield* probes.map(async (each, index) =>
         ProbeResult.fromPartial({
-          ...{ index, outcome: "answered", rttUs: 300, addresses: ["10.0.1.100"] },
+          ...{ index, outcome: "answered", rttUs: 300, bytes: 1450, mtu: 1450, addresses: ["10.0.1.100"] },
           sockets: each.taskId === "" ? [] : [{ port: 80 }],
           series: each.series && { rttUs: Array(each.series.count).fill(300) },
           arrival: each.arrival && { source: "203.0.113.1", link: "eth0" },

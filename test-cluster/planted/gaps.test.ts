@@ -46,6 +46,13 @@ const untraced = (flows) => (recording) => {
   recording.calls = recording.calls.filter((call) => !traces.includes(call));
 };
 
+const cutShort = (flows) => (recording) => {
+  for (const { message } of tracesOf(recording, flows)[0].replies) {
+    message.observations = [];
+    if (message.end) message.end.truncated = true;
+  }
+};
+
 describe("tsctl net why with a gap in its measurements", () => {
   for (const name of [PASSING, NEVER_ANSWERS])
     it(`finds none in the unchanged case of ${name}`, async () => {
@@ -91,13 +98,56 @@ describe("tsctl net why with a gap in its measurements", () => {
   });
 
   it("reports unanswered datagrams whose trace is cut short, and claims no answer", async () => {
-    const { summary, advice } = await why(NEVER_ANSWERS, (recording) => {
-      for (const { message } of tracesOf(recording, 60)[0].replies) {
-        message.observations = [];
-        if (message.end) message.end.truncated = true;
-      }
-    });
+    const { summary, advice } = await why(NEVER_ANSWERS, cutShort(60));
     expect(summary).to.contain(INCOMPLETE).and.not.contain("answer");
     expect(advice.join()).to.contain("Loss was not measured");
+  });
+
+  it("reports datagrams that a server outside answers only in part", async () => {
+    const { summary, advice } = await why("a stale flow of another client", (recording) => {
+      const { request, replies } = recording.calls.find((call) => call.request.series?.count === 60);
+      replies[0].message.series.rttUs.fill(0, 40);
+      for (const { message } of tracesOf(recording, 60)[0].replies)
+        message.observations = message.observations.filter(
+          ({ packet }) => !packet?.isAnswer || packet.flow < request.sourcePort + 40,
+        );
+    });
+    expect(summary).to.contain(INCOMPLETE);
+    expect(advice.join()).to.contain("20 of 60");
+  });
+
+  it("reports a search for the packet size that has found none", async () => {
+    const { summary } = await why("a small MTU", ({ calls }) => {
+      for (const { request, replies } of calls)
+        if (request.kind === ProbeKind.PROBE_PATH_MTU || request.series?.findMtu)
+          Object.assign(replies[0].message, { outcome: "timeout", bytes: 0 });
+    });
+    expect(summary).to.contain(INCOMPLETE);
+  });
+
+  it("reports that stale flows were not looked for without a trace", async () => {
+    const { summary } = await why("a stale flow from a fixed port", cutShort(2));
+    expect(summary).to.contain(INCOMPLETE);
+  });
+
+  it("reports failed probes behind a published port to a client outside", async () => {
+    const { summary } = await why(
+      "a published port",
+      failing(({ series }) => series),
+    );
+    expect(summary).to.contain(INCOMPLETE).and.contain("if its packets get as far as the node");
+  });
+});
+
+describe("tsctl net why for a published UDP port", () => {
+  it("sends no whole datagram that the port would refuse with an ICMP error", async () => {
+    const { name, path } = ROWS.find(
+      (row) => row.name === "a flow that was answered before its address had a translation",
+    );
+    const recording = readRecording(name);
+    failing(({ series }) => isLarge(series))(recording);
+    const sizes = [];
+    await replay(path, recording, ({ series }) => void (isLarge(series) && sizes.push(series.bytes)));
+    expect(sizes).to.have.members([576, 1501]);
   });
 });

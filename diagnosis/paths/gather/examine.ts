@@ -163,13 +163,15 @@ export const examineBehind = async (exam: Examination, outside: Path, depth: Dep
   if (path.published === undefined || path.to.protocol !== "tcp" || rulingsOf(path).some(isDenied)) return {};
   const evidence = emptyEvidence(path);
   await firstRound(exam.ask, evidence);
-  const { loss, blackHole, slowness, interruption } = await examineOpen(exam, evidence, depth);
+  const { loss, blackHole, slowness, interruption, isUnmeasured, gaps } = await examineOpen(exam, evidence, depth);
   const isShared = (trace: TraceResult | undefined): boolean => {
     const { node, task, peerNode } = trace?.problem?.place ?? {};
     return node !== path.client.name || task !== undefined || peerNode !== undefined;
   };
   return {
     slowness,
+    isUnmeasured,
+    gaps,
     ...(isShared(loss?.trace) && { loss }),
     ...(isShared(blackHole?.trace) && { blackHole }),
     ...(isShared(interruption) && { interruption }),

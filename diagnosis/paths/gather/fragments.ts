@@ -1,12 +1,15 @@
 // Finds paths that carry whole datagrams, but not those that need fragments.
 
 import { isAnswer, largeUnanswered, locateFragments } from "#diagnosis/paths/causes/packets/fragments.ts";
+import { LEAST_MTU } from "#diagnosis/paths/causes/packets/wire.ts";
 import type { Examination } from "#diagnosis/paths/gather/examination.ts";
 import { resultWith, sendWatched, type Watched } from "#diagnosis/paths/gather/tracing.ts";
 import { type Destination, type Measurements, unmeasured } from "#diagnosis/paths/model/evidence.ts";
 import type { Path } from "#diagnosis/paths/model/path.ts";
 import { DNS_PORT, seriesTo } from "#diagnosis/paths/model/probes.ts";
-import { isComplete, isTakenIn } from "#diagnosis/paths/model/traced-flow.ts";
+import { ruleText } from "#diagnosis/paths/model/rule-text.ts";
+import { isComplete, isTakenIn, stoppingRule } from "#diagnosis/paths/model/traced-flow.ts";
+import { familyOf } from "#net/model/cidr.ts";
 
 /** Only loopback has a larger MTU. */
 const MOST_MTU = 16_000;
@@ -42,7 +45,7 @@ const fateOf = (large: Watched, whole: Watched, index: number, expectsAnswer: bo
   return isLost ? "lost" : "unknown";
 };
 
-const failureOf = (path: Path, to: Destination, mtu: number, large: Watched, whole: Watched): Measurements => {
+const failureOf = (path: Path, to: Destination, wholeBytes: number, large: Watched, whole: Watched): Measurements => {
   const exit = whole
     .seen()
     .observations.filter((seen) => !isAnswer(seen) && seen.event?.$case === "sighting")
@@ -51,14 +54,14 @@ const failureOf = (path: Path, to: Destination, mtu: number, large: Watched, who
   const found = locateFragments(path, to, large.seen().observations, path.end.kind === "outside" ? exit : undefined);
   const problem = {
     ...found,
-    reason: `datagrams of up to ${mtu} bytes with headers pass between ${path.client.name} and ${to.task?.name ?? path.text}, but larger ones, which need fragments, ${largeUnanswered.is(found) ? "get no answer" : "are lost"}: ${found.reason}`,
+    reason: `datagrams of up to ${wholeBytes} bytes with headers pass between ${path.client.name} and ${to.task?.name ?? path.text}, but those that need fragments ${largeUnanswered.is(found) ? "get no answer" : "are lost"}: ${found.reason}`,
     remedy: `${found.remedy}, or send smaller datagrams`,
   };
   return { failure: { to, trace: resultWith(problem) } };
 };
 
 /**
- * Compares the largest datagram that stays whole with one that has one byte more.
+ * Compares a datagram that stays whole with one that exceeds the MTU by one byte.
  * @param hasAnswered whether the server has answered a small datagram
  */
 export const examineFragments = async (
@@ -70,20 +73,31 @@ export const examineFragments = async (
 ): Promise<Measurements> => {
   // Queries are never that large.
   if (to.port === DNS_PORT) return {};
+  // A published port refuses full datagrams, and with IPv6 also fragments, with an ICMP error. The client's node would apply that
+  // smaller MTU to its tunnels too.
+  const isForwarded = path.published !== undefined;
+  if (isForwarded && familyOf(to.address) === 6)
+    return { notes: ["Fragments are not tried at a published port with IPv6"] };
   const { mtu } = await exam.ask(seriesTo(path, to, { carrier: "icmp", count: 1 }, 1));
   if (mtu === 0 || mtu > MOST_MTU) return {};
+  const wholeBytes = isForwarded ? LEAST_MTU : mtu;
+  let fate = "got no answer";
   let expectsAnswer = hasAnswered;
   for (const { count, extraMs } of ROUNDS) {
     const timeoutMs = waitMs + extraMs;
     if (extraMs > 0 && exam.remainingMs() < timeoutMs + RESERVE_MS) break;
-    const probes = [mtu + 1, mtu].map((bytes) => seriesTo(path, to, { count, intervalMs: 30, bytes }, timeoutMs));
+    const probes = [mtu + 1, wholeBytes].map((bytes) =>
+      seriesTo(path, to, { count, intervalMs: 30, bytes }, timeoutMs),
+    );
     const [large, whole] = (await sendWatched(exam, path, [to], probes)) as [Watched, Watched];
     if (large.result.series === undefined) return unmeasured("IP fragments were not tried");
     expectsAnswer ||= isAnswered(whole);
     const fates = Array.from({ length: count }, (_, index) => fateOf(large, whole, index, expectsAnswer));
     if (fates.includes("passed")) return {};
-    if (count > 1 && !fates.includes("unknown")) return failureOf(path, to, mtu, large, whole);
-    if (!expectsAnswer && path.end.kind === "outside") break;
+    if (count > 1 && !fates.includes("unknown")) return failureOf(path, to, wholeBytes, large, whole);
+    if (!expectsAnswer && path.end.kind === "outside") return {};
+    const stop = stoppingRule(large.seen().observations)?.event;
+    if (stop?.$case === "rule") fate = `met ${ruleText(stop.value)}`;
   }
-  return unmeasured(`Whether IP fragments pass is unknown: datagrams of ${mtu + 1} bytes with headers got no answer`);
+  return unmeasured(`Whether IP fragments pass is unknown: datagrams of ${mtu + 1} bytes with headers ${fate}`);
 };

@@ -153,12 +153,12 @@ export const measureDatagrams = async (
   if (lost.length === 0) return {};
   const found = await explainLost(path, to, watched, lost);
   const trace = (found.loss ?? found.failure)?.trace;
-  if (trace?.problem?.code === undefined)
-    return trace?.isComplete
-      ? {}
-      : unmeasured(
-          `Loss was not measured: ${lost.length} of ${DATAGRAMS.count} datagrams got no answer, and their trace is incomplete`,
-        );
+  if (trace?.problem?.code === undefined) {
+    const isPartial = watched.result.outcome === "answered" && lost.length >= LEAST_LOST;
+    const counted = `${lost.length} of ${DATAGRAMS.count} datagrams got no answer in time`;
+    if (!trace?.isComplete) return unmeasured(`Loss was not measured: ${counted}, and their trace is incomplete`);
+    return isPartial ? unmeasured(`${counted}. They may be lost, or the server may be slow or limit its rate`) : {};
+  }
   if (socketFull.is(trace.problem)) return {};
   const isMildLimit = isRateLimit(trace) && DATAGRAMS.count - lost.length >= SLOW.count / 2;
   return isMildLimit ? { notes: [`Datagrams in quick succession are lost: ${trace.problem.reason}`] } : found;

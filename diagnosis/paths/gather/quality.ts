@@ -108,6 +108,9 @@ export const examineQuality = async (
   const gaps = unsent
     ? [`Loss was not measured: ${unsent.error || "the agent of the client's node is too old"}`]
     : [...errors].map((error) => `A measurement has failed: ${error}`);
+  const attempts = destinations.map((to) => attemptAt(evidence, to));
+  if (protocol === "tcp" && attempts.some(({ size, segmentSize }) => !size?.bytes && !segmentSize?.bytes))
+    gaps.push("The largest packet that passes was not found");
   // The kernel repeats a SYN without ECN, so the connection opens a second late.
   const notes = tcpOptions.is(trace.problem) ? [`First attempts fail: ${noteText(trace.problem!)}`] : [];
   const answered =

@@ -47,6 +47,7 @@ export const soundSize = async (
   const own = client.task && to.task && addressOn(client.task, commonNetworks(cluster, client.task, to.task));
   const back = own === undefined ? [] : [{ ...forth, taskId: to.task!.id, target: own, port: CLOSED_PORT }];
   const [there, home] = await exam.send([forth, ...back]);
+  attemptAt(evidence, to).segmentSize = there;
   if (isBlackHole(there)) return found(forth, there!);
   const agreed = there!.bytes || Number.POSITIVE_INFINITY;
   if (isBlackHole(home) && home!.bytes < agreed) return found(back[0]!, home!, true);

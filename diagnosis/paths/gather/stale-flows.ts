@@ -5,10 +5,11 @@ import type { Examination } from "#diagnosis/paths/gather/examination.ts";
 import { resultWith, sendWatched, type Watched } from "#diagnosis/paths/gather/tracing.ts";
 import { addressesOfTask } from "#diagnosis/paths/model/cluster-view.ts";
 import type { Destination, Measurements } from "#diagnosis/paths/model/evidence.ts";
-import { together } from "#diagnosis/paths/model/evidence.ts";
+import { together, unmeasured } from "#diagnosis/paths/model/evidence.ts";
 import { namespaceOf } from "#diagnosis/paths/model/namespace.ts";
 import type { Path } from "#diagnosis/paths/model/path.ts";
 import { seriesTo } from "#diagnosis/paths/model/probes.ts";
+import { isComplete } from "#diagnosis/paths/model/traced-flow.ts";
 import { FIRST_PROBE_PORT } from "#net/model/probe-ports.ts";
 import type { TrackedFlow } from "#proto/gen/claims.ts";
 import { ProbeKind } from "#proto/gen/control.ts";
@@ -107,5 +108,6 @@ export const examineStaleFlows = async (
       ports.filter((port) => ownPorts.has(port)),
     );
   });
-  return together(...(await Promise.all(found)));
+  const gap = isComplete(probe.seen()) ? {} : unmeasured("Stale flows may be missed, because the trace is incomplete");
+  return together(...(await Promise.all(found)), gap);
 };

@@ -54,12 +54,13 @@ const successText = (evidence: Evidence, warning: string | undefined): string =>
   if (outcome === "silent" && !passed?.isDelivered)
     return `${from} sends datagrams to ${to} without an error. No answer shows that they arrive`;
   if (warning !== undefined) return warning;
-  if (isUnmeasured)
-    return `${from} ${outcome === "silent" ? "delivers datagrams to" : "gets an answer from"} ${to}, but not all was examined`;
   if (otherExit !== undefined)
     return `${to} answers ${from} by another link, ${otherExit}. Whether the answers arrive was not observed: test the client with \`--watch\``;
+  const but = isUnmeasured ? ", but not all was examined" : "";
   if (path.client.outside !== undefined && !path.isWatched)
-    return `${from} reaches ${to} if its packets get as far as the node`;
+    return `${from} reaches ${to} if its packets get as far as the node${but}`;
+  if (isUnmeasured)
+    return `${from} ${outcome === "silent" ? "delivers datagrams to" : "gets an answer from"} ${to}${but}`;
   return `${from} reaches ${to}${outcome === "answered" && rttUs > 0 ? ` in ${milliseconds(rttUs)}` : ""}`;
 };
 

@@ -90,8 +90,8 @@ export type Measurements = Optional<{
   notes: readonly string[];
 }>;
 
-/** The client's connection to one destination, and the largest ping that passes. */
-export type Attempt = Results<"connect" | "size">;
+/** The client's connection to one destination, and the largest ping and TCP segment that pass. */
+export type Attempt = Results<"connect" | "size" | "segmentSize">;
 
 /** How the client's program looks up the target, and what its settings change. */
 export type ClientEvidence = Optional<{
