@@ -54,7 +54,7 @@ const failureOf = (path: Path, to: Destination, wholeBytes: number, large: Watch
   const found = locateFragments(path, to, large.seen().observations, path.end.kind === "outside" ? exit : undefined);
   const problem = {
     ...found,
-    reason: `datagrams of up to ${wholeBytes} bytes with headers pass between ${path.client.name} and ${to.task?.name ?? path.text}, but those that need fragments ${largeUnanswered.is(found) ? "get no answer" : "are lost"}: ${found.reason}`,
+    reason: `datagrams of ${path.published ? "" : "up to "}${wholeBytes} bytes with headers pass between ${path.client.name} and ${to.task?.name ?? path.text}, but those that need fragments ${largeUnanswered.is(found) ? "get no answer" : "are lost"}: ${found.reason}`,
     remedy: `${found.remedy}, or send smaller datagrams`,
   };
   return { failure: { to, trace: resultWith(problem) } };
@@ -77,7 +77,7 @@ export const examineFragments = async (
   // smaller MTU to its tunnels too.
   const isForwarded = path.published !== undefined;
   if (isForwarded && familyOf(to.address) === 6)
-    return { notes: ["Fragments are not tried at a published port with IPv6"] };
+    return unmeasured("Fragments are not tried at a published port with IPv6");
   const { mtu } = await exam.ask(seriesTo(path, to, { carrier: "icmp", count: 1 }, 1));
   if (mtu === 0 || mtu > MOST_MTU) return {};
   const wholeBytes = isForwarded ? LEAST_MTU : mtu;
