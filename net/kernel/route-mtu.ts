@@ -6,10 +6,10 @@ export type RouteMtu = {
   /** As configured for the route, or else for its link. 0 without a route. */
   readonly bytes: number;
   /**
-   * Whether an ICMP error has told the kernel of a smaller MTU. That proves nothing about the path, because the other node sends
+   * A smaller MTU that the kernel has learned from an ICMP error. It proves nothing about the path, because the other node sends
    * such an error when a datagram is too large for the network behind a published port.
    */
-  readonly isDisputed: boolean;
+  readonly learned: number | undefined;
   /** The source address of the look-up, by which rules may select the route. */
   readonly source: string;
 };
@@ -23,5 +23,5 @@ export const routeMtu = (rtnl: Rtnl, vtep: string, peer: string): RouteMtu => {
   const { mtuBytes = 0, linkIndex = 0 } = lookUp(false) ?? {};
   const configured = mtuBytes > 0 ? lookUp(true)?.mtuBytes : undefined;
   const bytes = configured || (linkIndex > 0 ? (rtnl.linkGet(linkIndex)?.mtu ?? 0) : 0);
-  return { bytes, isDisputed: mtuBytes > 0 && mtuBytes < bytes, source };
+  return { bytes, learned: mtuBytes > 0 && mtuBytes < bytes ? mtuBytes : undefined, source };
 };

@@ -14,6 +14,7 @@ import { followPathLimits, type PathLimitWatch } from "./path-limits.ts";
 
 const VTEPS = ["192.0.2.1", "192.0.2.2"] as const;
 const VTEPS6 = ["2001:db8::1", "2001:db8::2"] as const;
+const NO_PINGS = ["icmp type echo-request", "icmpv6 type echo-request"];
 const network = overlayNetwork(1);
 const member = (side: number): MeshMember => ({
   ipv4: `10.1.0.20${side}`,
@@ -133,6 +134,25 @@ describe("paths that carry less than their links", () => {
       await measureUntil(start(), 1400 - overhead);
     });
 
+    it(`follow an ICMP error about ${peer} while the kernel does, if hosts get no pings`, async () => {
+      useUnderlay(addresses, 9001);
+      drop(...NO_PINGS);
+      reportMtu(hosts[0]!.netns, hosts[1]!.netns, peer, 1500);
+      const watch = start();
+      await measureUntil(watch, 1500 - overhead);
+      hosts[0]!.netns.exec("sh", "-ec", "ip route flush cache; ip -6 route flush cache");
+      await measureUntil(watch, 9001 - overhead);
+    });
+
+    it(`ignore an ICMP error about ${peer} with the MTU of an overlay, if hosts get no pings`, async () => {
+      useUnderlay(addresses, 1500);
+      drop(...NO_PINGS);
+      reportMtu(hosts[0]!.netns, hosts[1]!.netns, peer, 1500 - overhead);
+      await start().measure();
+      repair();
+      expect(containerMtu()).to.equal(1500 - overhead);
+    });
+
     it(`need no measurement if the route to ${peer} states their MTU`, () => {
       useUnderlay(addresses, 1500);
       hosts[0]!.netns.exec("ip", "route", "add", peer, "dev", "eth0", "mtu", "1420");
@@ -140,6 +160,13 @@ describe("paths that carry less than their links", () => {
       expect(containerMtu()).to.equal(1420 - overhead);
     });
   }
+
+  it("follow an ICMP error below the minimum of IPv6", async () => {
+    reportMtu(hosts[0]!.netns, hosts[1]!.netns, VTEPS[1], 1200);
+    drop("ip length > 1200");
+    await start().measure();
+    expect(limits).to.deep.equal({ [VTEPS[1]]: 1200 });
+  });
 
   it("are measured on the ingress network if hosts get no pings", async () => {
     hasMesh = true;

@@ -2,7 +2,7 @@
 // Clouds give every link jumbo frames, and carry less between regions, often without an error. Overlays then get the MTU that fits
 // (net/plan/overlay/mtu.ts).
 //
-// A limit is kept until a measurement refutes it, and survives a restart of the agent. So the MTU of running containers does
+// A measured limit is kept until a measurement refutes it, and survives a restart of the agent. So the MTU of running containers does
 // not change because a node is down.
 import { join } from "node:path";
 import { attempt } from "#base/attempt.ts";
@@ -14,7 +14,13 @@ import { Rtnl } from "#net/kernel/rtnl.ts";
 import { familyOf } from "#net/model/cidr.ts";
 import type { HostNetworks, PathLimits } from "#net/model/host-networks.ts";
 import { containerNs, overlayNs } from "#net/model/ifname.ts";
-import { ETHERNET_MTU_BYTES, IPV6_MINIMUM_BYTES, peersOf, VXLAN_OVERHEAD_BYTES } from "#net/plan/overlay/mtu.ts";
+import {
+  ETHERNET_MTU_BYTES,
+  IPV6_MINIMUM_BYTES,
+  isOverlayMtu,
+  peersOf,
+  VXLAN_OVERHEAD_BYTES,
+} from "#net/plan/overlay/mtu.ts";
 import { probePathMtu } from "#net/probe/path-mtu.ts";
 import { notePing } from "#net/probe/used-ports.ts";
 
@@ -67,6 +73,8 @@ export const followPathLimits = (options: PathLimitsOptions): PathLimitWatch => 
   const { runDir, hostNetns = null, clock, logger, desired, onChange } = options;
   const file = join(runDir, "path-limits");
   const limits = readLimits(file);
+  /** MTUs from ICMP errors that pings could not check. They count only until the kernel forgets them. */
+  const unchecked = new Map<string, number>();
   const containerDetours = new Map<string, Detour>();
   /** When each peer is measured next. */
   let dueAt = new Map<string, number>();
@@ -94,10 +102,18 @@ export const followPathLimits = (options: PathLimitsOptions): PathLimitWatch => 
 
   /** Resolves to whether there is a result. */
   const measurePeer = async (peer: string): Promise<boolean> => {
-    const { bytes: promised, isDisputed, source } = readRoute(hostNetns, desired().node.vtep, peer);
-    if (promised === 0 || (promised <= ETHERNET_MTU_BYTES && !isDisputed && !limits.has(peer))) return true;
+    const { bytes: promised, learned, source } = readRoute(hostNetns, desired().node.vtep, peer);
+    if (learned === undefined) unchecked.delete(peer);
+    if (promised === 0 || (promised <= ETHERNET_MTU_BYTES && learned === undefined && !limits.has(peer))) return true;
     const { bytes } = await probePathMtu(hostNetns, peer, TIMEOUT_MS, source, promised);
-    if (bytes < IPV6_MINIMUM_BYTES) return overDetours(peer);
+    if (bytes < IPV6_MINIMUM_BYTES) {
+      if (learned === undefined) return overDetours(peer);
+      // Tunnels obey the error, so a detour can't check it. One with the MTU of an overlay comes from a published port.
+      const underlays = [promised, ...limits.values(), ...unchecked.values()];
+      if (!underlays.some((each) => isOverlayMtu(learned, each, peer))) unchecked.set(peer, learned);
+      return learned <= ETHERNET_MTU_BYTES || overDetours(peer);
+    }
+    unchecked.delete(peer);
     if (bytes < promised) limits.set(peer, bytes);
     else limits.delete(peer);
     return true;
@@ -113,15 +129,17 @@ export const followPathLimits = (options: PathLimitsOptions): PathLimitWatch => 
     return due.slice(0, MOST_AT_ONCE).map(([peer]) => peer);
   };
 
+  const limitOf = (peer: string): number => Math.min(limits.get(peer) ?? Infinity, unchecked.get(peer) ?? Infinity);
+
   const update = async (peer: string): Promise<void> => {
-    const before = limits.get(peer);
+    const [measured, assumed] = [limits.get(peer), unchecked.get(peer)];
     const hasResult = await measurePeer(peer);
     dueAt.set(peer, clock.monotonic() + (hasResult ? REPEAT_MS : RETRY_MS));
-    if (isStopped || limits.get(peer) === before) return;
-    logger.info("path to another node has a new MTU", { peer, bytes: limits.get(peer) ?? "as its route" });
-    const all = Object.fromEntries(limits);
+    if (isStopped || (limits.get(peer) === measured && unchecked.get(peer) === assumed)) return;
+    const all = Object.fromEntries([...limits.keys(), ...unchecked.keys()].map((each) => [each, limitOf(each)]));
+    logger.info("path to another node has a new MTU", { peer, bytes: all[peer] ?? "as its route" });
     onChange(all);
-    replaceFile(file, Buffer.from(JSON.stringify(all)));
+    replaceFile(file, Buffer.from(JSON.stringify(Object.fromEntries(limits))));
   };
 
   return {
