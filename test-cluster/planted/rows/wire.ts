@@ -146,9 +146,9 @@ export const WIRE_ROWS: readonly Row[] = [
       /--sport 5000/,
     ),
   ),
-  using(
-    echoed(1, "10.79.0.1:5151,sp=5000"),
-    row(
+  using(echoed(1, "10.79.0.1:5151,sp=5000"), {
+    isRestored: true,
+    ...row(
       "a flow that was answered before its address had a translation",
       "app 10.79.0.1:5151/udp",
       [
@@ -163,7 +163,7 @@ export const WIRE_ROWS: readonly Row[] = [
       ],
       "stale_conntrack on node1",
     ),
-  ),
+  }),
   using(
     echoed(3000, ECHO),
     row("a stale flow that the client has left", `app ${ECHO}/udp`, [echoOutside, app(), staleEntry(40_000)]),
