@@ -90,10 +90,11 @@ const WITHOUT_UDEV = `mount -o remount,bind,ro /sys
 echo $$ >/run/link-manager.pid
 exec "$@"`;
 
+// Its name on D-Bus is free only when all threads have ended.
 const END_LINK_MANAGER = `[ -e /run/link-manager.pid ] || exit 0
 pid=$(cat /run/link-manager.pid)
 kill "$pid"
-while grep -qs '^State:.[^Z]' "/proc/$pid/status"; do sleep 0.05; done`;
+while grep -qs '^State:.[^Z]' "/proc/$pid"/task/*/status; do sleep 0.05; done`;
 
 const restartLinkManager = async (host: Host, command: readonly string[], check: string): Promise<void> => {
   await host.sh(END_LINK_MANAGER);
