@@ -161,7 +161,9 @@ export const takePort = (netnsPath: string | null, { protocol, port, hostIp }: H
       const errno = errnoOf(error);
       if (errno === "EPROTONOSUPPORT" || errno === "ESOCKTNOSUPPORT" || errno === "EAFNOSUPPORT") return undefined;
       if (errno === "EADDRNOTAVAIL")
-        throw new TswarmError("conflict", `port ${port}/${protocol}: this host has no address ${address}`);
+        throw new TswarmError("conflict", `port ${port}/${protocol}: this host has no address ${address}`, {
+          cause: (error as Error).cause,
+        });
       if (errno !== "EADDRINUSE") throw error;
       const holder = listListeners(netnsPath).find((l) => l.protocol === protocol && l.port === port);
       const who = holder?.owner ? `by ${holder.owner}` : "by another program";

@@ -50,6 +50,14 @@ describe("published ports of a node", () => {
     ports.releaseAll();
   });
 
+  it("have no error if their address has left since the addresses were read", () => {
+    const floating = { ...port(8083), hostIp: "192.0.2.10" };
+    netns.exec("ip", "link", "set", "lo", "up");
+    const ports = createPublishedPorts(netns.path, () => ["192.0.2.10/32"]);
+    expect(ports.claim([floating])).to.deep.equal([floating]);
+    expect([ports.errors(), ports.dependsOnAddresses()]).to.deep.equal([[], true]);
+  });
+
   it("of a container on the host's network are refused with the name of the program that uses them", () => {
     const listener = { protocol: "tcp", port: 8080, hostIp: "192.0.2.1", owner: "nginx (pid 812)" } as const;
     const refusal = (more: object) => portInUseError([listener], { protocol: "tcp", port: 8080, hostIp: "", ...more });

@@ -4,6 +4,7 @@
 // A port on an address that the host lacks can't be bound, which is no error. Its rules are in place, and match as soon as the
 // address arrives. The port is bound right after that.
 import { TswarmError } from "#base/errors.ts";
+import { errnoOf } from "#base/linux/errno.ts";
 import { type Listener, releasePort, takePort } from "#net/kernel/listeners.ts";
 import type { PublishedPort } from "#net/model/host-networks.ts";
 import type { HostPort } from "#node-agent/networking/desired-networks.ts";
@@ -69,7 +70,8 @@ export const createPublishedPorts = (
       held.set(key, takePort(netnsPath, port));
       return true;
     } catch (error) {
-      const isWaiting = !hasAddress(addresses(), port.hostIp);
+      // The list of addresses can lag behind the kernel.
+      const isWaiting = errnoOf(error) === "EADDRNOTAVAIL" || !hasAddress(addresses(), port.hostIp);
       (isWaiting ? waiting : unavailable).set(key, { ...port, error: TswarmError.from(error) });
       return isWaiting;
     }
