@@ -1266,7 +1266,14 @@ export interface UpdateStatus {
     | CanaryStatus
     | undefined;
   /** while it is paused: its canary has failed with a version of this secret that replicas lack */
-  suspectSecret?: string | undefined;
+  suspectSecret?:
+    | string
+    | undefined;
+  /**
+   * Present if it was paused only because a replacement had no node or address: the message with which it continues by itself.
+   * It stays while the update continues.
+   */
+  resumeMessage?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1643,7 +1650,57 @@ export interface Task {
     | boolean
     | undefined;
   /** absent in standalone containers, and in tasks of earlier versions */
-  serviceTraits: ServiceTraits | undefined;
+  serviceTraits:
+    | ServiceTraits
+    | undefined;
+  /** absent in standalone containers, and in tasks of earlier versions */
+  createReason?:
+    | TaskReason
+    | undefined;
+  /** why the managers no longer want it to run */
+  stopReason?:
+    | TaskReason
+    | undefined;
+  /** why it has `move_to`; absent: rebalancing */
+  moveReason?:
+    | TaskReason
+    | undefined;
+  /**
+   * Present while it should be stopped, and the disruption budget of its service keeps it running. Of several tasks that wait
+   * for the same change, only the next one has it.
+   */
+  budgetWait?:
+    | BudgetWait
+    | undefined;
+  /**
+   * ms, clock of the leader: its slot has not served reliably since then. Replacements inherit it. It is removed when the task
+   * has run for the monitor time.
+   */
+  downSince?: number | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Why a task was created, stopped or moved. */
+export interface TaskReason {
+  /** for programs, such as "drain". Later versions add codes */
+  code: string;
+  /** for people, such as "node2 was drained" */
+  text: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** A planned change may not stop a replica yet, because too many others of the service don't serve. */
+export interface BudgetWait {
+  /** a code of TaskReason, such as "drain" */
+  change: string;
+  /** its name */
+  service: string;
+  /** the first few of those that it waits for, such as "web.1" */
+  replicas: string[];
+  /** ms; since when it waits for these */
+  since: number;
+  /** ms; when the change goes on without them; 0: it does not */
+  until: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1949,6 +2006,7 @@ export interface VolumeMove {
   isRelayed: boolean;
   /** of its passes */
   interruptions: number;
+  budgetWait?: BudgetWait | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2058,6 +2116,7 @@ export interface BackupSeries {
   cleanupError: string;
   /** that has `last` */
   repository: string;
+  budgetWait?: BudgetWait | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2103,6 +2162,7 @@ export interface VolumeRestore {
   needsUser: boolean;
   /** that mount the volume; set at the switch */
   serviceIds: string[];
+  budgetWait?: BudgetWait | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -11592,6 +11652,9 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
     if (message.suspectSecret !== undefined) {
       writer.uint32(58).string(message.suspectSecret);
     }
+    if (message.resumeMessage !== undefined) {
+      writer.uint32(66).string(message.resumeMessage);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -11672,6 +11735,14 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
             message.suspectSecret = reader.string();
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.resumeMessage = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -11710,6 +11781,7 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
       ? CanaryStatus.fromPartial(object.canary)
       : undefined;
     message.suspectSecret = object.suspectSecret ?? undefined;
+    message.resumeMessage = object.resumeMessage ?? undefined;
     return message;
   },
 };
@@ -14097,6 +14169,21 @@ export const Task: MessageFns<Task> = {
     if (message.serviceTraits !== undefined) {
       ServiceTraits.encode(message.serviceTraits, writer.uint32(250).fork()).join();
     }
+    if (message.createReason !== undefined) {
+      TaskReason.encode(message.createReason, writer.uint32(666).fork()).join();
+    }
+    if (message.stopReason !== undefined) {
+      TaskReason.encode(message.stopReason, writer.uint32(674).fork()).join();
+    }
+    if (message.moveReason !== undefined) {
+      TaskReason.encode(message.moveReason, writer.uint32(682).fork()).join();
+    }
+    if (message.budgetWait !== undefined) {
+      BudgetWait.encode(message.budgetWait, writer.uint32(690).fork()).join();
+    }
+    if (message.downSince !== undefined) {
+      writer.uint32(696).uint64(message.downSince);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -14433,6 +14520,46 @@ export const Task: MessageFns<Task> = {
             message.serviceTraits = ServiceTraits.decode(reader, reader.uint32());
             continue;
           }
+          case 83: {
+            if (tag !== 666) {
+              break;
+            }
+
+            message.createReason = TaskReason.decode(reader, reader.uint32());
+            continue;
+          }
+          case 84: {
+            if (tag !== 674) {
+              break;
+            }
+
+            message.stopReason = TaskReason.decode(reader, reader.uint32());
+            continue;
+          }
+          case 85: {
+            if (tag !== 682) {
+              break;
+            }
+
+            message.moveReason = TaskReason.decode(reader, reader.uint32());
+            continue;
+          }
+          case 86: {
+            if (tag !== 690) {
+              break;
+            }
+
+            message.budgetWait = BudgetWait.decode(reader, reader.uint32());
+            continue;
+          }
+          case 87: {
+            if (tag !== 696) {
+              break;
+            }
+
+            message.downSince = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -14513,6 +14640,229 @@ export const Task: MessageFns<Task> = {
     message.serviceTraits = (object.serviceTraits !== undefined && object.serviceTraits !== null)
       ? ServiceTraits.fromPartial(object.serviceTraits)
       : undefined;
+    message.createReason = (object.createReason !== undefined && object.createReason !== null)
+      ? TaskReason.fromPartial(object.createReason)
+      : undefined;
+    message.stopReason = (object.stopReason !== undefined && object.stopReason !== null)
+      ? TaskReason.fromPartial(object.stopReason)
+      : undefined;
+    message.moveReason = (object.moveReason !== undefined && object.moveReason !== null)
+      ? TaskReason.fromPartial(object.moveReason)
+      : undefined;
+    message.budgetWait = (object.budgetWait !== undefined && object.budgetWait !== null)
+      ? BudgetWait.fromPartial(object.budgetWait)
+      : undefined;
+    message.downSince = object.downSince ?? undefined;
+    return message;
+  },
+};
+
+function createBaseTaskReason(): TaskReason {
+  return { code: "", text: "" };
+}
+
+export const TaskReason: MessageFns<TaskReason> = {
+  encode(message: TaskReason, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.code !== "") {
+      writer.uint32(10).string(message.code);
+    }
+    if (message.text !== "") {
+      writer.uint32(18).string(message.text);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TaskReason {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTaskReason();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.code = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.text = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TaskReason>): TaskReason {
+    return TaskReason.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TaskReason>): TaskReason {
+    const message = createBaseTaskReason();
+    message.code = object.code ?? "";
+    message.text = object.text ?? "";
+    return message;
+  },
+};
+
+function createBaseBudgetWait(): BudgetWait {
+  return { change: "", service: "", replicas: [], since: 0, until: 0 };
+}
+
+export const BudgetWait: MessageFns<BudgetWait> = {
+  encode(message: BudgetWait, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.change !== "") {
+      writer.uint32(10).string(message.change);
+    }
+    if (message.service !== "") {
+      writer.uint32(18).string(message.service);
+    }
+    for (const v of message.replicas) {
+      writer.uint32(26).string(v!);
+    }
+    if (message.since !== 0) {
+      writer.uint32(32).uint64(message.since);
+    }
+    if (message.until !== 0) {
+      writer.uint32(40).uint64(message.until);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BudgetWait {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBudgetWait();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.change = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.service = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.replicas.push(reader.string());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.since = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.until = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<BudgetWait>): BudgetWait {
+    return BudgetWait.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BudgetWait>): BudgetWait {
+    const message = createBaseBudgetWait();
+    message.change = object.change ?? "";
+    message.service = object.service ?? "";
+    message.replicas = object.replicas?.map((e) => e) || [];
+    message.since = object.since ?? 0;
+    message.until = object.until ?? 0;
     return message;
   },
 };
@@ -17196,6 +17546,9 @@ export const VolumeMove: MessageFns<VolumeMove> = {
     if (message.interruptions !== 0) {
       writer.uint32(96).uint32(message.interruptions);
     }
+    if (message.budgetWait !== undefined) {
+      BudgetWait.encode(message.budgetWait, writer.uint32(106).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -17316,6 +17669,14 @@ export const VolumeMove: MessageFns<VolumeMove> = {
             message.interruptions = reader.uint32();
             continue;
           }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.budgetWait = BudgetWait.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -17357,6 +17718,9 @@ export const VolumeMove: MessageFns<VolumeMove> = {
     message.sentBytes = object.sentBytes ?? 0;
     message.isRelayed = object.isRelayed ?? false;
     message.interruptions = object.interruptions ?? 0;
+    message.budgetWait = (object.budgetWait !== undefined && object.budgetWait !== null)
+      ? BudgetWait.fromPartial(object.budgetWait)
+      : undefined;
     return message;
   },
 };
@@ -18089,6 +18453,9 @@ export const BackupSeries: MessageFns<BackupSeries> = {
     if (message.repository !== "") {
       writer.uint32(122).string(message.repository);
     }
+    if (message.budgetWait !== undefined) {
+      BudgetWait.encode(message.budgetWait, writer.uint32(130).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -18233,6 +18600,14 @@ export const BackupSeries: MessageFns<BackupSeries> = {
             message.repository = reader.string();
             continue;
           }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.budgetWait = BudgetWait.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -18281,6 +18656,9 @@ export const BackupSeries: MessageFns<BackupSeries> = {
     message.needsCleanup = object.needsCleanup ?? false;
     message.cleanupError = object.cleanupError ?? "";
     message.repository = object.repository ?? "";
+    message.budgetWait = (object.budgetWait !== undefined && object.budgetWait !== null)
+      ? BudgetWait.fromPartial(object.budgetWait)
+      : undefined;
     return message;
   },
 };
@@ -18470,6 +18848,9 @@ export const VolumeRestore: MessageFns<VolumeRestore> = {
     for (const v of message.serviceIds) {
       writer.uint32(138).string(v!);
     }
+    if (message.budgetWait !== undefined) {
+      BudgetWait.encode(message.budgetWait, writer.uint32(146).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -18630,6 +19011,14 @@ export const VolumeRestore: MessageFns<VolumeRestore> = {
             message.serviceIds.push(reader.string());
             continue;
           }
+          case 18: {
+            if (tag !== 146) {
+              break;
+            }
+
+            message.budgetWait = BudgetWait.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -18678,6 +19067,9 @@ export const VolumeRestore: MessageFns<VolumeRestore> = {
     message.bytes = object.bytes ?? 0;
     message.needsUser = object.needsUser ?? false;
     message.serviceIds = object.serviceIds?.map((e) => e) || [];
+    message.budgetWait = (object.budgetWait !== undefined && object.budgetWait !== null)
+      ? BudgetWait.fromPartial(object.budgetWait)
+      : undefined;
     return message;
   },
 };
