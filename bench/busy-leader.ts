@@ -2,7 +2,7 @@
 // leads is blocked again and again, and no member is lost.
 // Usage, as root: node bench/busy-leader.ts
 import { join } from "node:path";
-import { etcdProgram, TestEtcd } from "#control-plane/etcd-log/testing/etcd-server.ts";
+import { etcdProgram, TestEtcd } from "#control-plane/store/log/etcd/testing/etcd-server.ts";
 import { sleep } from "#test-cluster/netns/system.ts";
 import { leaderOf, MEMBERS, type PutMember, startMember } from "./measure/put-cluster.ts";
 import { enterOwnNamespace, inSandbox } from "./measure/sandbox.ts";

@@ -7,7 +7,7 @@
 // Usage, as root: node bench/raft.ts [seconds per run = 2] [rounds = 5] [clients = 1,16,64,256]
 import fs from "node:fs";
 import path from "node:path";
-import { etcdProgram, TestEtcd } from "#control-plane/etcd-log/testing/etcd-server.ts";
+import { etcdProgram, TestEtcd } from "#control-plane/store/log/etcd/testing/etcd-server.ts";
 import { spread } from "./measure/figures.ts";
 import { floorLoad, startFloor } from "./measure/floor.ts";
 import { type Load, openPutClient } from "./measure/put-client.ts";

@@ -6,8 +6,8 @@
 
 import { createReadStream, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { decodeBackup, openBackup } from "#control-plane/backup/format.ts";
 import { SnapshotReader } from "#control-plane/state/snapshot.ts";
+import { decodeBackup, openBackup } from "#control-plane/store/backup-file/format.ts";
 import { SharedFileSpec, TaskState } from "#proto/gen/types.ts";
 import { REQUEST_LOG } from "#proto/model/requests.ts";
 import { observed } from "#proto/model/task.ts";

@@ -5,7 +5,7 @@
 import { fork } from "node:child_process";
 import { once } from "node:events";
 import { Server, ServerCredentials } from "@grpc/grpc-js";
-import { watchState } from "#control-plane/api/watch.ts";
+import { watchState } from "#control-plane/api/control/watch.ts";
 import { createState } from "#control-plane/state/state.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { Task } from "#proto/gen/types.ts";

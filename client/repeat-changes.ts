@@ -1,5 +1,5 @@
 // Repeats changes across a change of the leader. All attempts have the same request id, so the managers apply the change
-// once, and answer each attempt with its result (control-plane/replicated/receipts.ts).
+// once, and answer each attempt with its result (control-plane/store/receipts.ts).
 import { randomUUID } from "node:crypto";
 import { TswarmError } from "#base/errors.ts";
 import { type Control, type RetryPolicy, realTime } from "#client/connection.ts";

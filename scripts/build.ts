@@ -81,11 +81,11 @@ rmSync(join(dist, ".cache"), { recursive: true, force: true });
 const PROCESSES = {
   agent: "node-agent/main.ts",
   manager: "control-plane/manager/main.ts",
-  recovery: "control-plane/recovery/main.ts",
+  recovery: "control-plane/manager/recovery/main.ts",
   floating: "node-agent/floating/worker.ts",
   networking: "net/exec/worker.ts",
   x509: "base/node/x509-worker.ts",
-  acme: "control-plane/certificates/acme/worker.ts",
+  acme: "control-plane/controllers/certificates/acme/worker.ts",
   layers: "node-agent/images/layers/layer-worker.ts",
 };
 rmSync(join(dist, "node.new"), { recursive: true, force: true });

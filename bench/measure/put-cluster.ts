@@ -3,7 +3,7 @@ import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import type { Peer } from "#control-plane/raft-host/peers.ts";
+import type { Peer } from "#control-plane/store/log/raft/peers.ts";
 import type { Datastore } from "#proto/gen/datastore.ts";
 import { sleep } from "#test-cluster/netns/system.ts";
 

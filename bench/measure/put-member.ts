@@ -2,7 +2,7 @@
 // Usage: node put-member.ts RAFT-ID DIRECTORY PORT [DATASTORE-AS-JSON]
 import { setImmediate as nextTurn } from "node:timers/promises";
 import * as grpc from "@grpc/grpc-js";
-import type { StateMachine } from "#control-plane/log/log.ts";
+import type { StateMachine } from "#control-plane/store/log/log.ts";
 import { benchPeers, grpcPort, http2Port, type MemberOrder, type MemberStatus } from "./put-cluster.ts";
 import { openInEtcd, openWithRaft } from "./put-logs.ts";
 import { addGrpcPut, http2PutServer } from "./put-service.ts";

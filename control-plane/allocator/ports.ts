@@ -5,8 +5,8 @@
 import type { CodedText } from "#base/coded-text.ts";
 import { fieldError } from "#base/errors.ts";
 import { MANAGER_PORT } from "#base/manager-port.ts";
-import { countsForCluster } from "#control-plane/reports/counts-for-cluster.ts";
 import { meshPorts, portKey } from "#control-plane/state/keys.ts";
+import { countsForCluster } from "#control-plane/state/reports/counts-for-cluster.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { overlayPorts } from "#net/model/encryption.ts";

@@ -1,7 +1,7 @@
 // Prefixes that the subnet of a new network must not overlap, with their owners.
 
-import { countsForCluster } from "#control-plane/reports/counts-for-cluster.ts";
 import { withoutLength } from "#control-plane/state/keys.ts";
+import { countsForCluster } from "#control-plane/state/reports/counts-for-cluster.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Block, blockOf, formatBlock, overlap, readBlock } from "#net/ipam/prefix.ts";
 import type { Node, Subnet } from "#proto/gen/types.ts";

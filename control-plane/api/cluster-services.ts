@@ -3,14 +3,14 @@
 
 import type { Server } from "@grpc/grpc-js";
 import type { Clock } from "#base/clock.ts";
-import type { UserServices } from "#control-plane/access/user-services.ts";
-import type { Dispatcher } from "#control-plane/dispatcher/dispatcher.ts";
-import { encodeManagerMessage } from "#control-plane/dispatcher/encode-views.ts";
-import { presentPeer, renewingPeer } from "#control-plane/identity/present-peer.ts";
-import { createReadLimits } from "#control-plane/identity/read-limits.ts";
-import type { Refusals } from "#control-plane/identity/refusals.ts";
-import { controlByRole, controlForWorkers } from "#control-plane/identity/workers.ts";
-import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
+import type { UserServices } from "#control-plane/api/access/user-services.ts";
+import type { Dispatcher } from "#control-plane/nodes/dispatcher/dispatcher.ts";
+import { encodeManagerMessage } from "#control-plane/nodes/dispatcher/encode-views.ts";
+import { presentPeer, renewingPeer } from "#control-plane/nodes/identity/present-peer.ts";
+import { createReadLimits } from "#control-plane/nodes/identity/read-limits.ts";
+import type { Refusals } from "#control-plane/nodes/identity/refusals.ts";
+import { controlByRole, controlForWorkers } from "#control-plane/nodes/identity/workers.ts";
+import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";
 import { CaDefinition } from "#proto/gen/ca.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { DispatcherDefinition, type ManagerMessage } from "#proto/gen/dispatcher.ts";
@@ -19,8 +19,8 @@ import { NodeLocalDefinition } from "#proto/gen/node.ts";
 import { QuorumDefinition } from "#proto/gen/quorum.ts";
 import type { Servers } from "#proto/rpc/listener.ts";
 import { addOpenMethod, addService, type FindServer, type Handlers, type ServiceOptions } from "#proto/rpc/server.ts";
-import { managersOnly, nodesOnly } from "./guards.ts";
-import { callInProcess } from "./in-process.ts";
+import { managersOnly, nodesOnly } from "./control/guards.ts";
+import { callInProcess } from "./control/in-process.ts";
 
 const { session } = DispatcherDefinition.methods;
 const responseType = {

@@ -4,7 +4,7 @@
 // leaves that task alone meanwhile. Nothing is stored: a new leader finds out the same in its first pass.
 import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
-import type { Prefetch } from "#control-plane/dispatcher/prefetch.ts";
+import type { Prefetch } from "#control-plane/nodes/dispatcher/prefetch.ts";
 import { nodesFor } from "#control-plane/orchestrator/modes.ts";
 import { isGivenUp } from "#control-plane/orchestrator/needs-patience.ts";
 import type { ImageWait } from "#control-plane/orchestrator/pass.ts";

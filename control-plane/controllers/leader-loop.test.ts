@@ -1,12 +1,14 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import { silentLogger } from "#base/log.ts";
-import { MAX_PROPOSAL_BYTES } from "#control-plane/log/limits.ts";
-import { rescheduled } from "#control-plane/orchestrator/job-runs.ts";
+import { rescheduled } from "#control-plane/orchestrator/jobs/job-runs.ts";
 import { makeNode, makeSpec, setSpec } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { ADDRESS_QUARANTINE_MS } from "#control-plane/state/apply.ts";
 import { createState } from "#control-plane/state/state.ts";
 import type { ApplyResult, Tx } from "#control-plane/state/types.ts";
+import { bundlesOf } from "#control-plane/store/bundles.ts";
+import { MAX_PROPOSAL_BYTES } from "#control-plane/store/log/limits.ts";
+import { splitChanges } from "#control-plane/store/split-changes.ts";
 import { Change_Kind, Command } from "#proto/gen/store.ts";
 import {
   type DeepPartial,
@@ -26,9 +28,7 @@ import {
 } from "#proto/gen/types.ts";
 import { isLive, observed } from "#proto/model/task.ts";
 import { createManualClock } from "../../base/testing/manual-clock.ts";
-import { bundlesOf } from "./bundles.ts";
 import { createLeaderLoop, type LeaderLoopOptions } from "./leader-loop.ts";
-import { splitChanges } from "./split-changes.ts";
 
 /** A leader loop over a log in memory, which applies proposals after `delayMs`. With `log.fails` they are rejected. */
 const setup = (delayMs = 5, clock = createManualClock(), prefetch?: LeaderLoopOptions["prefetch"]) => {

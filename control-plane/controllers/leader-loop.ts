@@ -8,16 +8,16 @@ import { TswarmError } from "#base/errors.ts";
 import { createHistogram, type HistogramCounts } from "#base/histogram.ts";
 import type { Logger } from "#base/log.ts";
 import { allocate } from "#control-plane/allocator/allocate.ts";
-import type { Prefetch } from "#control-plane/dispatcher/prefetch.ts";
+import type { Prefetch } from "#control-plane/nodes/dispatcher/prefetch.ts";
 import { deleteRetiredFiles } from "#control-plane/operations/files.ts";
 import { deleteRetiredNetworks } from "#control-plane/operations/networks.ts";
 import { orchestrate } from "#control-plane/orchestrator/orchestrate.ts";
 import { schedule } from "#control-plane/scheduler/schedule.ts";
 import type { ApplyResult, State, StateBatch, WriteContext } from "#control-plane/state/types.ts";
+import { bundlesOf } from "#control-plane/store/bundles.ts";
+import { MOST_CHANGES, splitChanges } from "#control-plane/store/split-changes.ts";
 import type { Change, Command } from "#proto/gen/store.ts";
-import { bundlesOf } from "./bundles.ts";
 import { createImageGate } from "./image-gate.ts";
-import { MOST_CHANGES, splitChanges } from "./split-changes.ts";
 import { type Work, WorkQueue } from "./work-queue.ts";
 
 export type LeaderLoopOptions = {

@@ -4,11 +4,11 @@
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import { sameData } from "#base/same-data.ts";
-import type { Dispatcher } from "#control-plane/dispatcher/dispatcher.ts";
+import type { Dispatcher } from "#control-plane/nodes/dispatcher/dispatcher.ts";
 import { nextRekeyStep, type RekeyStep, takeRekeyStep } from "#control-plane/operations/encryption.ts";
-import type { LeaderComponent } from "#control-plane/replicated/leadership.ts";
-import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import type { StateBatch, StateEvent } from "#control-plane/state/types.ts";
+import type { LeaderComponent } from "#control-plane/store/leadership.ts";
+import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";
 import { isGone, isSilent } from "#proto/model/node.ts";
 
 /** How long a node may take to apply a step until it is asked again. It is not ignored unless it is gone. */

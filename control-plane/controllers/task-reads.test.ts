@@ -1,6 +1,6 @@
 // Counts the tasks that the leader's controllers read from the state.
 import { expect } from "chai";
-import { trackLeavingTasks } from "#control-plane/dispatcher/leaving-tasks.ts";
+import { trackLeavingTasks } from "#control-plane/nodes/dispatcher/leaving-tasks.ts";
 import { orchestrate } from "#control-plane/orchestrator/orchestrate.ts";
 import { createFakeCluster, makeSpec, setSpec } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { Candidates } from "#control-plane/scheduler/candidates.ts";

@@ -5,10 +5,10 @@ import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
-import { createMemoryLog } from "#control-plane/log/testing/memory-log.ts";
 import { bootstrapCluster, hasBootstrap } from "#control-plane/manager/bootstrap.ts";
-import { createReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { createState } from "#control-plane/state/state.ts";
+import { createMemoryLog } from "#control-plane/store/log/testing/memory-log.ts";
+import { createReplicatedState } from "#control-plane/store/replicated-state.ts";
 import { NodeRole } from "#proto/gen/types.ts";
 
 describe("the first manager of a cluster", () => {

@@ -4,7 +4,7 @@ import { existsSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { decodeOrThrow, TswarmError } from "#base/errors.ts";
 import { initCluster, registerNode } from "#control-plane/operations/index.ts";
-import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
+import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";
 import { ClusterSpec, NodeRole } from "#proto/gen/types.ts";
 
 /** The bootstrap file, which the agent writes as JSON with mode 0600. */

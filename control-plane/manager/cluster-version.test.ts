@@ -1,12 +1,13 @@
 import { expect } from "chai";
 import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
-import { createMemoryLog } from "#control-plane/log/testing/memory-log.ts";
+import { versionWarnings } from "#control-plane/api/quorum/status.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { leaveNode } from "#control-plane/operations/nodes.ts";
-import { versionWarnings } from "#control-plane/quorum/status.ts";
-import { createReplicatedState } from "#control-plane/replicated/replicated-state.ts";
+import { clusterVersion } from "#control-plane/state/node-versions.ts";
 import { createState } from "#control-plane/state/state.ts";
+import { createMemoryLog } from "#control-plane/store/log/testing/memory-log.ts";
+import { createReplicatedState } from "#control-plane/store/replicated-state.ts";
 import { Cluster, Node, NodeDescription, NodeState, Service, SharedFile, Task } from "#proto/gen/types.ts";
 import { CLUSTER_VERSION } from "#proto/versions.ts";
 
@@ -64,7 +65,7 @@ describe("the cluster version", () => {
     [{ describedToAnOldLeader: { engineVersion: "0.2.0" } }, 3],
   ])
     it(`is ${version} with the nodes ${JSON.stringify(nodes)}`, async () => {
-      expect(ops.clusterVersion((await setup(nodes)).state)).to.equal(version);
+      expect(clusterVersion((await setup(nodes)).state)).to.equal(version);
     });
 
   it("refuses newer tables and settings with the names of the nodes that are behind, also in plans", async () => {

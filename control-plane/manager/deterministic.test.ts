@@ -5,12 +5,12 @@ import fc from "fast-check";
 import { realClock } from "#base/node/system.ts";
 import { type Random, seededRandom } from "#base/random.ts";
 import { repetitions } from "#base/testing/repetitions.ts";
-import type { StateMachine } from "#control-plane/log/log.ts";
-import { createReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { createState } from "#control-plane/state/state.ts";
 import { TABLE_NAMES } from "#control-plane/state/tables.ts";
 import { hashState } from "#control-plane/state/testing/hash.ts";
 import type { State, StateBatch, Tx } from "#control-plane/state/types.ts";
+import type { StateMachine } from "#control-plane/store/log/log.ts";
+import { createReplicatedState } from "#control-plane/store/replicated-state.ts";
 import { Command } from "#proto/gen/store.ts";
 import { Network, Node, Service, Task, TaskState } from "#proto/gen/types.ts";
 

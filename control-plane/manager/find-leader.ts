@@ -2,7 +2,7 @@
 import type { Client } from "@grpc/grpc-js";
 import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
-import type { Leadership } from "#control-plane/replicated/leadership.ts";
+import type { Leadership } from "#control-plane/store/leadership.ts";
 
 /** How long a call waits for an election to end before it is refused. */
 const LEADER_WAIT_MS = 5_000;

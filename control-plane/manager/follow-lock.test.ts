@@ -10,9 +10,9 @@ import { createCa, createKeyAndRequest, issueCertificate } from "#base/node/x509
 import { seededRandom } from "#base/random.ts";
 import { newUnlockKey } from "#base/unlock-key.ts";
 import { followLock } from "#control-plane/manager/follow-lock.ts";
-import { openMemberKeys } from "#control-plane/manager/member-keys.ts";
-import { type KeyFile, nodeWrappingKey, unlockWrappingKey } from "#control-plane/raft-host/key-file.ts";
 import type { State } from "#control-plane/state/types.ts";
+import { type KeyFile, nodeWrappingKey, unlockWrappingKey } from "#control-plane/store/log/raft/key-file.ts";
+import { openMemberKeys } from "#control-plane/store/member-keys.ts";
 import { Cluster } from "#proto/gen/types.ts";
 
 const random = seededRandom(4);

@@ -9,8 +9,8 @@
 import type { Logger } from "#base/log.ts";
 import type { BoxKey } from "#base/node/sealed-box.ts";
 import type { AgentPipe } from "#control-plane/manager/agent-pipe.ts";
-import { type KeyFile, nodeWrappingKey, unlockWrappingKey } from "#control-plane/raft-host/key-file.ts";
 import type { State } from "#control-plane/state/types.ts";
+import { type KeyFile, nodeWrappingKey, unlockWrappingKey } from "#control-plane/store/log/raft/key-file.ts";
 
 export type FollowLock = {
   readonly state: Pick<State, "cluster" | "watch">;

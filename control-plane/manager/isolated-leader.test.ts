@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { silentLogger as logger } from "#base/log.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
-import { member } from "#control-plane/log/testing/memory-log.ts";
+import { member } from "#control-plane/store/log/testing/memory-log.ts";
 import { yieldWhenIsolated } from "./isolated-leader.ts";
 
 describe("a leader with a datastore", () => {

@@ -2,11 +2,11 @@
 // hands over to a manager that is alive in etcd, and silent here: that one is probably on the other side.
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
-import { heartbeatPeriodMs } from "#control-plane/controllers/heartbeats.ts";
-import type { Dispatcher } from "#control-plane/dispatcher/dispatcher.ts";
-import type { ReplicatedLog } from "#control-plane/log/log.ts";
-import type { LeaderComponent } from "#control-plane/replicated/leadership.ts";
+import type { Dispatcher } from "#control-plane/nodes/dispatcher/dispatcher.ts";
+import { heartbeatPeriodMs } from "#control-plane/nodes/dispatcher/heartbeats.ts";
 import type { State } from "#control-plane/state/types.ts";
+import type { LeaderComponent } from "#control-plane/store/leadership.ts";
+import type { ReplicatedLog } from "#control-plane/store/log/log.ts";
 
 // All in heartbeat periods. The first node is down two periods after a cut at the earliest.
 const CHECK_PERIODS = 0.25;

@@ -2,10 +2,10 @@ import { expect } from "chai";
 import fc from "fast-check";
 import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
-import { createMemoryLog } from "#control-plane/log/testing/memory-log.ts";
-import { createReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { encodeCommand } from "#control-plane/state/codec.ts";
 import { createState } from "#control-plane/state/state.ts";
+import { createMemoryLog } from "#control-plane/store/log/testing/memory-log.ts";
+import { createReplicatedState } from "#control-plane/store/replicated-state.ts";
 import { Command } from "#proto/gen/store.ts";
 import { Node, Task } from "#proto/gen/types.ts";
 

@@ -5,13 +5,13 @@ import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import type { Membership } from "#base/node/identity-files.ts";
 import type { Random } from "#base/random.ts";
-import type { Dispatcher } from "#control-plane/dispatcher/dispatcher.ts";
-import type { ReplicatedLog } from "#control-plane/log/log.ts";
+import type { DatastoreAccess } from "#control-plane/api/quorum/datastore.ts";
 import type { ManagerConfig } from "#control-plane/manager/config.ts";
-import type { DatastoreAccess } from "#control-plane/quorum/datastore.ts";
-import type { DataKeys } from "#control-plane/raft-host/keys.ts";
-import type { LeaderComponent } from "#control-plane/replicated/leadership.ts";
-import type { CommitHook, ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
+import type { Dispatcher } from "#control-plane/nodes/dispatcher/dispatcher.ts";
+import type { LeaderComponent } from "#control-plane/store/leadership.ts";
+import type { ReplicatedLog } from "#control-plane/store/log/log.ts";
+import type { DataKeys } from "#control-plane/store/log/raft/keys.ts";
+import type { CommitHook, ReplicatedState } from "#control-plane/store/replicated-state.ts";
 
 export type OpenLog = {
   readonly config: ManagerConfig;

@@ -1,9 +1,9 @@
 import { expect } from "chai";
 import { silentLogger } from "#base/log.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
-import { createMemoryLog, member } from "#control-plane/log/testing/memory-log.ts";
 import { managerMembership } from "#control-plane/manager/membership.ts";
 import { createState } from "#control-plane/state/state.ts";
+import { createMemoryLog, member } from "#control-plane/store/log/testing/memory-log.ts";
 import { Node, NodeRole } from "#proto/gen/types.ts";
 
 const { MANAGER, WORKER } = NodeRole;

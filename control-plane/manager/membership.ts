@@ -1,13 +1,13 @@
 // Reconciles the raft members with the nodes' roles: removes demoted and deleted nodes from the quorum. Also sends the
 // new list of managers to the agents whenever it changes. A demoted manager keeps its right to send raft messages until
-// it has left the quorum (identity/raft-authority.ts), because removing it can need its own vote.
+// it has left the quorum (nodes/identity/raft-authority.ts), because removing it can need its own vote.
 
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
-import type { Dispatcher } from "#control-plane/dispatcher/dispatcher.ts";
-import type { ReplicatedLog } from "#control-plane/log/log.ts";
-import type { LeaderComponent } from "#control-plane/replicated/leadership.ts";
+import type { Dispatcher } from "#control-plane/nodes/dispatcher/dispatcher.ts";
 import type { State } from "#control-plane/state/types.ts";
+import type { LeaderComponent } from "#control-plane/store/leadership.ts";
+import type { ReplicatedLog } from "#control-plane/store/log/log.ts";
 import { isManager } from "#proto/model/node.ts";
 
 /**

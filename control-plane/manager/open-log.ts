@@ -4,18 +4,18 @@
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { TswarmError } from "#base/errors.ts";
-import { hasMemberFile } from "#control-plane/etcd-log/member-file.ts";
-import { raftAuthority } from "#control-plane/identity/raft-authority.ts";
+import { folderBytes } from "#control-plane/api/quorum/folder-bytes.ts";
 import { hasBootstrap } from "#control-plane/manager/bootstrap.ts";
 import { joinQuorum } from "#control-plane/manager/join-quorum.ts";
 import type { ManagerLog, OpenLog } from "#control-plane/manager/log-options.ts";
-import { folderBytes } from "#control-plane/quorum/folder-bytes.ts";
-import { grpcTransport } from "#control-plane/raft-host/grpc-transport.ts";
-import { type InitialMembers, readRaftIdentity } from "#control-plane/raft-host/member-files.ts";
-import { requestJoin } from "#control-plane/raft-host/membership-client.ts";
-import { openRaftLog } from "#control-plane/raft-host/raft-log.ts";
-import { raftServiceDefinition, raftServiceHandlers } from "#control-plane/raft-host/raft-service.ts";
-import { liveFolder } from "#control-plane/recovery/folder-swap.ts";
+import { liveFolder } from "#control-plane/manager/recovery/folder-swap.ts";
+import { raftAuthority } from "#control-plane/nodes/identity/raft-authority.ts";
+import { hasMemberFile } from "#control-plane/store/log/etcd/member-file.ts";
+import { grpcTransport } from "#control-plane/store/log/raft/grpc-transport.ts";
+import { type InitialMembers, readRaftIdentity } from "#control-plane/store/log/raft/member-files.ts";
+import { requestJoin } from "#control-plane/store/log/raft/membership-client.ts";
+import { openRaftLog } from "#control-plane/store/log/raft/raft-log.ts";
+import { raftServiceDefinition, raftServiceHandlers } from "#control-plane/store/log/raft/raft-service.ts";
 import type { JoinRaftResponse } from "#proto/gen/raft.ts";
 
 const FIRST_RAFT_ID = 1;

@@ -4,7 +4,7 @@
 import type { Client } from "@grpc/grpc-js";
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
-import type { ReplicatedLog } from "#control-plane/log/log.ts";
+import type { ReplicatedLog } from "#control-plane/store/log/log.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { createClient } from "#proto/rpc/client.ts";
 

@@ -3,10 +3,10 @@ import { TswarmError } from "#base/errors.ts";
 import { silentLogger } from "#base/log.ts";
 import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
-import { failure } from "#control-plane/log/testing/calls.ts";
-import { createMemoryLog } from "#control-plane/log/testing/memory-log.ts";
-import { createReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { createState } from "#control-plane/state/state.ts";
+import { failure } from "#control-plane/store/log/testing/calls.ts";
+import { createMemoryLog } from "#control-plane/store/log/testing/memory-log.ts";
+import { createReplicatedState } from "#control-plane/store/replicated-state.ts";
 import { Cluster } from "#proto/gen/types.ts";
 import { followRecoverySecret } from "./recovery-secret.ts";
 

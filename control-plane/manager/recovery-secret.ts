@@ -2,10 +2,10 @@
 
 import { Mutex } from "#base/flow-control/mutex.ts";
 import type { Logger } from "#base/log.ts";
-import type { EtcdLog } from "#control-plane/etcd-log/etcd-log.ts";
-import type { LeaderComponent } from "#control-plane/replicated/leadership.ts";
-import type { CommitHook } from "#control-plane/replicated/replicated-state.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
+import type { LeaderComponent } from "#control-plane/store/leadership.ts";
+import type { EtcdLog } from "#control-plane/store/log/etcd/etcd-log.ts";
+import type { CommitHook } from "#control-plane/store/replicated-state.ts";
 import { recoverySecretOf } from "#proto/model/datastore.ts";
 
 export const followRecoverySecret = (

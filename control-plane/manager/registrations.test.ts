@@ -2,10 +2,10 @@ import { expect } from "chai";
 import { silentLogger } from "#base/log.ts";
 import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
-import { createMemoryLog, member } from "#control-plane/log/testing/memory-log.ts";
 import { applyNodeSession, joinNode } from "#control-plane/operations/index.ts";
-import { createReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { createState } from "#control-plane/state/state.ts";
+import { createMemoryLog, member } from "#control-plane/store/log/testing/memory-log.ts";
+import { createReplicatedState } from "#control-plane/store/replicated-state.ts";
 import { NodeRole } from "#proto/gen/types.ts";
 import { expireRegistrations, REGISTRATION_MS } from "./registrations.ts";
 

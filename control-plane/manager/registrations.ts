@@ -2,10 +2,10 @@
 // token.
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
-import type { ReplicatedLog } from "#control-plane/log/log.ts";
 import { expireRegistration } from "#control-plane/operations/index.ts";
-import type { LeaderComponent } from "#control-plane/replicated/leadership.ts";
-import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
+import type { LeaderComponent } from "#control-plane/store/leadership.ts";
+import type { ReplicatedLog } from "#control-plane/store/log/log.ts";
+import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";
 import { type Node, NodeState } from "#proto/gen/types.ts";
 
 /** Time until a registration expires. Workers need seconds; managers join the quorum first, which can take longer. */

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { planRebalance } from "#control-plane/orchestrator/rebalance.ts";
+import { planRebalance } from "#control-plane/orchestrator/balance/rebalance.ts";
 import { makeNode } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { NodeAvailability, NodeState, UpdateState } from "#proto/gen/types.ts";
 import { hasEnded } from "#proto/model/task.ts";

@@ -3,42 +3,13 @@
 // on. So all nodes have the required version, and only a request for something newer has to look at them.
 
 import { fieldError } from "#base/errors.ts";
+import { nodesBehind, versionOfNode } from "#control-plane/state/node-versions.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
-import type { Cluster, Node, NodeDescription, Service, StoreObject, Task } from "#proto/gen/types.ts";
+import type { Cluster, NodeDescription, Service, StoreObject, Task } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { isStandalone } from "#proto/model/task.ts";
-import {
-  CLUSTER_VERSION,
-  newerSettings,
-  SETTINGS_VERSION,
-  type Setting,
-  versionOfField,
-  versionOfTable,
-} from "#proto/versions.ts";
+import { newerSettings, SETTINGS_VERSION, type Setting, versionOfField, versionOfTable } from "#proto/versions.ts";
 import { listNodes } from "./ca-rotation.ts";
-
-/** The release of all builds of the versions 1 and 2. They don't report their cluster version. */
-const FIRST_RELEASE = "0.1.0";
-/** The first version that nodes report. A leader of an earlier one drops it from their descriptions. */
-const FIRST_REPORTED = 3;
-
-/** Undefined if the node has not described itself yet. */
-const versionOfNode = (description: NodeDescription | undefined): number | undefined => {
-  if (description?.clusterVersion !== undefined) return description.clusterVersion;
-  if (!description?.engineVersion) return undefined;
-  if (description.engineVersion !== FIRST_RELEASE) return FIRST_REPORTED;
-  return description.cgroupFeatures === undefined ? 1 : 2;
-};
-
-/** Nodes that are down count, because they may return. */
-export const versionOfMember = (node: Node): number =>
-  (node.status?.left ? undefined : versionOfNode(node.description)) ?? Number.POSITIVE_INFINITY;
-
-export const nodesBehind = (state: Pick<ReadTx, "all">, version: number): Node[] =>
-  [...state.all("node")].filter((node) => versionOfMember(node) < version);
-
-export const clusterVersion = (state: Pick<ReadTx, "all">): number =>
-  [...state.all("node")].reduce((lowest, node) => Math.min(lowest, versionOfMember(node)), CLUSTER_VERSION);
 
 /** Throws `unsupported` if the cluster has used something that a node with this description does not have. */
 export const checkNodeVersion = (state: Pick<ReadTx, "cluster">, description: NodeDescription | undefined): void => {

@@ -1,7 +1,7 @@
 // Adds and removes injected faults. A fault that can have no effect is refused, because a test with it would prove nothing.
 import { fieldError, type TswarmError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
-import { tasksAt } from "#control-plane/node-view/fault-items.ts";
+import { tasksAt } from "#control-plane/operations/fault-ends.ts";
 import { networksOf } from "#control-plane/operations/policy/enforceable.ts";
 import { existingCluster, resolveNode } from "#control-plane/operations/references.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";

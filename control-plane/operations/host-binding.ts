@@ -1,5 +1,7 @@
 // Applies the bridge option host_binding_ipv4, the default address of ports in mode host. The address is written into the stored
 // ports, so the scheduler and the nodes treat it like any other.
+
+import { clusterVersion } from "#control-plane/state/node-versions.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { bridgeOptions } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
@@ -7,7 +9,6 @@ import { type PortConfig, PortMode, type ServiceSpec } from "#proto/gen/types.ts
 import { specName } from "#proto/model/object-names.ts";
 import { versionOfField } from "#proto/versions.ts";
 import { givenHostIp, portText, samePort } from "#specs/network/ports.ts";
-import { clusterVersion } from "./cluster-version.ts";
 
 /** The address of the first bridge, to which the ports lead. Empty: all addresses. */
 const defaultAddress = (tx: ReadTx, { task }: ServiceSpec): string => {

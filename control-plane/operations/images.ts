@@ -17,7 +17,7 @@ import { listSome } from "./list-some.ts";
 
 /**
  * What registries know of images, by the names that the user wrote: a digest, an error, or "" if they should not be
- * asked. A registry is not asked for every image, see api/resolve-images.ts.
+ * asked. A registry is not asked for every image, see api/control/resolve-images.ts.
  */
 export type RegistryAnswers = ReadonlyMap<string, string | TswarmError> & {
   /** Only of images whose registry has told them. */

@@ -18,7 +18,7 @@ export {
   rotateUnlockKey,
   updateCluster,
 } from "./cluster.ts";
-export { checkNodeVersion, clusterVersion } from "./cluster-version.ts";
+export { checkNodeVersion } from "./cluster-version.ts";
 export { beginRekey } from "./encryption.ts";
 export { createFile, removeFile, resolveFile, updateFile, usersOf, withoutData } from "./files.ts";
 export { selectFiles, selectNetworks, selectNodes, selectServices, selectTasks } from "./filters.ts";

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { rolloutOf } from "#control-plane/orchestrator/rollout.ts";
+import { rolloutOf } from "#control-plane/orchestrator/rollout/progress.ts";
 import { createFakeCluster } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { RolloutPhase } from "#proto/gen/control.ts";
 import { Network, ServiceMode, ServiceSpec } from "#proto/gen/types.ts";

@@ -1,6 +1,6 @@
 // Networks whose addresses come from the LAN (IPAM driver dhcp): agents report them.
 import { expect } from "chai";
-import { createNodeViews } from "#control-plane/node-view/node-views.ts";
+import { createNodeViews } from "#control-plane/nodes/view/node-views.ts";
 import type { LanAddress } from "#proto/gen/dispatcher.ts";
 import { Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
 import * as ops from "./index.ts";

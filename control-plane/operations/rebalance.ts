@@ -1,7 +1,7 @@
 // Rebalancing: moves tasks of replicated services to nodes with fewer tasks. The plan is written to the tasks, and the
 // orchestrator carries it out as it drains nodes (orchestrator/drain.ts).
 
-import { type Move, planRebalance } from "#control-plane/orchestrator/rebalance.ts";
+import { type Move, planRebalance } from "#control-plane/orchestrator/balance/rebalance.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { RebalanceClusterResponse, TaskMove } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";

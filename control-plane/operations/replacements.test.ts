@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { eventsOf } from "#control-plane/events/events-of.ts";
+import { eventsOf } from "#control-plane/store/events/events-of.ts";
 import {
   FailureAction,
   NodeAvailability,

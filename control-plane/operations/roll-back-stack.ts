@@ -2,8 +2,8 @@
 
 import { TswarmError } from "#base/errors.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
-import { openingWarnings, watchOpenings } from "#control-plane/orchestrator/openings.ts";
-import { routeConflicts, withSharedCertificates } from "#control-plane/orchestrator/route-conflicts.ts";
+import { openingWarnings, watchOpenings } from "#control-plane/orchestrator/rollout/openings.ts";
+import { routeConflicts, withSharedCertificates } from "#control-plane/orchestrator/rollout/route-conflicts.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { RollBackStackRequest, RollBackStackResponse, StackAction } from "#proto/gen/control.ts";
 import type { Network, Service, ServiceSpec } from "#proto/gen/types.ts";

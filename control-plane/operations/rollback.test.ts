@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { finish } from "#base/steps.ts";
-import { rolloutOf } from "#control-plane/orchestrator/rollout.ts";
+import { rolloutOf } from "#control-plane/orchestrator/rollout/progress.ts";
 import { createFakeCluster, type FakeCluster } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { RolloutPhase } from "#proto/gen/control.ts";
 import { Policy } from "#proto/gen/policy.ts";

@@ -3,7 +3,7 @@
 import type { CodedText } from "#base/coded-text.ts";
 import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
-import { previousOnPresentNetworks } from "#control-plane/orchestrator/present-networks.ts";
+import { previousOnPresentNetworks } from "#control-plane/orchestrator/rollout/present-networks.ts";
 import { removedSecretOfService, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Service, type ServiceSpec, UpdateState, UpdateStatus } from "#proto/gen/types.ts";

@@ -1,4 +1,4 @@
-// The list of hosts that have a copy of a node's disk. dispatcher/second-hosts.ts finds them.
+// The list of hosts that have a copy of a node's disk. nodes/dispatcher/second-hosts.ts finds them.
 import { fieldError } from "#base/errors.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { Node, SecondHost } from "#proto/gen/types.ts";

@@ -1,5 +1,6 @@
 // Decides which images a service uses after a change, and on which platforms. What can't be found out stays as it is.
 
+import { nodesBehind } from "#control-plane/state/node-versions.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { Placement, type Platform, type PlatformList, type Service, type ServiceSpec } from "#proto/gen/types.ts";
 import { isLocalImage } from "#proto/model/image.ts";
@@ -9,7 +10,6 @@ import { type UsedImage, usedImages, withDigests, withoutDigest } from "#proto/m
 import { versionOfField } from "#proto/versions.ts";
 import { matchesPlatforms } from "#specs/constraint.ts";
 import { splitName } from "#specs/image-filters.ts";
-import { nodesBehind } from "./cluster-version.ts";
 import { having, isOffLimits, pinImage, presentDigest, type RegistryAnswers } from "./images.ts";
 
 /**

@@ -8,8 +8,8 @@ import { checkServiceEnforceable, enforcementWarnings } from "#control-plane/ope
 import { withFullPeers } from "#control-plane/operations/policy/peers.ts";
 import { policyWarnings } from "#control-plane/operations/policy/warnings.ts";
 import { checkVersion, store } from "#control-plane/operations/references.ts";
-import { rescheduled } from "#control-plane/orchestrator/job-runs.ts";
-import { withSharedCertificates } from "#control-plane/orchestrator/route-conflicts.ts";
+import { rescheduled } from "#control-plane/orchestrator/jobs/job-runs.ts";
+import { withSharedCertificates } from "#control-plane/orchestrator/rollout/route-conflicts.ts";
 import { slotsOf } from "#control-plane/orchestrator/slot.ts";
 import { withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import { checkServiceUsers } from "#control-plane/scheduler/user-namespaces.ts";

@@ -6,7 +6,7 @@ import { sameData } from "#base/same-data.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
 import { naturalOrder } from "#base/text/natural-order.ts";
 import { nameKey } from "#base/text/same-name.ts";
-import { retryFailed } from "#control-plane/orchestrator/retry-failed.ts";
+import { retryFailed } from "#control-plane/orchestrator/jobs/retry-failed.ts";
 import { isCurrent } from "#control-plane/orchestrator/slot.ts";
 import { kindOfFile } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";

@@ -2,7 +2,7 @@
 
 import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
-import { setCanary } from "#control-plane/orchestrator/canary.ts";
+import { setCanary } from "#control-plane/orchestrator/rollout/canary.ts";
 import { isOnMesh } from "#control-plane/state/keys.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { PromoteServiceRequest } from "#proto/gen/control.ts";

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { rolloutOf } from "#control-plane/orchestrator/rollout.ts";
+import { rolloutOf } from "#control-plane/orchestrator/rollout/progress.ts";
 import { RolloutPhase } from "#proto/gen/control.ts";
 import { NodeAvailability, NodeState, RestartCondition, ServiceMode, type Task, TaskState } from "#proto/gen/types.ts";
 import { hasEnded, isLive, isRunning, observed } from "#proto/model/task.ts";

@@ -5,21 +5,21 @@
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type Service, type Task, TaskState } from "#proto/gen/types.ts";
 import { isGlobal } from "#proto/model/service.ts";
-import { endCanary, runCanary } from "./canary.ts";
-import { awaitDependencies } from "./dependencies.ts";
 import { drain } from "./drain.ts";
 import type { IdleSlots } from "./idle-slots.ts";
-import { endRun, startDueRun } from "./job-runs.ts";
+import { endRun, startDueRun } from "./jobs/job-runs.ts";
 import type { OmittedSlots, Pass, TaskPass } from "./pass.ts";
 import { promote } from "./promote.ts";
 import { reapHistory, reapRemoved } from "./reap.ts";
 import { reclaim } from "./reclaim.ts";
 import { replaceHeld } from "./replace-held.ts";
 import { orphanTasks, restartTasks } from "./restart.ts";
+import { endCanary, runCanary } from "./rollout/canary.ts";
+import { awaitDependencies } from "./rollout/dependencies.ts";
+import { updateAcceptsWhileStarting } from "./rollout/starting-dependencies.ts";
 import { scale } from "./scale.ts";
 import { slotsOf } from "./slot.ts";
 import { cleanUpContainers } from "./standalone-containers.ts";
-import { updateAcceptsWhileStarting } from "./starting-dependencies.ts";
 import { update } from "./update.ts";
 import { endTask } from "./write-task.ts";
 

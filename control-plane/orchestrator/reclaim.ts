@@ -19,7 +19,7 @@ import {
   observed,
 } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
-import { countMove, IMBALANCE, type Spread, spreadChange, spreadOf } from "./evenness.ts";
+import { countMove, IMBALANCE, type Spread, spreadChange, spreadOf } from "./balance/evenness.ts";
 import { isExclusive } from "./needs-patience.ts";
 import type { Pass } from "./pass.ts";
 import { isCurrent, isFinal, type Slot } from "./slot.ts";

@@ -1,7 +1,7 @@
 // What becomes of tasks while their node does not report, and when it returns.
 import { expect } from "chai";
-import { respread, SETTLE_MS } from "#control-plane/controllers/respread.ts";
-import { endpointItem, taskItem } from "#control-plane/node-view/items.ts";
+import { respread, SETTLE_MS } from "#control-plane/nodes/dispatcher/respread.ts";
+import { endpointItem, taskItem } from "#control-plane/nodes/view/items.ts";
 import { applyNodeSession, setSilence } from "#control-plane/operations/nodes.ts";
 import { resolveTask } from "#control-plane/operations/references.ts";
 import { silenceWarnings } from "#control-plane/operations/silence-warnings.ts";
@@ -19,7 +19,7 @@ import { hasEnded, isLive, isRunning } from "#proto/model/task.ts";
 import { CLUSTER_VERSION } from "#proto/versions.ts";
 import { DEFAULT_SILENT_NODE_MS, DOUBT_MS } from "./replace-held.ts";
 import { ORPHAN_AFTER_MS } from "./restart.ts";
-import { rolloutOf } from "./rollout.ts";
+import { rolloutOf } from "./rollout/progress.ts";
 import { createFakeCluster, type FakeCluster, makeNetwork, makeSpec, setSpec } from "./testing/fake-cluster.ts";
 
 const ANSWERS = {

@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { applyTaskStatuses } from "#control-plane/operations/index.ts";
 import { ImageTransfer, TaskState, TaskStatus } from "#proto/gen/types.ts";
-import { rolloutOf } from "./rollout.ts";
+import { rolloutOf } from "./rollout/progress.ts";
 import { createFakeCluster, makeSpec, setSpec } from "./testing/fake-cluster.ts";
 
 describe("reports about a task in its rollout", () => {

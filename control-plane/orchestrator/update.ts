@@ -24,11 +24,11 @@ import { changedAt, createdAt, hasExited, isLive, isRunning, isWorking, observed
 import { withoutLiveSettings } from "#specs/policy/live-settings.ts";
 import { formatDuration } from "#specs/quantities.ts";
 import { isHeld, isHeldReplica } from "./needs-patience.ts";
-import { openingWarnings, protectionOf, serviceOpenings } from "./openings.ts";
 import type { Pass } from "./pass.ts";
-import { previousOnPresentNetworks } from "./present-networks.ts";
 import { endedByItself } from "./restart.ts";
-import { routeConflicts, withSharedCertificates } from "./route-conflicts.ts";
+import { openingWarnings, protectionOf, serviceOpenings } from "./rollout/openings.ts";
+import { previousOnPresentNetworks } from "./rollout/present-networks.ts";
+import { routeConflicts, withSharedCertificates } from "./rollout/route-conflicts.ts";
 import { byNumber, isCurrent, isOccupied, isOutdated, type Slot, sameSpec, settledSince } from "./slot.ts";
 import { leavesNode } from "./takeover.ts";
 import { imageWaitOf, isStable, nextStep, replaceTasks } from "./update-step.ts";

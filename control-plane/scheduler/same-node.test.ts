@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { planRebalance } from "#control-plane/orchestrator/rebalance.ts";
+import { planRebalance } from "#control-plane/orchestrator/balance/rebalance.ts";
 import { createFakeCluster, type FakeCluster, setSpec } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { Network, NodeAvailability } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";

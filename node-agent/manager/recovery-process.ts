@@ -1,11 +1,11 @@
-// Runs control-plane/recovery in a process of its own. It rewrites the log of a manager that is not running.
+// Runs control-plane/manager/recovery in a process of its own. It rewrites the log of a manager that is not running.
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { TswarmError } from "#base/errors.ts";
 
-const ENTRY = fileURLToPath(import.meta.resolve("#control-plane/recovery/main.ts"));
+const ENTRY = fileURLToPath(import.meta.resolve("#control-plane/manager/recovery/main.ts"));
 /** The agent's standard error. */
 const AGENT_LOG = 2;
 

@@ -50,7 +50,7 @@ describe("encrypted networks of agents", function () {
   let segment: ScratchNetns;
 
   const item = (key: string, value: Assignment["item"]): Assignment => ({ key, item: value });
-  /** As control-plane/node-view creates it. */
+  /** As control-plane/nodes/view creates it. */
   const viewOf = (side: Side) => {
     const put = [
       item("encryption", { $case: "encryption", value: { clusterId: "c", active: 1, next: 0, former: 0 } }),

@@ -1,7 +1,7 @@
 // Removes unused images while their disk is too full, the least recently used ones first.
 //
 // An image is only removed if it can be got again: its registry has it now, or another node keeps it. The leader says which images
-// services need, and which ones other nodes keep (control-plane/dispatcher/service-images.ts). Without its answer nothing is removed.
+// services need, and which ones other nodes keep (control-plane/nodes/dispatcher/service-images.ts). Without its answer nothing is removed.
 
 import { createBackoff } from "#base/backoff.ts";
 import type { Clock } from "#base/clock.ts";

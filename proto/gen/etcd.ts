@@ -11,7 +11,7 @@ export const protobufPackage = "etcdserverpb";
 
 export const protobufFileName = "etcd.proto";
 
-/** The part of etcd's v3 API that control-plane/etcd-log uses. Ids are strings, because they use all 64 bits. */
+/** The part of etcd's v3 API that control-plane/store/log/etcd uses. Ids are strings, because they use all 64 bits. */
 
 export interface Empty {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;

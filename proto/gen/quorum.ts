@@ -170,7 +170,7 @@ export interface QuorumStatusResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** The header of a backup file (control-plane/backup). */
+/** The header of a backup file (control-plane/store/backup-file). */
 export interface BackupHeader {
   clusterId: string;
   /** ms */

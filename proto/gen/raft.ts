@@ -72,7 +72,7 @@ export namespace ConfChange_Kind {
   export type UPDATE_ADDR = typeof ConfChange_Kind.UPDATE_ADDR;
 }
 
-/** A batch of raft messages in their own binary format (control-plane/raft-host), oldest first. */
+/** A batch of raft messages in their own binary format (control-plane/store/log/raft), oldest first. */
 export interface RaftFrame {
   clusterId: string;
   from: number;

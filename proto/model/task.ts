@@ -126,3 +126,9 @@ const NO_NAMES: readonly string[] = [];
 
 /** The names of the services with which a task of this spec never shares a node. */
 export const avoidedBy = (spec: TaskSpec | undefined): readonly string[] => spec?.placement?.avoid ?? NO_NAMES;
+
+/** The task was assigned to a node. Ended tasks stay in the node view until they are deleted, for logs and clean-up. */
+export const isForAgent = (task: Task): boolean => task.nodeId !== "" && observed(task) >= TaskState.TASK_ASSIGNED;
+
+/** The task has interfaces in its networks, or will get them. */
+export const isAttached = (task: Task): boolean => isForAgent(task) && !hasEnded(task);

@@ -4,7 +4,14 @@
 export const FOUNDATION: readonly string[] = ["base", "proto/gen", "proto/model"];
 
 /** These don't know the objects of the cluster. Of the foundation, they import only `base`. */
-export const WITHOUT_MODEL: readonly string[] = ["base", "net", "proto/gen", "control-plane/log", "control-plane/raft"];
+export const WITHOUT_MODEL: readonly string[] = [
+  "base",
+  "net",
+  "proto/gen",
+  "control-plane/store/log/log.ts",
+  "control-plane/store/log/limits.ts",
+  "control-plane/store/log/raft-algorithm",
+];
 
 /** The folders of the product. */
 export const PRODUCT: readonly string[] = [
@@ -51,20 +58,13 @@ export const ALLOWED: Readonly<Record<string, readonly string[]>> = {
   "diagnosis/paths/judge": [...PATH_MODEL, "diagnosis/paths/causes"],
   "diagnosis/paths/gather": [...PATH_MODEL, "diagnosis/paths/causes", "diagnosis/paths/judge", "client"],
   diagnosis: ["proto", "net/model", "specs", "client"],
-  "control-plane/log": [],
-  "control-plane/raft": [],
-  "control-plane/raft-host": ["proto", "control-plane/raft", "control-plane/log"],
-  "control-plane/etcd-log": ["proto", "control-plane/raft-host", "control-plane/log"],
-  "control-plane/reports": ["net/model", "net/ipam", "specs"],
-  "control-plane/state": [],
-  "control-plane/allocator": [
-    "proto/versions.ts",
-    "net/model",
-    "net/ipam",
-    "specs",
-    "control-plane/state",
-    "control-plane/reports",
-  ],
+  "control-plane/store/log": [],
+  "control-plane/store/log/raft-algorithm": [],
+  "control-plane/store/log/raft": ["proto", "control-plane/store/log"],
+  "control-plane/store/log/etcd": ["proto", "control-plane/store/log"],
+  "control-plane/state/reports": ["net/model", "net/ipam", "specs"],
+  "control-plane/state": ["proto/versions.ts"],
+  "control-plane/allocator": ["proto/versions.ts", "net/model", "net/ipam", "specs", "control-plane/state"],
   "control-plane/scheduler": ["net/model", "specs", "control-plane/state"],
   "control-plane": ["proto", "net/model", "net/ipam", "specs", "client", "diagnosis"],
   "engine-api/translate": ["net/model", "specs", "engine-api/http/query.ts"],
@@ -82,8 +82,8 @@ export const ALLOWED: Readonly<Record<string, readonly string[]>> = {
     "specs",
     "client",
     "diagnosis",
-    "control-plane/reports",
-    "control-plane/backup",
+    "control-plane/state/reports",
+    "control-plane/store/backup-file",
     "engine-api/translate",
     "dashboard/server",
   ],
@@ -114,15 +114,14 @@ export const PURE: readonly string[] = [
   "net/codec",
   "net/dhcp",
   "specs",
-  "control-plane/raft",
-  "control-plane/reports",
+  "control-plane/store/log/raft-algorithm",
   "control-plane/state",
   "control-plane/allocator",
   "control-plane/scheduler",
   "control-plane/orchestrator",
   "control-plane/operations",
-  "control-plane/events",
-  "control-plane/node-view",
+  "control-plane/store/events",
+  "control-plane/nodes/view",
   "engine-api/translate",
   "node-agent/task",
   "node-agent/membership/state",

@@ -6,7 +6,7 @@ import fc from "fast-check";
 import { TswarmError } from "#base/errors.ts";
 import { loadIdentity } from "#base/node/identity-files.ts";
 import { createQueue } from "#base/queue.ts";
-import { absurdIn, FIELDS, HONEST } from "#control-plane/reports/testing/absurd-reports.ts";
+import { absurdIn, FIELDS, HONEST } from "#control-plane/state/reports/testing/absurd-reports.ts";
 import { type AgentMessage, DispatcherDefinition } from "#proto/gen/dispatcher.ts";
 import { NodeDescription, TaskStatus } from "#proto/gen/types.ts";
 import { createClient, openChannel } from "#proto/rpc/client.ts";

@@ -1,9 +1,9 @@
 // Lists the kinds of events, and the subjects and fields of messages on the event bus.
 import type { Registry } from "@bufbuild/protobuf";
-import { type BusMessage, busMessage, sampleMessages } from "#control-plane/event-bus/cloud-event.ts";
-import { sampleSources } from "#control-plane/event-bus/sample-sources.ts";
-import { EVENT_KINDS } from "#control-plane/events/kinds.ts";
+import { type BusMessage, busMessage, sampleMessages } from "#control-plane/monitoring/event-bus/cloud-event.ts";
+import { sampleSources } from "#control-plane/monitoring/event-bus/sample-sources.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
+import { EVENT_KINDS } from "#control-plane/store/events/kinds.ts";
 import type { Event } from "#proto/gen/control.ts";
 import { fullClient, fullMessage, TEXT } from "./full-messages.ts";
 import { jsonKeys } from "./json-keys.ts";

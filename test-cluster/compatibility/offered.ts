@@ -2,7 +2,7 @@
 import type { Registry } from "@bufbuild/protobuf";
 import { ERROR_CODES } from "#base/errors.ts";
 import type { MetricDefinitions } from "#base/metrics.ts";
-import { MANAGER_METRICS } from "#control-plane/metrics/definitions.ts";
+import { MANAGER_METRICS } from "#control-plane/monitoring/metrics/definitions.ts";
 import { ROUTES } from "#engine-api/routes/routes.ts";
 import { unsupportedRoutes } from "#engine-api/routes/unsupported.ts";
 import { AGENT_FLAGS } from "#node-agent/config.ts";

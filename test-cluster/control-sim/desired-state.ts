@@ -2,7 +2,7 @@
 // of text.
 
 import { allocate } from "#control-plane/allocator/allocate.ts";
-import { nodeView } from "#control-plane/node-view/testing/node-view.ts";
+import { nodeView } from "#control-plane/nodes/view/testing/node-view.ts";
 import { orchestrate } from "#control-plane/orchestrator/orchestrate.ts";
 import { schedule } from "#control-plane/scheduler/schedule.ts";
 import { createState } from "#control-plane/state/state.ts";

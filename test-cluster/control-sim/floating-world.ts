@@ -1,8 +1,8 @@
 // Simulates the lease of a floating address: real grantors and candidates, with simulated clocks and connections.
 import type { Clock } from "#base/clock.ts";
 import { type Random, seededRandom } from "#base/random.ts";
-import { type CandidateStream, createGrantor, type Grantor } from "#control-plane/floating/grantor.ts";
-import { createVoting, type Voting } from "#control-plane/floating/voting.ts";
+import { type CandidateStream, createGrantor, type Grantor } from "#control-plane/api/floating/grantor.ts";
+import { createVoting, type Voting } from "#control-plane/api/floating/voting.ts";
 import { Candidate } from "#node-agent/floating/candidate.ts";
 import { type Actor, EventHeap, type QueuedEvent } from "#test-cluster/sim-kit/event-heap.ts";
 

@@ -21,7 +21,7 @@ const SILENCES: Partial<FaultMix> = {
 export const MUTANTS: readonly Mutant[] = [
   {
     name: "a new leader does not expect the nodes that were up",
-    file: "control-plane/dispatcher/connections.ts",
+    file: "control-plane/nodes/dispatcher/connections.ts",
     from: "this.#heartbeats.expect(expected, formerLeader);",
     to: "",
     faults: {
@@ -55,14 +55,14 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: "a watcher misses a change",
-    file: "control-plane/api/watch.ts",
+    file: "control-plane/api/control/watch.ts",
     from: "if (response.events.length > 0) queue.push(response);",
     to: "if (response.events.length > 0 && queue.size < 1) queue.push(response);",
     faults: { watchers: 2 },
   },
   {
     name: "a resumed watch misses changes made in between",
-    file: "control-plane/api/watch.ts",
+    file: "control-plane/api/control/watch.ts",
     from: "for (const batch of missed ?? [])",
     to: "for (const batch of missed?.slice(1) ?? [])",
     faults: { watchers: 2, watcherLeavesEvery: 2_000 },
@@ -76,7 +76,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: "a member forgets which members were removed",
-    file: "control-plane/raft-host/loop.ts",
+    file: "control-plane/store/log/raft/loop.ts",
     from: 'type === "conf" && index > this.#durableCommit',
     to: 'type === "conf" && index > this.#durableCommit + 1e9',
     faults: { managers: 3, roleEvery: 2_000, managerCrashEvery: 3_000, aimAtLeader: 0.9, managerDownMs: 300 },
@@ -102,7 +102,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: "a node view keeps items that the node no longer needs",
-    file: "control-plane/node-view/node-views.ts",
+    file: "control-plane/nodes/view/node-views.ts",
     from: "if (!network?.nodes.has(nodeId)) return left(networkId);",
     to: "if (!network?.nodes.has(nodeId)) return { ...left(networkId), complete: false };",
   },
@@ -137,21 +137,21 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: "reads don't wait for earlier commits to be applied",
-    file: "control-plane/api/handlers/state-access.ts",
+    file: "control-plane/api/control/handlers/state-access.ts",
     from: "await log.readBarrier();\n      return from(state);",
     to: "return from(state);",
     faults: { managers: 3, partitionEvery: 3_000, managerPauseEvery: 3_000, aimAtLeader: 0.9, operationEvery: 100 },
   },
   {
     name: "a silent node counts as gone although its host answers",
-    file: "control-plane/dispatcher/surveys.ts",
+    file: "control-plane/nodes/dispatcher/surveys.ts",
     from: "if (evidence?.hostAnswers === false && !widespread) return undefined;",
     to: "if (!widespread) return undefined;",
     faults: SILENCES,
   },
   {
     name: "the tasks of a silent node are no backends",
-    file: "control-plane/node-view/items.ts",
+    file: "control-plane/nodes/view/items.ts",
     from: "const served = isTakenForDead(node, taskId) ?",
     to: "const served = !isReady(node) ?",
     faults: SILENCES,

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { seededRandom } from "#base/random.ts";
 import { createNetwork } from "#control-plane/operations/networks.ts";
 import { createService } from "#control-plane/operations/services.ts";
-import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
+import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";
 import type { DeepPartial } from "#proto/gen/types.ts";
 import { NetworkSpec, ServiceSpec, type Task } from "#proto/gen/types.ts";
 import { drawFaultMix, type FaultMix } from "#test-cluster/control-sim/fault-mix.ts";

@@ -1,8 +1,8 @@
 // Carries raft messages over the simulated links. They are lost where a link is cut, and reordered where some are
 // delayed.
 
-import { decodeMessage, encodeMessage } from "#control-plane/raft-host/message-codec.ts";
-import type { RaftTransport, TransportHost } from "#control-plane/raft-host/transport.ts";
+import { decodeMessage, encodeMessage } from "#control-plane/store/log/raft/message-codec.ts";
+import type { RaftTransport, TransportHost } from "#control-plane/store/log/raft/transport.ts";
 import type { World } from "#test-cluster/control-sim/world.ts";
 import type { Actor } from "#test-cluster/sim-kit/event-heap.ts";
 

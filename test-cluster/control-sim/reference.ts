@@ -1,9 +1,9 @@
 // The reference copy of the state. Every committed command is applied to it once, in order, and the rules check it. It
 // also keeps the history of all changes.
 import { crc32 } from "node:zlib";
-import type { StateMachine } from "#control-plane/log/log.ts";
 import { createState } from "#control-plane/state/state.ts";
 import type { State, StateBatch, StateEvent } from "#control-plane/state/types.ts";
+import type { StateMachine } from "#control-plane/store/log/log.ts";
 import { Command } from "#proto/gen/store.ts";
 
 export type Commit = { readonly command: Command; readonly batch: StateBatch };

@@ -1,7 +1,7 @@
 // Starts and removes managers on hosts as the roles of their nodes change. The agent's own code makes the decisions
 // (node-agent/membership/state). Certificates, directories and processes are not simulated: a node has a manager's
 // certificate as long as it has a manager.
-import type { InitialMembers } from "#control-plane/raft-host/member-files.ts";
+import type { InitialMembers } from "#control-plane/store/log/raft/member-files.ts";
 import { nextStep } from "#node-agent/membership/state/next-step.ts";
 import { type Identity, type NodeState, nonMemberState } from "#node-agent/membership/state/node-state.ts";
 import { NodeRole } from "#proto/gen/types.ts";

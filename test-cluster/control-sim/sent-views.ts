@@ -1,7 +1,7 @@
 // Compares the node view that a manager has sent in each session with the view computed from scratch from that
 // manager's state.
 import { crc32 } from "node:zlib";
-import { nodeView } from "#control-plane/node-view/testing/node-view.ts";
+import { nodeView } from "#control-plane/nodes/view/testing/node-view.ts";
 import type { View } from "#node-agent/session/view.ts";
 import { Assignment, Assignments_Kind, ManagerMessage } from "#proto/gen/dispatcher.ts";
 import { hasKind, type ViewKey } from "#proto/node-view/keys.ts";

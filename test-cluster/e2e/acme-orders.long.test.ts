@@ -6,12 +6,12 @@ import {
   readOrder,
   registerAccount,
   requestValidation,
-} from "#control-plane/certificates/acme/thread.ts";
-import { KEEP_UNUSED_MS, renewalTime } from "#control-plane/certificates/plan.ts";
-import { openStore } from "#control-plane/certificates/store.ts";
-import type { TestLeader } from "#control-plane/certificates/testing/leader.ts";
-import { type Pebble, startPebble } from "#control-plane/certificates/testing/pebble.ts";
-import { ADDRESSES, type Site, startSite } from "#control-plane/certificates/testing/site.ts";
+} from "#control-plane/controllers/certificates/acme/thread.ts";
+import { KEEP_UNUSED_MS, renewalTime } from "#control-plane/controllers/certificates/plan.ts";
+import { openStore } from "#control-plane/controllers/certificates/store.ts";
+import type { TestLeader } from "#control-plane/controllers/certificates/testing/leader.ts";
+import { type Pebble, startPebble } from "#control-plane/controllers/certificates/testing/pebble.ts";
+import { ADDRESSES, type Site, startSite } from "#control-plane/controllers/certificates/testing/site.ts";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
 
 const HOST = "shop.example.com";

@@ -4,7 +4,7 @@ import { appendFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
 import { splitCertificates } from "#base/node/pki.ts";
-import { type Pebble, startPebble } from "#control-plane/certificates/testing/pebble.ts";
+import { type Pebble, startPebble } from "#control-plane/controllers/certificates/testing/pebble.ts";
 import { eventually, list, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import { run } from "#test-cluster/netns/system.ts";

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { attempt } from "#base/attempt.ts";
 import { createServerCertificate } from "#base/node/x509.ts";
-import { startPebble } from "#control-plane/certificates/testing/pebble.ts";
+import { startPebble } from "#control-plane/controllers/certificates/testing/pebble.ts";
 import type { Finding } from "#diagnosis/findings/findings.ts";
 import type { Diagnosis } from "#diagnosis/paths/model/diagnosis.ts";
 import { eventually, list, refused, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";

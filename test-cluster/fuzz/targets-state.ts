@@ -6,13 +6,13 @@ import { join, resolve } from "node:path";
 import { realClock } from "#base/node/system.ts";
 import { seededRandom } from "#base/random.ts";
 import { newUnlockKey } from "#base/unlock-key.ts";
-import { contentsOf } from "#control-plane/backup/contents.ts";
-import { decodeBackup, encodeBackup, openBackup } from "#control-plane/backup/format.ts";
-import { SALT_BYTES } from "#control-plane/raft-host/keys.ts";
-import { CLUSTER, oldState } from "#control-plane/recovery/testing/old-manager.ts";
-import { createReplicatedState } from "#control-plane/replicated/replicated-state.ts";
+import { CLUSTER, oldState } from "#control-plane/manager/recovery/testing/old-manager.ts";
 import { createState } from "#control-plane/state/state.ts";
 import { isTableName } from "#control-plane/state/tables.ts";
+import { contentsOf } from "#control-plane/store/backup-file/contents.ts";
+import { decodeBackup, encodeBackup, openBackup } from "#control-plane/store/backup-file/format.ts";
+import { SALT_BYTES } from "#control-plane/store/log/raft/keys.ts";
+import { createReplicatedState } from "#control-plane/store/replicated-state.ts";
 import { Command, SnapshotChunk } from "#proto/gen/store.ts";
 import type { Target } from "#test-cluster/fuzz/target.ts";
 

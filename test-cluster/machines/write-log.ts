@@ -2,9 +2,9 @@
 // entry, and appends entries until the power fails. After each sync it prints the last index that is safe. The second
 // argument must differ between runs.
 import { silentLogger } from "#base/log.ts";
-import { nodeDisk } from "#control-plane/raft-host/node-disk.ts";
-import { testKeys } from "#control-plane/raft-host/testing/keys.ts";
-import { entryRecords, openWal } from "#control-plane/raft-host/wal.ts";
+import { nodeDisk } from "#control-plane/store/log/raft/node-disk.ts";
+import { testKeys } from "#control-plane/store/log/raft/testing/keys.ts";
+import { entryRecords, openWal } from "#control-plane/store/log/raft/wal.ts";
 
 const [, , dir, run] = process.argv;
 const dataOf = (index: number): Buffer => Buffer.alloc(1 + ((index * 7919) % 6000), index);

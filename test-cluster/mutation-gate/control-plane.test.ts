@@ -5,7 +5,7 @@ import { runGate } from "#test-cluster/sim-kit/gate.ts";
 import { STEP_LIMIT } from "#test-cluster/sim-kit/virtual-time.ts";
 
 const from = "heartbeats.expect(expected, formerLeader);";
-const replacedBy = (name, to) => ({ name, file: "control-plane/dispatcher/connections.ts", from, to });
+const replacedBy = (name, to) => ({ name, file: "control-plane/nodes/dispatcher/connections.ts", from, to });
 
 describe("mutation gate of the control plane", function () {
   this.timeout(0);

@@ -5,7 +5,7 @@ import { runGate } from "#test-cluster/sim-kit/gate.ts";
 import { STEP_LIMIT } from "#test-cluster/sim-kit/virtual-time.ts";
 
 const from = "this.#unsynced.push(ready);";
-const replacedBy = (name, to) => ({ name, edits: [{ file: "control-plane/raft-host/loop.ts", from, to }] });
+const replacedBy = (name, to) => ({ name, edits: [{ file: "control-plane/store/log/raft/loop.ts", from, to }] });
 const quiet = { print: () => {} };
 
 describe("mutation gate of raft", function () {

@@ -3,8 +3,8 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { KeyAndCertificate } from "#base/node/pki.ts";
-import { stateOf } from "#control-plane/backup/contents.ts";
-import { decodeBackup } from "#control-plane/backup/format.ts";
+import { stateOf } from "#control-plane/store/backup-file/contents.ts";
+import { decodeBackup } from "#control-plane/store/backup-file/format.ts";
 import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
 
 /** Returns the CA's key and certificate, and the id of the cluster. */

@@ -9,7 +9,7 @@ import {
   createCertificates,
   etcdProgram,
   SERVER_TLS,
-} from "#control-plane/etcd-log/testing/etcd-server.ts";
+} from "#control-plane/store/log/etcd/testing/etcd-server.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import { type ClusterLayout, endpointOf, type HostLayout } from "#test-cluster/netns/layout.ts";
 import { killHost, startHost, startInNode } from "#test-cluster/netns/namespace-hosts.ts";

@@ -1,6 +1,6 @@
 // Downloads and builds what tests need, so that no test waits for the network and no two tests build the same.
 import { debianDocker, debianPromtool, unpackPackage } from "#base/testing/debian-package.ts";
-import { KNOT_PACKAGES } from "#control-plane/certificates/testing/knot.ts";
+import { KNOT_PACKAGES } from "#control-plane/controllers/certificates/testing/knot.ts";
 import { debianCompose } from "#test-cluster/e2e/debian-compose.ts";
 import { HOST_PACKAGES } from "#test-cluster/hosts/programs.ts";
 import { imageStore } from "#test-cluster/images/image-store.ts";

@@ -4,7 +4,7 @@
 import path from "node:path";
 import { TswarmError } from "#base/errors.ts";
 import type { Random } from "#base/random.ts";
-import type { Disk, DiskFile } from "#control-plane/raft-host/disk.ts";
+import type { Disk, DiskFile } from "#control-plane/store/log/raft/disk.ts";
 import { chance, pick } from "#test-cluster/sim-kit/draw.ts";
 
 const SECTOR = 512;

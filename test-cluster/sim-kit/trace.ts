@@ -1,6 +1,6 @@
 // The trace of a simulation. Every event goes into a hash, which must be equal for two runs of the same seed. Events
 // are formatted as text only for the end of a failed run, or if the caller asks for all of them.
-import type { Message } from "#control-plane/raft/types.ts";
+import type { Message } from "#control-plane/store/log/raft-algorithm/types.ts";
 
 const KEPT = 128;
 

@@ -1,7 +1,7 @@
 // The fault mix of one run. It is drawn from the seed as well ("swarm testing"), because a fixed mix would miss bugs
 // that only appear when a fault is rare, frequent or absent.
 import type { Random } from "#base/random.ts";
-import type { RaftConfig } from "#control-plane/raft/core.ts";
+import type { RaftConfig } from "#control-plane/store/log/raft-algorithm/core.ts";
 import { between, chance, pick } from "#test-cluster/sim-kit/draw.ts";
 
 export type FaultMix = {

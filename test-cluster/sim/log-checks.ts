@@ -1,8 +1,8 @@
 // Checks properties of all members' logs together, from outside the code under test (Ongaro's dissertation, figure
 // 3.2): at most one leader per term, log matching and leader completeness. In addition, a restarted member must still
 // have everything that it promised to others.
-import type { Core } from "#control-plane/raft/core.ts";
-import type { Entry, Message } from "#control-plane/raft/types.ts";
+import type { Core } from "#control-plane/store/log/raft-algorithm/core.ts";
+import type { Entry, Message } from "#control-plane/store/log/raft-algorithm/types.ts";
 import { checksum } from "#test-cluster/sim/checksum.ts";
 import type { MemberInstance } from "#test-cluster/sim/member.ts";
 

@@ -3,11 +3,11 @@
 import { TswarmError } from "#base/errors.ts";
 import { silentLogger } from "#base/log.ts";
 import type { Random } from "#base/random.ts";
-import type { Core } from "#control-plane/raft/core.ts";
-import type { Disk } from "#control-plane/raft-host/disk.ts";
-import type { InitialMembers } from "#control-plane/raft-host/member-files.ts";
-import { openRaftLog, type RaftLog } from "#control-plane/raft-host/raft-log.ts";
-import type { RaftTransport, TransportHost } from "#control-plane/raft-host/transport.ts";
+import type { Disk } from "#control-plane/store/log/raft/disk.ts";
+import type { InitialMembers } from "#control-plane/store/log/raft/member-files.ts";
+import { openRaftLog, type RaftLog } from "#control-plane/store/log/raft/raft-log.ts";
+import type { RaftTransport, TransportHost } from "#control-plane/store/log/raft/transport.ts";
+import type { Core } from "#control-plane/store/log/raft-algorithm/core.ts";
 import type { FaultMix } from "#test-cluster/sim/fault-mix.ts";
 import { SimKeys } from "#test-cluster/sim/sim-keys.ts";
 import { SimState, type StateWatch } from "#test-cluster/sim/sim-state.ts";

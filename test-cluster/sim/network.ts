@@ -1,9 +1,9 @@
 // The simulated network between members. It drops, delays, duplicates and reorders messages. Links can be cut in one
 // direction.
 import type { Random } from "#base/random.ts";
-import type { Message, SnapshotMeta } from "#control-plane/raft/types.ts";
-import { decodeMessage, encodeMessage } from "#control-plane/raft-host/message-codec.ts";
-import type { RaftTransport, SnapshotPieces } from "#control-plane/raft-host/transport.ts";
+import { decodeMessage, encodeMessage } from "#control-plane/store/log/raft/message-codec.ts";
+import type { RaftTransport, SnapshotPieces } from "#control-plane/store/log/raft/transport.ts";
+import type { Message, SnapshotMeta } from "#control-plane/store/log/raft-algorithm/types.ts";
 import type { FaultMix } from "#test-cluster/sim/fault-mix.ts";
 import type { MemberInstance, SimMember } from "#test-cluster/sim/member.ts";
 import { between, chance } from "#test-cluster/sim-kit/draw.ts";

@@ -1,6 +1,6 @@
 // The operators of the cluster. They transfer leadership and add, remove and replace members.
 import type { Random } from "#base/random.ts";
-import type { Peer } from "#control-plane/raft-host/peers.ts";
+import type { Peer } from "#control-plane/store/log/raft/peers.ts";
 import type { FaultMix } from "#test-cluster/sim/fault-mix.ts";
 import type { MemberInstance, SimMember } from "#test-cluster/sim/member.ts";
 import { chance, pick } from "#test-cluster/sim-kit/draw.ts";

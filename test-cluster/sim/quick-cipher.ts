@@ -1,7 +1,7 @@
 // A fast substitute for encryption, which would take a fifth of a run's time. Most seeds use it. It keeps the layout:
 // plain bytes and a tag, which covers the bytes, the bound data and the record's position. All other code is the real
 // one.
-import { Opener, Sealer, TAG_BYTES } from "#control-plane/raft-host/keys.ts";
+import { Opener, Sealer, TAG_BYTES } from "#control-plane/store/log/raft/keys.ts";
 import { checksum } from "#test-cluster/sim/checksum.ts";
 
 const tagOf = (plain: Uint8Array, bound: Uint8Array, count: number, last: boolean): Buffer => {

@@ -1,6 +1,6 @@
 // The data keys of one member. They are not on its simulated disk, because real members keep them in a separate file.
 import { createHash } from "node:crypto";
-import type { DataKeys } from "#control-plane/raft-host/keys.ts";
+import type { DataKeys } from "#control-plane/store/log/raft/keys.ts";
 
 const keyOf = (id: number): Uint8Array => createHash("sha256").update(`key ${id}`).digest();
 

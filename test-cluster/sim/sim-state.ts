@@ -1,6 +1,6 @@
 // The simulated replicated state: registers and lists, and a hash over all applied entries in order. Equal hashes mean
 // equal histories.
-import type { Committed, StateMachine } from "#control-plane/log/log.ts";
+import type { Committed, StateMachine } from "#control-plane/store/log/log.ts";
 import { checksum } from "#test-cluster/sim/checksum.ts";
 import { type Command, decodeCommand, operationOf } from "#test-cluster/sim/commands.ts";
 

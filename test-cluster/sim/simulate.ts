@@ -1,8 +1,8 @@
 // One run of the simulator: a cluster with the faults that its seed draws, followed by a phase without faults. All
 // randomness comes from the seed, so the same seed produces the same trace, byte for byte.
 import { type Random, seededRandom } from "#base/random.ts";
-import type { Disk } from "#control-plane/raft-host/disk.ts";
-import type { Peer } from "#control-plane/raft-host/peers.ts";
+import type { Disk } from "#control-plane/store/log/raft/disk.ts";
+import type { Peer } from "#control-plane/store/log/raft/peers.ts";
 import { Clients } from "#test-cluster/sim/clients.ts";
 import { drawFaultMix, type FaultMix } from "#test-cluster/sim/fault-mix.ts";
 import { Histories } from "#test-cluster/sim/histories.ts";

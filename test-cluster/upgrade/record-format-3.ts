@@ -7,7 +7,7 @@ import { cpSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { splitCertificates } from "#base/node/pki.ts";
 import { createServerCertificate } from "#base/node/x509.ts";
-import { startPebble } from "#control-plane/certificates/testing/pebble.ts";
+import { startPebble } from "#control-plane/controllers/certificates/testing/pebble.ts";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import { type ClusterEtcd, startEtcd } from "#test-cluster/netns/etcd.ts";

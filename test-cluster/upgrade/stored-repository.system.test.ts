@@ -4,10 +4,10 @@ import { createReadStream, mkdirSync, mkdtempSync, readFileSync, rmSync } from "
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { stateOf } from "#control-plane/backup/contents.ts";
-import { decodeBackup } from "#control-plane/backup/format.ts";
+import { fetchState } from "#control-plane/manager/recovery/repository.ts";
 import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
-import { fetchState } from "#control-plane/recovery/repository.ts";
+import { stateOf } from "#control-plane/store/backup-file/contents.ts";
+import { decodeBackup } from "#control-plane/store/backup-file/format.ts";
 import { restoreVolume } from "#node-agent/volumes/backup/restore.ts";
 import { AgentRestoreRequest } from "#proto/gen/dispatcher.ts";
 

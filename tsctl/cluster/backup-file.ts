@@ -5,7 +5,7 @@ import { fieldError, TswarmError } from "#base/errors.ts";
 import { systemRandom } from "#base/node/system.ts";
 import { decodeText } from "#base/text/decode-text.ts";
 import { newUnlockKey, parseUnlockKey } from "#base/unlock-key.ts";
-import type { BackupContents } from "#control-plane/backup/contents.ts";
+import type { BackupContents } from "#control-plane/store/backup-file/contents.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { askSecret } from "#tsctl/output/ask-secret.ts";
 import { humanSize } from "#tsctl/output/human.ts";
@@ -25,8 +25,8 @@ export const checkBackup = async (
   keyFile: string | undefined,
 ): Promise<BackupContents> => {
   const [{ decodeBackup, openBackup }, { contentsOf }] = await Promise.all([
-    import("#control-plane/backup/format.ts"),
-    import("#control-plane/backup/contents.ts"),
+    import("#control-plane/store/backup-file/format.ts"),
+    import("#control-plane/store/backup-file/contents.ts"),
   ]);
   const backup = await decodeBackup(pieces);
   if (keyFile !== undefined && !backup.sealed)

@@ -11,8 +11,8 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { encodeBackup } from "#control-plane/backup/format.ts";
-import { CLUSTER, oldState } from "#control-plane/recovery/testing/old-manager.ts";
+import { CLUSTER, oldState } from "#control-plane/manager/recovery/testing/old-manager.ts";
+import { encodeBackup } from "#control-plane/store/backup-file/format.ts";
 import { saveChecked } from "#tsctl/save-checked.ts";
 import { FakeCluster, type FakeOptions, tsctl } from "#tsctl/testing/fake-cluster.ts";
 

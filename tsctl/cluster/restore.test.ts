@@ -1,8 +1,8 @@
 import { expect } from "chai";
 import { seededRandom } from "#base/random.ts";
 import { newUnlockKey } from "#base/unlock-key.ts";
-import { encodeBackup } from "#control-plane/backup/format.ts";
-import { CLUSTER, oldState } from "#control-plane/recovery/testing/old-manager.ts";
+import { CLUSTER, oldState } from "#control-plane/manager/recovery/testing/old-manager.ts";
+import { encodeBackup } from "#control-plane/store/backup-file/format.ts";
 import type { RestorePiece } from "#proto/gen/node.ts";
 import { FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";
 

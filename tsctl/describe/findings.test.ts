@@ -1,8 +1,8 @@
 import { setTimeout } from "node:timers/promises";
 import { expect } from "chai";
 import { createHistogram } from "#base/histogram.ts";
-import { findingSample } from "#control-plane/event-bus/sample-sources.ts";
-import { createManagerMetrics } from "#control-plane/metrics/manager-metrics.ts";
+import { findingSample } from "#control-plane/monitoring/event-bus/sample-sources.ts";
+import { createManagerMetrics } from "#control-plane/monitoring/metrics/manager-metrics.ts";
 import { createState } from "#control-plane/state/state.ts";
 import { renderPage } from "#dashboard/testing/render-page.ts";
 import type { Finding } from "#diagnosis/findings/findings.ts";

@@ -4,7 +4,7 @@
 import { fieldError, type TswarmError } from "#base/errors.ts";
 import type { Control } from "#client/connection.ts";
 import type { FakeMethods } from "#client/testing/fake-control.ts";
-import { rolloutOf } from "#control-plane/orchestrator/rollout.ts";
+import { rolloutOf } from "#control-plane/orchestrator/rollout/progress.ts";
 import type { ServiceRollout, WatchEvent, WatchResponse } from "#proto/gen/control.ts";
 import { Node, Service, type ServiceSpec, type StoreObject, Task, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";

@@ -2,7 +2,7 @@ import { expect } from "chai";
 import fc from "fast-check";
 import { repetitions } from "#base/testing/repetitions.ts";
 import { allocate } from "#control-plane/allocator/allocate.ts";
-import { nodeView } from "#control-plane/node-view/testing/node-view.ts";
+import { nodeView } from "#control-plane/nodes/view/testing/node-view.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { refused, report, running, start } from "#control-plane/operations/testing/container-fixture.ts";
 import { cluster, commit, create, ctx, network, service } from "#control-plane/operations/testing/network-fixture.ts";

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { nodeView } from "#control-plane/node-view/testing/node-view.ts";
+import { nodeView } from "#control-plane/nodes/view/testing/node-view.ts";
 import { removeService } from "#control-plane/operations/services.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
 import { makeNetwork } from "#control-plane/orchestrator/testing/fake-cluster.ts";

@@ -1,8 +1,8 @@
 // Refuses services and containers that don't fit the routes of the cluster.
 import { fieldError, validationError } from "#base/errors.ts";
 import { listenersIn } from "#control-plane/allocator/ports.ts";
-import { proxyPortIssues, routeConflicts } from "#control-plane/orchestrator/route-conflicts.ts";
-import { countsForCluster } from "#control-plane/reports/counts-for-cluster.ts";
+import { proxyPortIssues, routeConflicts } from "#control-plane/orchestrator/rollout/route-conflicts.ts";
+import { countsForCluster } from "#control-plane/state/reports/counts-for-cluster.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { Route } from "#proto/gen/route.ts";

@@ -46,14 +46,14 @@ export const MUTANTS: readonly OperatorMutant[] = [
   },
   {
     name: "G5: a rollback lifts a policy without a warning",
-    file: "control-plane/orchestrator/openings.ts",
+    file: "control-plane/orchestrator/rollout/openings.ts",
     from: "CHANGES.indexOf(from) <= CHANGES.indexOf(change));",
     to: 'CHANGES.indexOf(from) <= CHANGES.indexOf(change) && change !== "rollback");',
     seed: 13,
   },
   {
     name: "G6: a deployment does not repeat a failed migration",
-    file: "control-plane/orchestrator/retry-failed.ts",
+    file: "control-plane/orchestrator/jobs/retry-failed.ts",
     from: "if (service.runs !== undefined) return false;",
     to: "return false;",
     seed: 4,

@@ -16,7 +16,7 @@ const none = (paths: string, needsNone: string): Area => ({ paths: words(paths),
 const STORED_DATA = [
   area(
     `base/node/{stored-format,identity-files,sealed-box,last-record,pki,x509}.ts proto/versions.* proto/v1/{store,types}.proto
-     control-plane/{backup,log,raft-host}/** control-plane/manager/member-keys.ts control-plane/state/**
+     control-plane/store/{backup-file,log/raft}/** control-plane/store/log/* control-plane/store/member-keys.ts control-plane/state/*
      control-plane/operations/cluster-version.ts`,
     "upgrade:format-3 upgrade:format-2 upgrade:format-1",
   ),
@@ -34,91 +34,95 @@ const STORED_DATA = [
 ];
 
 const CONTROL_PLANE = [
-  area("control-plane/raft/**", "raft mutation-gate/raft nemesis/nemesis"),
+  area("control-plane/store/log/raft-algorithm/**", "raft mutation-gate/raft nemesis/nemesis"),
   area(
-    "control-plane/{raft-host,log}/**",
+    "control-plane/store/log/* control-plane/store/log/raft/**",
     "raft nemesis fuzz/decoders hosts/manager-disk mutation-gate/raft vm:machines/power-off",
   ),
-  area("control-plane/etcd-log/** proto/etcd/** test-cluster/netns/etcd.ts", "e2e/etcd-* clusters:etcd nemesis:etcd"),
-  area("control-plane/{state,replicated,controllers}/**", "control scale/turns mutation-gate/control-plane"),
   area(
-    "control-plane/replicated/** client/repeat-changes.ts node-agent/membership/control-channel.ts",
+    "control-plane/store/log/etcd/** proto/etcd/** test-cluster/netns/etcd.ts",
+    "e2e/etcd-* clusters:etcd nemesis:etcd",
+  ),
+  area("control-plane/{state,store,controllers}/*", "control scale/turns mutation-gate/control-plane"),
+  area(
+    "control-plane/store/* client/repeat-changes.ts node-agent/membership/control-channel.ts",
     "e2e/slow-managers.long",
   ),
   area("control-plane/orchestrator/**", "control e2e/{rebalance,silent-nodes,example-stacks}.long"),
   area("control-plane/{scheduler,allocator}/** net/ipam/**", "control properties scale/turns hosts/address-ranges"),
   area(
-    `control-plane/volume-moves/** control-plane/scheduler/{moving-volumes,anti-affinity,rivals}.ts node-agent/volumes/{moves,rsync,direct-link}.ts
+    `control-plane/volumes/* control-plane/volumes/move/** control-plane/scheduler/{moving-volumes,anti-affinity,rivals}.ts node-agent/volumes/{moves,rsync,direct-link}.ts
      node-agent/streams/volume-move.ts tsctl/volume/{move,follow-move}.ts tsctl/node/move-volumes.ts`,
     "e2e/{volume-moves,databases}.long operators",
   ),
   area(
-    `base/linux/restic.ts base/restic-repository.ts control-plane/volume-{backups,restores}/** control-plane/scheduler/saved-volumes.ts control-plane/recovery/repository.ts
+    `base/linux/restic.ts base/restic-repository.ts control-plane/volumes/* control-plane/volumes/{backup,restore}/**
+     control-plane/scheduler/saved-volumes.ts control-plane/manager/recovery/repository.ts
      node-agent/volumes/backup/** node-agent/streams/backups.ts node-agent/runtime/hold.ts node-agent/reconcile/hold-writers.ts
      tsctl/backup/** tsctl/volume/restore-snapshot.ts tsctl/cluster/restore-volumes.ts`,
     "e2e/{backups,disaster}.long",
   ),
   area(
-    `control-plane/access/** control-plane/manager/own-agent.ts control-plane/operations/user*.ts specs/grants.ts tsctl/user/**
+    `control-plane/api/access/** control-plane/manager/own-agent.ts control-plane/operations/user*.ts specs/grants.ts tsctl/user/**
      tsctl/connection/{token-tls,with-token}.ts node-agent/build/{builders,base-images,build-network,sandbox}.ts`,
     "e2e/{users,dashboard}.long",
   ),
   area("deploy/stacks/{postgres,etcd}.yaml control-plane/operations/container/run-in-service.ts", "e2e/databases.long"),
-  area("control-plane/node-view/** proto/node-view/**", "control scale/large-service upgrade:format-3"),
+  area("control-plane/nodes/view/** proto/node-view/**", "control scale/large-service upgrade:format-3"),
   area(
-    "control-plane/dispatcher/**",
+    "control-plane/nodes/dispatcher/**",
     "control e2e/{witnesses,silent-nodes}.long nemesis/agents scale/large-service mutation-gate/control-plane",
   ),
   area(
-    `control-plane/dispatcher/{second-hosts,same-host,ping-host}.ts control-plane/operations/second-hosts.ts
+    `control-plane/nodes/dispatcher/{second-hosts,same-host,ping-host}.ts control-plane/operations/second-hosts.ts
      node-agent/membership/{host-identity,leave}.ts`,
     "e2e/copied-disk.long hosts/node-health",
   ),
   area(
-    `control-plane/dispatcher/** control-plane/controllers/heartbeats.ts control-plane/raft-host/loop.ts
+    `control-plane/nodes/dispatcher/** control-plane/store/log/raft/loop.ts
      control-plane/orchestrator/needs-patience.ts node-agent/session/**`,
     "e2e/control-plane-faults.long",
   ),
   area(
-    "control-plane/{manager,quorum}/**",
+    "control-plane/{manager,api/quorum}/* control-plane/store/member-keys.ts",
     "nemesis/nemesis e2e/recovery.long e2e/autolock.long e2e/etcd-* vm:machines/restarts",
   ),
-  area("control-plane/{backup,recovery}/**", "e2e/recovery.long e2e/autolock.long fuzz/decoders"),
+  area("control-plane/{store/backup-file,manager/recovery}/**", "e2e/recovery.long e2e/autolock.long fuzz/decoders"),
   area(
-    "control-plane/identity/** control-plane/operations/ca-rotation.ts base/unlock-key.ts",
+    "control-plane/nodes/identity/** control-plane/controllers/follow-ca-rotation.ts control-plane/operations/ca-rotation.ts base/unlock-key.ts",
     "e2e/ca-rotation.long e2e/expired-certificates.long e2e/autolock.long",
   ),
-  area("control-plane/operations/rebalance.ts", "e2e/rebalance.long"),
+  area("control-plane/operations/rebalance.ts control-plane/nodes/dispatcher/respread.ts", "e2e/rebalance.long"),
   area("control-plane/operations/{images,service-images}.ts", "e2e/image-versions.long"),
-  area("control-plane/{api,operations}/**", "control e2e/example-stacks.long clients"),
-  area("control-plane/{events,event-bus,metrics,findings,reports}/**", "e2e/findings.long e2e/example-stacks.long"),
+  area("control-plane/api/* control-plane/{api/control,operations}/**", "control e2e/example-stacks.long clients"),
+  area("control-plane/{monitoring,store/events,state/reports}/**", "e2e/findings.long e2e/example-stacks.long"),
 ];
 
 const FEATURES = [
   area(
-    `control-plane/traffic/** control-plane/orchestrator/canary.ts control-plane/api/requests.ts node-agent/usage/load.ts node-agent/proxy/**
+    `control-plane/controllers/traffic/** control-plane/orchestrator/rollout/canary.ts control-plane/api/control/requests.ts node-agent/usage/load.ts node-agent/proxy/**
      net/kernel/handshakes.ts net/plan/nat/balanced-sets.ts tsctl/route/{logs,stats}.ts docs/guides/releases.md test-cluster/routes/releases/**`,
     "e2e/traffic.long",
   ),
-  area("control-plane/traffic/**", "operators"),
+  area("control-plane/controllers/traffic/**", "operators"),
   area(
     "base/node/{handshake,key-and-chain}.ts control-plane/operations/routes/{certificates,client-verdict}.ts",
     "e2e/own-certificates.long",
   ),
   area(
-    "control-plane/certificates/** control-plane/operations/routes/**",
+    "control-plane/controllers/certificates/** control-plane/operations/routes/**",
     "e2e/acme-{orders,dns,wildcard}.long e2e/acme.long e2e/route-stacks.long",
   ),
   area(
-    "node-agent/proxy/** node-agent/networking/proxy-on-host.ts specs/route/** tsctl/route/** control-plane/node-view/route-items.ts",
+    "node-agent/proxy/** node-agent/networking/proxy-on-host.ts specs/route/** tsctl/route/** control-plane/nodes/view/route-items.ts",
     "e2e/{routes,haproxy,behind-proxies}.long e2e/route-{failures,policy,stacks}.long e2e/acme.long e2e/route-faults.long hosts/routes upgrade:format-3",
   ),
   area(
-    "{control-plane,node-agent}/floating/** control-plane/operations/floating-addresses.ts",
+    "{control-plane/api,node-agent}/floating/** control-plane/operations/floating-addresses.ts",
     "e2e/floating-address.long hosts/{routes,profiles} e2e/route-policy.long vm:node-agent/floating",
   ),
   area(
-    "{net,node-agent}/policy/** net/bpf/gen/policy.ts node-agent/networking/policy/** control-plane/node-view/policy-*.ts",
+    "{net,node-agent}/policy/** net/bpf/gen/policy.ts node-agent/networking/policy/** control-plane/nodes/view/policy-*.ts",
     `e2e/policy-fail-closed.long e2e/policy-{links,names,denials}.long e2e/{policy,route-policy,bandwidth}.long upgrade:format-3
      vm:{net,node-agent}/policy vm:e2e/isolation.vm e2e/policy-mutants.long`,
   ),
@@ -127,7 +131,7 @@ const FEATURES = [
     "e2e/policy-{guide,denials}.long e2e/policy.long",
   ),
   area(
-    "control-plane/operations/faults.ts {control-plane,node-agent}/faults/** net/*/fault*.ts",
+    "control-plane/operations/fault*.ts {control-plane/nodes,node-agent}/faults/** net/*/fault*.ts",
     "e2e/injected-faults.long vm:e2e/net-why.vm",
   ),
   area(
@@ -135,7 +139,7 @@ const FEATURES = [
     "vm:machines/encrypted-networks vm:node-agent/networking",
   ),
   area(
-    "node-agent/{capture,debug}/** node-agent/streams/debug.ts control-plane/api/tools/** control-plane/operations/captures.ts tsctl/tunnel/** tsctl/{debug,port-forward}.ts",
+    "node-agent/{capture,debug}/** node-agent/streams/debug.ts control-plane/api/control/tools/** control-plane/operations/captures.ts tsctl/tunnel/** tsctl/{debug,port-forward}.ts",
     "e2e/inspect-traffic.long",
   ),
   area("net/bpf/** net/kernel/bpf*", "bpf fuzz/policy-program e2e/bandwidth.long"),

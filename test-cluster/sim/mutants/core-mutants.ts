@@ -4,7 +4,11 @@
 import type { Mutant } from "#test-cluster/sim/mutants/mutant.ts";
 import type { Edit } from "#test-cluster/sim-kit/mutation.ts";
 
-const edit = (file: string, from: string, to: string): Edit => ({ file: `control-plane/raft/${file}`, from, to });
+const edit = (file: string, from: string, to: string): Edit => ({
+  file: `control-plane/store/log/raft-algorithm/${file}`,
+  from,
+  to,
+});
 
 const votes: readonly Mutant[] = [
   {

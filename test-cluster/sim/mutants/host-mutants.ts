@@ -3,7 +3,11 @@
 import type { Mutant } from "#test-cluster/sim/mutants/mutant.ts";
 import type { Edit } from "#test-cluster/sim-kit/mutation.ts";
 
-const edit = (file: string, from: string, to: string): Edit => ({ file: `control-plane/raft-host/${file}`, from, to });
+const edit = (file: string, from: string, to: string): Edit => ({
+  file: `control-plane/store/log/raft/${file}`,
+  from,
+  to,
+});
 
 const disk: readonly Mutant[] = [
   {

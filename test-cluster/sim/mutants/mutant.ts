@@ -6,6 +6,6 @@ export type Mutant = {
   readonly edits: readonly Edit[];
   /** Overrides parts of the fault mix, so that the faults that this mutant depends on are frequent. */
   readonly faults?: Partial<FaultMix>;
-  /** The script in control-plane/raft/testdata that detects the mutant, if simulated runs rarely do. */
+  /** The script in control-plane/store/log/raft-algorithm/testdata that detects the mutant, if simulated runs rarely do. */
   readonly script?: string;
 };

@@ -6,7 +6,7 @@ import type { Edit } from "#test-cluster/sim-kit/mutation.ts";
 const MOCHA = ["node_modules/mocha/bin/mocha.js", "--no-config", "--timeout", "0", "--reporter", "json"];
 
 const scriptFails = async (edits: readonly Edit[], script: string): Promise<boolean> => {
-  const tests = ["--fgrep", `raft scripts ${script}.txt`, "control-plane/raft/scripts.test.ts"];
+  const tests = ["--fgrep", `raft scripts ${script}.txt`, "control-plane/store/log/raft-algorithm/scripts.test.ts"];
   const { code, stdout, stderr } = await runMutated(edits, [...MOCHA, ...tests]);
   if (!stdout.startsWith("{")) throw new Error(`mocha exited with code ${code}\n${stdout}${stderr}`);
   const { passes, failures } = JSON.parse(stdout).stats;
@@ -14,7 +14,7 @@ const scriptFails = async (edits: readonly Edit[], script: string): Promise<bool
   return failures === 1;
 };
 
-/** Returns whether the named script of control-plane/raft/testdata fails with the edits. It must pass without them. */
+/** Returns whether the named script of control-plane/store/log/raft-algorithm/testdata fails with the edits. It must pass without them. */
 export const scriptDetects = async (edits: readonly Edit[], script: string): Promise<boolean> => {
   if (!(await scriptFails(edits, script))) return false;
   if (await scriptFails([], script)) throw new Error(`script ${script} fails without the mutant`);

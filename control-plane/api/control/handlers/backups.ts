@@ -1,0 +1,57 @@
+// The calls of the Control API for backups and restores, and the checks of their settings that need the repository.
+import { throwIfInvalid } from "#base/errors.ts";
+import {
+  checkBackupSettings,
+  isBackupSecret,
+  repositoryOf,
+  repositoryWith,
+} from "#control-plane/operations/backup-settings.ts";
+import { resolveFile } from "#control-plane/operations/files.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
+import { checkRepository, ensureRepository, listSnapshots } from "#control-plane/volumes/repository.ts";
+import { beginRestore, cancelRestores } from "#control-plane/volumes/restore/begin.ts";
+import { requestBackups } from "#control-plane/volumes/series.ts";
+import type { RotateFileRequest } from "#proto/gen/control.ts";
+import type { BackupSettings } from "#proto/gen/types.ts";
+import type { RpcContext } from "#proto/rpc/server.ts";
+import { Issues } from "#specs/issues.ts";
+import { limitsOf } from "./limits.ts";
+import type { ControlHandlers, StateAccess } from "./state-access.ts";
+
+const FIELDS = { repository: "backup.repository", secret: "backup.secret" };
+
+/** Throws `invalid` if new settings don't open a repository. Returns true if it had to be created. */
+export const prepareRepository = async (state: ReadTx, settings: BackupSettings | undefined): Promise<boolean> => {
+  const before = state.cluster()?.spec?.backup;
+  if (settings === undefined || (settings.repository === before?.repository && settings.secret === before.secret))
+    return false;
+  const issues = new Issues();
+  checkBackupSettings(issues, state, settings);
+  throwIfInvalid("The cluster", issues.list);
+  return ensureRepository(repositoryOf(state, settings), FIELDS);
+};
+
+/** Throws `invalid` if the secret is that of the backups, and its next version does not open the repository. */
+export const checkBackupRotation = async (state: ReadTx, { secret, ref, data }: RotateFileRequest): Promise<void> => {
+  const url = state.cluster()?.spec?.backup?.repository;
+  if (secret && url !== undefined && isBackupSecret(state, resolveFile(state, "secret", ref)))
+    await checkRepository(repositoryWith(url, data, "data"), { repository: "data", secret: "data" });
+};
+
+export const backupHandlers = ({ read, writeAlone }: StateAccess) => {
+  const snapshots = async (call: RpcContext) => {
+    const all = await listSnapshots(await read((tx) => repositoryOf(tx)), FIELDS);
+    return all.filter(({ volume }) => limitsOf(call)?.ownsVolume(volume) ?? true);
+  };
+  return {
+    startBackups: ({ volumes }, call) =>
+      writeAlone(call, (tx, { now }) => ({ backups: requestBackups(tx, now, volumes) })),
+    listBackups: () => read((tx) => ({ backups: [...tx.all("backup")], restores: [...tx.all("restore")] })),
+    listSnapshots: async (_, call) => ({ snapshots: await snapshots(call) }),
+    async restoreVolume(request, call) {
+      if (request.cancel) return { restores: await writeAlone(call, (tx, ctx) => cancelRestores(tx, ctx, request)) };
+      const found = await snapshots(call);
+      return { restores: [await writeAlone(call, (tx, ctx) => beginRestore(tx, ctx, request, found))] };
+    },
+  } satisfies ControlHandlers;
+};

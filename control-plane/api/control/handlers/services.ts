@@ -1,0 +1,131 @@
+// The calls of the Control API for services.
+
+import type { Clock } from "#base/clock.ts";
+import { sameData } from "#base/same-data.ts";
+import { keepSettings } from "#control-plane/api/control/lost-settings.ts";
+import { hasNewRoutes, hasPortOnAddress, refreshListeners } from "#control-plane/api/control/new-ports.ts";
+import type { ImageResolver } from "#control-plane/api/control/resolve-images.ts";
+import { followSpecVersions } from "#control-plane/api/control/spec-versions.ts";
+import type { Broker } from "#control-plane/nodes/dispatcher/broker.ts";
+import { allowMissingImages } from "#control-plane/operations/images.ts";
+import * as ops from "#control-plane/operations/index.ts";
+import { lostOptionWarnings } from "#control-plane/operations/routes/checks.ts";
+import { promoteService } from "#control-plane/operations/traffic.ts";
+import { openingWarnings, watchOpenings } from "#control-plane/orchestrator/rollout/openings.ts";
+import { rolloutOf } from "#control-plane/orchestrator/rollout/progress.ts";
+import { isSuspended } from "#control-plane/orchestrator/slot.ts";
+import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
+import type { CreateServiceRequest, ServiceView } from "#proto/gen/control.ts";
+import { type ContainerSpec, type Service, type ServiceSpec, type Task, TaskState } from "#proto/gen/types.ts";
+import { isUnanswered } from "#proto/model/node.ts";
+import { objectName, STACK_LABEL } from "#proto/model/object-names.ts";
+import { isRecovering } from "#proto/model/task.ts";
+import { withDigests } from "#proto/model/used-images.ts";
+import type { RpcContext } from "#proto/rpc/server.ts";
+import { limitsOf } from "./limits.ts";
+import type { ControlHandlers, StateAccess } from "./state-access.ts";
+
+const isRunning = (task: Task): boolean =>
+  task.status?.state === TaskState.TASK_RUNNING && task.desiredState === TaskState.TASK_RUNNING;
+
+const serviceView = (tx: ReadTx, service: Service, now: number): ServiceView => {
+  const tasks = tx.tasksOfService(service.id);
+  const rollout = rolloutOf({ tx, service }, tasks, now);
+  const desired = service.pendingDelete ? 0 : service.spec?.maxConcurrent || rollout.desired;
+  const isInDoubt = (task: Task): boolean =>
+    isSuspended(tx, task) || isUnanswered(tx.get("node", task.nodeId), task.id);
+  const running = tasks.filter((task) => isRunning(task) && !isRecovering(task) && !isInDoubt(task)).length;
+  return { service, running, desired, rollout: { ...rollout, slots: [] } };
+};
+
+const loginStack = (call: RpcContext, spec: ServiceSpec | undefined): string | undefined =>
+  limitsOf(call) && (spec?.annotations?.labels[STACK_LABEL] ?? "");
+
+export const serviceHandlers = (
+  { state, read, write, current }: StateAccess,
+  broker: Broker,
+  clock: Clock,
+  resolve: ImageResolver,
+) => {
+  const presentVersion = followSpecVersions(state, "service");
+  /** The client waits for the spec that it has written, also if another change has followed. */
+  const withVersion = (written: Service): Service => {
+    const stored = current("service", written);
+    return sameData(stored.spec, written.spec) ? stored : written;
+  };
+
+  /** Looks up the images of a service that is created or updated. */
+  const findServiceImages = async (
+    call: RpcContext,
+    container: ContainerSpec | undefined,
+    request: CreateServiceRequest,
+    before?: ContainerSpec,
+  ) => {
+    const answers = await resolve(call, [container], {
+      isOff: request.noResolveImage,
+      auths: request.registryAuth?.items,
+    });
+    return request.allowMissingImage
+      ? allowMissingImages(state, container, answers, before)
+      : { answers, warnings: [] };
+  };
+
+  return {
+    async createService(request, call) {
+      const { spec, registryAuth } = request;
+      const container = spec?.task?.container;
+      const auths = registryAuth?.items;
+      const unpinned = container && withDigests(container, () => "");
+      const { answers, warnings } = await findServiceImages(call, unpinned, request);
+      await refreshListeners(state, broker, clock, [spec]);
+      const written = await write(
+        call,
+        (tx, ctx) =>
+          ops.createService(tx, ctx, {
+            spec: ops.withRegistryAuth(tx, ctx, spec, auths, loginStack(call, spec)),
+            answers,
+          }),
+        { alone: hasPortOnAddress(spec) || hasNewRoutes(spec) },
+      );
+      warnings.push(...ops.serviceWarnings(state, written, answers));
+      return { service: withVersion(written), warnings };
+    },
+    getService: ({ ref }) => read((tx) => ({ service: ops.resolveService(tx, ref) })),
+    listServices: ({ filters }) =>
+      read((tx) => ({ services: ops.selectServices(tx, filters).map((s) => serviceView(tx, s, clock.now())) })),
+    async updateService(request, call) {
+      const container = request.rollback ? undefined : request.spec?.task?.container;
+      const auths = request.registryAuth?.items;
+      const before = state.get("service", request.id)?.spec?.task?.container;
+      const { answers, warnings } = await findServiceImages(call, container, request, before);
+      await refreshListeners(state, broker, clock, [request.spec]);
+      const update = (tx: Tx, ctx: WriteContext) => {
+        const spec = ops.withRegistryAuth(tx, ctx, request.spec, auths, loginStack(call, request.spec));
+        const service = ops.resolveService(tx, request.id);
+        if (!request.rollback) keepSettings(call, "ServiceSpec", `service ${objectName(service)}`, service.spec, spec);
+        const openings = watchOpenings(tx, { networks: [], services: [objectName(service)] });
+        const updated = ops.updateService(tx, ctx, {
+          ...request,
+          version: presentVersion(service.id, request.version),
+          spec,
+          answers,
+        });
+        // Part of the result, so that a repeated request gets them too.
+        return { ...updated, opened: openingWarnings(request.rollback ? "rollback" : "update", openings()) };
+      };
+      const stored = state.get("service", request.id)?.spec;
+      const alone = request.rollback || hasPortOnAddress(request.spec) || hasNewRoutes(request.spec, stored);
+      const { opened = [], ...written } = await write(call, update, { alone });
+      warnings.push(...opened, ...lostOptionWarnings(stored, written.spec));
+      warnings.push(...ops.serviceWarnings(state, written, answers));
+      return { service: withVersion(written), warnings };
+    },
+    promoteService: async (request, call) => ({
+      service: withVersion(await write(call, (tx, ctx) => promoteService(tx, ctx, request))),
+    }),
+    async removeService({ ref }, call) {
+      const written = await write(call, (tx, ctx) => ops.removeService(tx, ctx, { ref }));
+      return { id: written.id };
+    },
+  } satisfies ControlHandlers;
+};

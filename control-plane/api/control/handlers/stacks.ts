@@ -1,0 +1,88 @@
+// The calls of the Control API for stacks.
+
+import type { Clock } from "#base/clock.ts";
+import { forEachInSteps, type Steps } from "#base/steps.ts";
+import { refuseLostSettings, replacedByStack } from "#control-plane/api/control/lost-settings.ts";
+import { refreshListeners } from "#control-plane/api/control/new-ports.ts";
+import type { ImageResolver } from "#control-plane/api/control/resolve-images.ts";
+import { withKnownImage } from "#control-plane/api/control/resolve-images.ts";
+import { checkPlan, planOf } from "#control-plane/api/control/stack-plan.ts";
+import type { Broker } from "#control-plane/nodes/dispatcher/broker.ts";
+import { avoidWarnings } from "#control-plane/operations/avoid-warnings.ts";
+import { backupWarnings } from "#control-plane/operations/backup-settings.ts";
+import { openPortWarnings } from "#control-plane/operations/host-binding.ts";
+import { imageWarnings } from "#control-plane/operations/images.ts";
+import * as ops from "#control-plane/operations/index.ts";
+import { enforcementWarnings } from "#control-plane/operations/policy/enforceable.ts";
+import { policyWarnings } from "#control-plane/operations/policy/warnings.ts";
+import { updateWarnings } from "#control-plane/operations/replacement-warnings.ts";
+import { lostOptionWarnings, routeWarnings } from "#control-plane/operations/routes/checks.ts";
+import { secretWarnings } from "#control-plane/operations/secret-warnings.ts";
+import { silenceWarnings } from "#control-plane/operations/silence-warnings.ts";
+import { volumeWarnings } from "#control-plane/operations/volume-warnings.ts";
+import { openingWarnings, watchOpenings } from "#control-plane/orchestrator/rollout/openings.ts";
+import { createRoom } from "#control-plane/scheduler/replacement.ts";
+import type { Tx, WriteContext } from "#control-plane/state/types.ts";
+import { type DeployStackRequest, type DeployStackResponse, ResolveImage } from "#proto/gen/control.ts";
+import { specName } from "#proto/model/object-names.ts";
+import type { RpcContext } from "#proto/rpc/server.ts";
+import { limitsOf } from "./limits.ts";
+import { newSubnetWarnings } from "./networks.ts";
+import type { ControlHandlers, StateAccess } from "./state-access.ts";
+
+export const stackHandlers = (
+  { state, writeInSteps }: StateAccess,
+  broker: Broker,
+  clock: Clock,
+  resolve: ImageResolver,
+) => {
+  /** Looks up the images of a stack. Returns a function that writes the deployment, for `deployStack` and plans. */
+  const prepareStack = async (request: DeployStackRequest, call: RpcContext) => {
+    const { resolveImage, registryAuth } = request;
+    const auths = registryAuth?.items;
+    const keepsDigests = resolveImage === ResolveImage.RESOLVE_CHANGED;
+    const known = request.services.map((spec) => withKnownImage(state, spec, keepsDigests));
+    const containers = known.map(({ task }) => task?.container);
+    const answers = await resolve(call, containers, { isOff: resolveImage === ResolveImage.RESOLVE_NEVER, auths });
+    await refreshListeners(state, broker, clock, known);
+    return function* (tx: Tx, ctx: WriteContext): Steps<DeployStackResponse> {
+      const services = known.map((spec) => ops.withRegistryAuth(tx, ctx, spec, auths, limitsOf(call) && request.name));
+      refuseLostSettings(call.clientVersion, replacedByStack(tx, { networks: request.networks, services }));
+      const openings = watchOpenings(tx, {
+        networks: request.networks.map(specName),
+        services: services.map(specName),
+      });
+      const plan = planOf(request, yield* ops.deployStack(tx, ctx, { ...request, services, answers }));
+      checkPlan(request, plan);
+      const written = services.map((spec) => tx.serviceByName(specName(spec))!);
+      const specs = written.map(({ spec }) => spec!);
+      const warnings = [...openingWarnings("deployment", openings()), ...newSubnetWarnings(tx)];
+      const room = createRoom(tx);
+      yield* forEachInSteps(specs, (spec, i) => {
+        warnings.push(
+          ...imageWarnings(tx, spec.task!.container!, answers),
+          ...openPortWarnings(tx, spec),
+          ...enforcementWarnings(tx, spec.task).map((warning) => `${specName(spec)}: ${warning}`),
+          ...lostOptionWarnings(state.serviceByName(specName(spec))?.spec, spec),
+          ...volumeWarnings(tx, spec),
+          ...avoidWarnings(tx, spec),
+          ...backupWarnings(tx, spec),
+          ...updateWarnings(tx, written[i]!, room),
+        );
+      });
+      yield* forEachInSteps(request.files, (file) => void warnings.push(...secretWarnings(tx, file)));
+      const distinct = new Set([...warnings, ...silenceWarnings(tx, specs)]);
+      return { ...plan, warnings: [...distinct, ...routeWarnings(tx, services), ...policyWarnings(tx, written)] };
+    };
+  };
+
+  return {
+    deployStack: async (request, call) => writeInSteps(call, await prepareStack(request, call)),
+    planStack: async (request, call) => writeInSteps(call, await prepareStack(request, call), { isPlan: true }),
+    rollBackStack: (request, call) => writeInSteps(call, (tx, ctx) => ops.rollBackStack(tx, ctx, request)),
+    removeStack: async ({ name }, call) => ({
+      // All removed objects together may be larger than any request that has created them.
+      actions: await writeInSteps(call, (tx, ctx) => ops.removeStack(tx, ctx, { name }), { isDivisible: true }),
+    }),
+  } satisfies ControlHandlers;
+};

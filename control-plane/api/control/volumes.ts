@@ -1,0 +1,141 @@
+// `tsctl volume`: volumes exist only on the nodes, so the manager asks these. Of a node that is not connected it knows
+// the names of the volumes, from the node's last description.
+import { fieldError, TswarmError } from "#base/errors.ts";
+import type { Broker } from "#control-plane/nodes/dispatcher/broker.ts";
+import { resolveNode } from "#control-plane/operations/references.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
+import { refuseIfMoving } from "#control-plane/volumes/move/begin.ts";
+import {
+  type CreateVolumeRequest,
+  type CreateVolumeResponse,
+  type ListVolumesRequest,
+  type ListVolumesResponse,
+  type RemoveVolumeRequest,
+  type RemoveVolumeResponse,
+  Volume,
+} from "#proto/gen/control.ts";
+import type { AgentVolumesRequest, StreamRequest } from "#proto/gen/dispatcher.ts";
+import type { Node } from "#proto/gen/types.ts";
+import { keepersOf } from "#proto/model/container-volumes.ts";
+import { nodeName } from "#proto/model/object-names.ts";
+import { unknownOutcome } from "#proto/rpc/lost-connection.ts";
+import { checkVolume } from "#specs/container/volume-options.ts";
+import { selectVolumes } from "#specs/filters.ts";
+
+type Asking = Pick<Broker, "ask">;
+
+/**
+ * Sends the request to the node, and returns the volumes in its answer. Throws `unavailable` if the node does not
+ * answer, and a retryable error if this manager no longer leads. Both are `unknown_outcome` after a change was sent.
+ */
+const ask = async (broker: Asking, node: Node, request: AgentVolumesRequest["request"]): Promise<Volume[]> => {
+  const controller = new AbortController();
+  let lost = "";
+  const onLost = ({ message }: TswarmError): void => {
+    lost = message;
+    controller.abort();
+  };
+  let mayHaveChanged = false;
+  const send = (): NonNullable<StreamRequest["request"]> => {
+    // The broker asks again when the node has a new session.
+    if (mayHaveChanged) throw new TswarmError("unavailable", `node ${nodeName(node)} has not answered`);
+    mayHaveChanged = request?.$case !== "list";
+    return { $case: "volumes", value: { request } };
+  };
+  try {
+    for await (const { frame } of broker.ask(node.id, send, onLost, controller.signal))
+      if (frame?.$case === "volumes")
+        return frame.value.volumes.map((volume) => ({ ...volume, nodeId: node.id, hostname: nodeName(node) }));
+  } catch (error) {
+    throw mayHaveChanged && error instanceof TswarmError && error.retryable ? unknownOutcome(error) : error;
+  }
+  if (mayHaveChanged) throw unknownOutcome(new TswarmError("unavailable", lost));
+  throw new TswarmError("unavailable", lost, { retryable: false });
+};
+
+/** A volume, or only its name if its node did not answer. */
+type Found = { readonly volume: Volume; readonly error?: TswarmError };
+
+/** Why only the name of a volume is known. */
+const problemOf = ({ volume, error }: Found): string | undefined =>
+  error?.message ?? (volume.error && `${volume.hostname}: ${volume.error}`);
+
+const findVolumes = async (state: ReadTx, broker: Asking, size: boolean): Promise<Found[]> => {
+  const findOn = async (node: Node): Promise<Found[]> => {
+    try {
+      const volumes = await ask(broker, node, { $case: "list", value: { filters: [], size } });
+      return volumes.map((volume) => ({ volume }));
+    } catch (thrown) {
+      const error = TswarmError.from(thrown);
+      if (error.retryable) throw error;
+      const place = { nodeId: node.id, hostname: nodeName(node) };
+      const names = node.description?.volumes ?? [];
+      return names.map((name) => ({ volume: Volume.fromPartial({ name, ...place }), error }));
+    }
+  };
+  return (await Promise.all([...state.all("node")].map(findOn))).flat();
+};
+
+const noVolume = (name: string): TswarmError =>
+  fieldError("not_found", "volume", `there is no volume ${name}`, "See `tsctl volume ls`");
+
+export const listVolumes = async (
+  state: ReadTx,
+  broker: Asking,
+  { filters, size }: ListVolumesRequest,
+): Promise<ListVolumesResponse> => {
+  const found = await findVolumes(state, broker, size);
+  const warnings = new Set(found.flatMap((one) => problemOf(one) ?? []));
+  const saved = new Map([...state.all("backup")].map(({ nodeId, volume, last }) => [`${nodeId}/${volume}`, last]));
+  const volumes = found.map(({ volume }) => {
+    const lastBackup = saved.get(`${volume.nodeId}/${volume.name}`);
+    return lastBackup ? { ...volume, lastBackup } : volume;
+  });
+  return { volumes: selectVolumes(volumes, filters), warnings: [...warnings] };
+};
+
+export const createVolume = async (
+  state: ReadTx,
+  broker: Asking,
+  request: CreateVolumeRequest,
+): Promise<CreateVolumeResponse> => {
+  checkVolume(request);
+  const [volume] = await ask(broker, resolveNode(state, request.node), { $case: "create", value: request });
+  return { volume };
+};
+
+/**
+ * Returns the node with the volume. Asks the nodes, because their descriptions lack a volume that was just created. Throws
+ * `not_found`, or `conflict` if several nodes have a volume with this name.
+ */
+export const nodeOfVolume = async (state: ReadTx, broker: Asking, name: string): Promise<string> => {
+  const found = (await findVolumes(state, broker, false)).filter(({ volume }) => volume.name === name);
+  if (found.length === 1) return found[0]!.volume.nodeId;
+  if (found.length === 0) throw noVolume(name);
+  const nodes = found.map(({ volume }) => volume.hostname).join(", ");
+  throw fieldError("conflict", "volume", `${name} is on several nodes: ${nodes}`, "Choose one with --node");
+};
+
+/** Removes the volume from one node, or from all that have it. Removes nothing if a task on one of them uses it. */
+export const removeVolume = async (
+  state: ReadTx,
+  broker: Asking,
+  { name, node }: RemoveVolumeRequest,
+): Promise<RemoveVolumeResponse> => {
+  const chosen = node === "" ? undefined : resolveNode(state, node).id;
+  const found = (await findVolumes(state, broker, false)).filter(
+    ({ volume }) => volume.name === name && (chosen === undefined || volume.nodeId === chosen),
+  );
+  const lost = found.find(({ error }) => error !== undefined)?.error;
+  if (lost !== undefined) throw lost;
+  if (found.length === 0) throw noVolume(name);
+  for (const { volume } of found) refuseIfMoving(state, name, volume.nodeId);
+  const usersOf = ({ tasks, nodeId }: Volume): readonly string[] =>
+    tasks.length > 0 ? tasks : keepersOf(name, state.tasksOfNode(nodeId)).map((task) => task.name);
+  const users = found.flatMap(({ volume }) => usersOf(volume));
+  if (users.length > 0)
+    throw fieldError("conflict", "volume", `${name} is in use by ${users.join(", ")}`, "Remove the tasks first");
+  const request: AgentVolumesRequest["request"] = { $case: "remove", value: { name, node: "" } };
+  await Promise.all(found.map(({ volume }) => ask(broker, state.get("node", volume.nodeId)!, request)));
+  return {};
+};

@@ -1,0 +1,55 @@
+// Reads the state of a cluster from its restic repository.
+
+import { mkdirSync, renameSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { fieldError } from "#base/errors.ts";
+import { restoreSnapshot } from "#base/linux/restic.ts";
+import { urlProblem } from "#base/restic-repository.ts";
+import { repositoryWith } from "#control-plane/operations/backup-settings.ts";
+import { replaceFile } from "#control-plane/operations/files.ts";
+import type { Tx, WriteContext } from "#control-plane/state/types.ts";
+import { listSnapshots } from "#control-plane/volumes/repository.ts";
+import { planRecovery, stateSnapshot } from "#control-plane/volumes/restore/recovery.ts";
+import type { RestoreRepository } from "#proto/gen/node.ts";
+import { STATE_FILE } from "#proto/model/backup.ts";
+
+const FIELDS = { repository: "--repository", secret: "--secret-file" };
+const DOWNLOAD_MS = 600_000;
+
+/** The repository may have another address on this host, and another password than at the time of the backup. */
+const useRepository = (tx: Tx, ctx: WriteContext, { url, secret }: RestoreRepository): void => {
+  const cluster = tx.cluster()!;
+  const backup = { ...cluster.spec!.backup!, repository: url };
+  tx.put("cluster", { ...cluster, spec: { ...cluster.spec!, backup } });
+  const file = tx.fileByName("secret", backup.secret)!;
+  const data = Buffer.from(secret);
+  if (!file.spec!.data.equals(data)) replaceFile(tx, ctx, file, { ...file.spec!, data });
+};
+
+/** Writes the backup to `path`. Returns what must be changed in its state. */
+export const fetchState = async (
+  given: RestoreRepository,
+  path: string,
+): Promise<(tx: Tx, ctx: WriteContext) => void> => {
+  const problem = urlProblem(given.url);
+  if (problem) throw fieldError("invalid", FIELDS.repository, problem.reason, problem.remedy);
+  const repository = repositoryWith(given.url, Buffer.from(given.secret), FIELDS.secret);
+  const snapshots = await listSnapshots(repository, FIELDS);
+  const folder = `${path}.download`;
+  mkdirSync(folder, { recursive: true, mode: 0o700 });
+  try {
+    await restoreSnapshot(
+      repository,
+      stateSnapshot(snapshots, given.snapshot).id,
+      folder,
+      AbortSignal.timeout(DOWNLOAD_MS),
+    );
+    renameSync(join(folder, STATE_FILE), path);
+  } finally {
+    rmSync(folder, { recursive: true });
+  }
+  return (tx, ctx) => {
+    useRepository(tx, ctx, given);
+    planRecovery(tx, ctx, snapshots);
+  };
+};

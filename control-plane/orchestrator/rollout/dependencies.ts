@@ -1,0 +1,83 @@
+// Holds back the first tasks of a service, and each new run after its tasks have ended, until the services that it depends on start,
+// run or complete. An update of live tasks that are restarted waits only for jobs, which may prepare what the new version needs, such as the schema
+// of a database. Running tasks are never stopped because of a dependency that fails later.
+
+import { wantedSlots } from "#control-plane/orchestrator/modes.ts";
+import type { TaskPass } from "#control-plane/orchestrator/pass.ts";
+import { isOutdated, runsOnce, type Slot, slotsOf } from "#control-plane/orchestrator/slot.ts";
+import { updateStateOf } from "#control-plane/orchestrator/update.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
+import { type Dependency, type Service, type Task, TaskState } from "#proto/gen/types.ts";
+import { hasCanary } from "#proto/model/canary.ts";
+import { isPaused } from "#proto/model/service.ts";
+import { isLive, isRunning, observed } from "#proto/model/task.ts";
+
+const hasSucceeded = (slot: Slot): boolean => slot.current.some((task) => observed(task) === TaskState.TASK_COMPLETE);
+/** As in Compose, it does not matter whether the container is healthy, or has ended since. */
+const hasStarted = (slot: Slot): boolean => slot.current.some(({ status }) => (status?.startedAt ?? 0) > 0);
+/** After an update, the slot gets another task. */
+export const hasFailed = (slot: Slot): boolean => slot.finished && !isOutdated(slot) && !hasSucceeded(slot);
+
+type Obstacle = { readonly text: string; readonly isFinal: boolean };
+
+/** Why the tasks can't start yet, such as "db to run". Undefined if there is no need to wait. */
+const obstacleOf = (
+  tx: ReadTx,
+  dependent: Service,
+  { service: name, completed, started, optional }: Dependency,
+): Obstacle | undefined => {
+  const failure = (text: string): Obstacle | undefined => (optional ? undefined : { text, isFinal: true });
+  const service = tx.serviceByName(name);
+  if (service === undefined || service.pendingDelete) return failure(`${name}, which does not exist`);
+  const slots = [...slotsOf({ tx, service }, tx.tasksOfService(service.id)).values()];
+  // An outdated task is about to be stopped, unless its update does not proceed.
+  const paused = isPaused(updateStateOf(service));
+  const keepsOutdated = service.waitsFor !== "" || paused || hasCanary(service);
+  // A database with the former password would refuse the new tasks.
+  const secrets = dependent.spec?.task?.container?.secrets ?? [];
+  const hasOtherSecret = ({ spec }: Task): boolean =>
+    spec?.container?.secrets.some((own) => secrets.some(({ id, name }) => name === own.name && id !== own.id)) ?? false;
+  const runs = (slot: Slot): boolean =>
+    slot.current.some(isRunning) ||
+    (keepsOutdated && slot.live.some((task) => isRunning(task) && !hasOtherSecret(task)));
+  const ready = slots.filter(
+    (slot) => hasSucceeded(slot) || (started && hasStarted(slot)) || (!completed && runs(slot)),
+  );
+  if (ready.length >= wantedSlots(tx, service, slots)) return undefined;
+  if (slots.some(hasFailed)) return failure(`${name}, which has failed`);
+  if (paused && slots.some(({ live }) => live.some(hasOtherSecret)))
+    return failure(`${name}, whose update to a new secret is paused`);
+  if (service.blocked) return failure(`${name}, which can't start`);
+  return { text: `${name} to ${completed ? "complete" : "run"}`, isFinal: false };
+};
+
+/** The dependencies that matter now. Jobs are often removed when they have completed, and must not hold back later updates. */
+const awaited = ({ tx, tasks }: TaskPass, service: Service): readonly Dependency[] => {
+  const all = service.spec?.dependsOn ?? [];
+  if (tasks().length === 0) return all;
+  const present = all.filter(({ service: name }) => tx.serviceByName(name)?.pendingDelete === false);
+  const due =
+    tasks().some(isLive) && !runsOnce(service.spec?.task) ? present.filter(({ completed }) => completed) : present;
+  // A slot whose task was stopped, as by a drain, is empty for the next version.
+  const isDue = (slot: Slot): boolean => isOutdated(slot) || (slot.current.length === 0 && !tasks().some(isLive));
+  const isUpdated = due.length > 0 && [...slotsOf({ tx, service }, tasks()).values()].some(isDue);
+  return isUpdated ? due : [];
+};
+
+/**
+ * Writes to the service what it waits for (`waitsFor`), and returns it. As long as that is not empty, it gets no tasks of its
+ * current version. The work queue returns it again when one of these services changes.
+ */
+export const awaitDependencies = (pass: TaskPass, service: Service): Service => {
+  const { tx } = pass;
+  const dependencies = awaited(pass, service);
+  const obstacles = dependencies
+    .map((dependency) => obstacleOf(tx, service, dependency))
+    .filter((found) => found !== undefined);
+  const waitsFor = obstacles.map(({ text }) => text).join(", ");
+  const blocked = obstacles.some(({ isFinal }) => isFinal);
+  const isKnown = waitsFor === service.waitsFor && blocked === service.blocked;
+  const current = isKnown ? service : { ...service, waitsFor, blocked };
+  if (!isKnown) tx.put("service", current);
+  return current;
+};

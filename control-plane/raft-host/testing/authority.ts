@@ -1,8 +1,0 @@
-// Accepts all callers, for tests and benchmarks of raft alone.
-import type { RaftAuthority } from "#control-plane/raft-host/raft-service.ts";
-
-export const allowAll: RaftAuthority<undefined> = {
-  authenticate: () => undefined,
-  authorizeMember: () => undefined,
-  authorizeJoin: () => {},
-};

@@ -1,0 +1,27 @@
+// The versions of the nodes. The lowest is the cluster version (proto/versions.ts).
+import type { Node, NodeDescription } from "#proto/gen/types.ts";
+import { CLUSTER_VERSION } from "#proto/versions.ts";
+import type { ReadTx } from "./types.ts";
+
+/** The release of all builds of the versions 1 and 2. They don't report their cluster version. */
+const FIRST_RELEASE = "0.1.0";
+/** The first version that nodes report. A leader of an earlier one drops it from their descriptions. */
+const FIRST_REPORTED = 3;
+
+/** Undefined if the node has not described itself yet. */
+export const versionOfNode = (description: NodeDescription | undefined): number | undefined => {
+  if (description?.clusterVersion !== undefined) return description.clusterVersion;
+  if (!description?.engineVersion) return undefined;
+  if (description.engineVersion !== FIRST_RELEASE) return FIRST_REPORTED;
+  return description.cgroupFeatures === undefined ? 1 : 2;
+};
+
+/** Nodes that are down count, because they may return. */
+export const versionOfMember = (node: Node): number =>
+  (node.status?.left ? undefined : versionOfNode(node.description)) ?? Number.POSITIVE_INFINITY;
+
+export const nodesBehind = (state: Pick<ReadTx, "all">, version: number): Node[] =>
+  [...state.all("node")].filter((node) => versionOfMember(node) < version);
+
+export const clusterVersion = (state: Pick<ReadTx, "all">): number =>
+  [...state.all("node")].reduce((lowest, node) => Math.min(lowest, versionOfMember(node)), CLUSTER_VERSION);

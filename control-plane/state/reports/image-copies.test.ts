@@ -1,0 +1,60 @@
+import { expect } from "chai";
+import fc from "fast-check";
+import { createManualClock } from "#base/testing/manual-clock.ts";
+import { createServiceImages } from "#control-plane/nodes/dispatcher/service-images.ts";
+import { keptElsewhere, ROLE_CHANGE_MS } from "#control-plane/state/reports/image-copies.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
+import { type DeepPartial, Node, NodeAvailability, NodeRole, NodeState, Service } from "#proto/gen/types.ts";
+import type { RpcContext } from "#proto/rpc/server.ts";
+
+const NOW = 10 * ROLE_CHANGE_MS;
+const WEB = { digest: "sha256:web", names: ["web:1"] };
+
+const holder = (id: string, fields: DeepPartial<Node> = {}): Node =>
+  Node.fromPartial({ id, status: { state: NodeState.NODE_READY }, description: { images: [WEB] }, ...fields });
+
+const mayRemove = (node: Node, nodes: readonly Node[]): boolean =>
+  keptElsewhere(node, node.description!.images, nodes, NOW).length > 0;
+
+describe("copies of an image on other nodes", () => {
+  it("let all nodes but one remove it at the same time, and a manager keep it", () => {
+    const roles = fc.array(fc.constantFrom(NodeRole.MANAGER, NodeRole.WORKER), { minLength: 1 });
+    fc.assert(
+      fc.property(roles, (given) => {
+        const nodes = given.map((role, i) => holder(`n${i}`, { spec: { role } }));
+        const keepers = nodes.filter((node) => !mayRemove(node, nodes)).map(({ spec }) => spec?.role);
+        expect(keepers).to.deep.equal([given.includes(NodeRole.MANAGER) ? NodeRole.MANAGER : NodeRole.WORKER]);
+      }),
+    );
+  });
+
+  for (const [what, fields] of Object.entries<DeepPartial<Node>>({
+    "is down": { status: { state: NodeState.NODE_DOWN } },
+    "is drained": { spec: { availability: NodeAvailability.DRAIN } },
+    "is degraded": { description: { images: [WEB], componentErrors: ["disk: EIO"] } },
+    "has just changed its role": { certificatesSince: NOW - 1_000 },
+    "lacks the name": { description: { images: [{ digest: WEB.digest }] } },
+    "has another version": { description: { images: [{ ...WEB, digest: "sha256:new" }] } },
+  }))
+    it(`don't count if that node ${what}`, () => {
+      expect(mayRemove(holder("n2"), [holder("n1", fields), holder("n2")])).to.equal(false);
+    });
+
+  it("are in the leader's answer, with the images that services need by name or for a rollback", async () => {
+    const nodes = [holder("n1"), holder("n2")];
+    const specWith = (container: object) => ({ task: { container } });
+    const services = [
+      Service.fromPartial({
+        spec: specWith({ image: "web:1" }),
+        previousSpec: specWith({ imageDigest: "sha256:old" }),
+      }),
+    ];
+    const state = { all: (table: string) => (table === "node" ? nodes : services), get: () => nodes[1] };
+    const find = createServiceImages(state as unknown as ReadTx, createManualClock(NOW));
+    const request = { digests: [WEB.digest, "sha256:old", "sha256:other"], keptElsewhere: [] };
+    expect(await find(request, { peer: { nodeId: "n2" } } as RpcContext)).to.deep.equal({
+      digests: [WEB.digest, "sha256:old"],
+      keptElsewhere: [WEB.digest],
+    });
+  });
+});

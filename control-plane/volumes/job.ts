@@ -1,0 +1,63 @@
+// A piece of the leader's work with the repository, see runner.ts.
+
+import type { Clock } from "#base/clock.ts";
+import { TswarmError } from "#base/errors.ts";
+import type { Logger } from "#base/log.ts";
+import { sleepWith } from "#base/sleep.ts";
+import type { Broker } from "#control-plane/nodes/dispatcher/broker.ts";
+import type { Tx, WriteContext } from "#control-plane/state/types.ts";
+import type { ReplicatedLog } from "#control-plane/store/log/log.ts";
+import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";
+
+export type RunnerOptions = {
+  readonly replicated: ReplicatedState;
+  readonly broker: Pick<Broker, "open">;
+  readonly log: Pick<ReplicatedLog, "status" | "health">;
+  readonly clock: Clock;
+  readonly logger: Logger;
+};
+
+export type JobContext = RunnerOptions & { readonly signal: AbortSignal };
+
+export type Job = {
+  /** A job is aborted when the state no longer has one with this key. */
+  readonly key: string;
+  /** ms; it does not begin earlier */
+  readonly at: number;
+  /** Jobs with a lock in common run one after the other. "all": it runs alone. */
+  readonly locks: readonly string[] | "all";
+  /** No backup begins before it. */
+  readonly isUrgent?: boolean;
+  /** The series whose tasks it may keep waiting. */
+  readonly series?: string;
+  run(context: JobContext): Promise<void>;
+  /** Records why `run` has failed. */
+  fail(tx: Tx, now: number, error: TswarmError): void;
+};
+
+/** Runs alone, and only while the job is wanted. */
+export const write = async <T>(
+  { replicated, signal }: JobContext,
+  operation: (tx: Tx, ctx: WriteContext) => T,
+): Promise<T> => {
+  const checked = (tx: Tx, ctx: WriteContext): T => {
+    signal.throwIfAborted();
+    return operation(tx, ctx);
+  };
+  return (await replicated.write(checked, { alone: true })).value;
+};
+
+/** Resolves when the state meets the condition. Throws `unavailable` with `problem` after `ms`. */
+export const until = async (
+  { replicated, clock, signal }: JobContext,
+  isMet: () => boolean,
+  ms: number,
+  problem: string,
+): Promise<void> => {
+  if (isMet()) return;
+  const met = new AbortController();
+  const unwatch = replicated.state.watch(() => isMet() && met.abort());
+  await sleepWith(clock)(ms, AbortSignal.any([signal, met.signal])).finally(unwatch);
+  signal.throwIfAborted();
+  if (!met.signal.aborted) throw new TswarmError("unavailable", problem);
+};

@@ -1,0 +1,95 @@
+// The changes of a move's phase. Each reads the state anew, so it can be repeated by any leader.
+
+import { updateConfigOf } from "#control-plane/orchestrator/update.ts";
+import { replaceInPlace } from "#control-plane/orchestrator/write-task.ts";
+import { hasAllVolumes } from "#control-plane/scheduler/moving-volumes.ts";
+import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
+import { followersOf, obstacleOf, usersOf } from "#control-plane/volumes/users.ts";
+import { MovePhase, TaskState, type VolumeMove } from "#proto/gen/types.ts";
+import { isReady } from "#proto/model/node.ts";
+import { isJob } from "#proto/model/service.ts";
+import { changedAt, isAssigned, isWorking } from "#proto/model/task.ts";
+import { hasSwitched } from "#proto/model/volume-move.ts";
+
+/** A move whose last pass is interrupted again and again must not keep restarting a database. */
+const MOST_STOPS = 3;
+/** A path may let two nodes connect, and then lose their large packets. */
+const MOST_DIRECT_ATTEMPTS = 3;
+
+/** A step of the phase has failed. A passing failure is tried again, while the tasks run on the source. */
+export const afterFailure = (move: VolumeMove, reason: string, isPassing: boolean): VolumeMove => {
+  // The reason of the cancellation stays.
+  if (move.phase === MovePhase.MOVE_CANCELLING) return move;
+  if (hasSwitched(move)) return { ...move, message: reason };
+  const goesOn = isPassing && move.stops < MOST_STOPS;
+  const interruptions = move.interruptions + 1;
+  return {
+    ...move,
+    interruptions,
+    isRelayed: interruptions >= MOST_DIRECT_ATTEMPTS,
+    phase: goesOn ? MovePhase.MOVE_COPYING : MovePhase.MOVE_CANCELLING,
+    message: reason,
+  };
+};
+
+/** What follows if one of the nodes was removed, or a copy that the move relies on. Undefined if nothing was. */
+export const afterLoss = (tx: ReadTx, move: VolumeMove): VolumeMove | undefined => {
+  const { phase, fromNodeId, toNodeId } = move;
+  const fail = (message: string): VolumeMove => ({ ...move, phase: MovePhase.MOVE_FAILED, message });
+  if (tx.get("node", toNodeId) === undefined)
+    return fail(phase === MovePhase.MOVE_CANCELLING ? move.message : "the destination was removed");
+  if (hasSwitched(move) && !hasAllVolumes(tx, toNodeId, move)) return fail("the new copy was removed");
+  const hasSource = tx.get("node", fromNodeId) !== undefined;
+  // An adopted copy is complete, and may be the only one that is left.
+  if (!hasSwitched(move) && !hasSource && hasAllVolumes(tx, toNodeId, move))
+    return fail("the source was removed, and the copy is kept");
+  if (phase <= MovePhase.MOVE_STOPPING && !hasSource) return afterFailure(move, "the source was removed", false);
+  const hasOriginal = move.volumes.some((name) => tx.get("node", fromNodeId)?.description?.volumes.includes(name));
+  if (phase === MovePhase.MOVE_STARTING && hasSource && !hasOriginal)
+    return fail("the original was removed before the tasks were stable");
+  return undefined;
+};
+
+/** Must run alone, so that no other task is assigned to the source meanwhile. The replacements wait for the next phase. */
+export const stopTasks = (tx: Tx, ctx: WriteContext, move: VolumeMove): VolumeMove => {
+  const obstacle = obstacleOf(tx, move);
+  if (obstacle !== undefined) return afterFailure(move, obstacle.reason, obstacle.remedy === undefined);
+  const followers = followersOf(tx, move);
+  for (const task of followers.filter(isAssigned)) replaceInPlace(tx, ctx, task);
+  const lasting = followers.filter(({ serviceId }) => !isJob(tx.get("service", serviceId)?.spec));
+  const slots = lasting.map(({ serviceId, slot }) => ({ serviceId, slot }));
+  return { ...move, phase: MovePhase.MOVE_STOPPING, message: "", slots, stops: move.stops + 1 };
+};
+
+/** The one write after which the new copy counts. Must run alone. */
+export const switchCopies = (tx: ReadTx, move: VolumeMove): VolumeMove => {
+  const [user] = usersOf(tx, move);
+  if (user !== undefined) return afterFailure(move, `${user.name} still uses the volume`, true);
+  if (!hasAllVolumes(tx, move.toNodeId, move))
+    return afterFailure(move, "the destination has not reported the volume", true);
+  const obstacle = obstacleOf(tx, move);
+  if (obstacle !== undefined) return afterFailure(move, obstacle.reason, obstacle.remedy === undefined);
+  return { ...move, phase: MovePhase.MOVE_STARTING, message: "" };
+};
+
+/** When the tasks on the destination will have run for their monitor time (ms), or which one does not run. */
+export const stableAt = (tx: ReadTx, { slots, toNodeId }: VolumeMove): number | { readonly reason: string } => {
+  let at = 0;
+  for (const { serviceId, slot } of slots) {
+    const service = tx.get("service", serviceId);
+    const tasks = tx
+      .tasksOfService(serviceId)
+      .filter((task) => task.slot === slot && task.desiredState < TaskState.TASK_SHUTDOWN);
+    // Users stop a service that fails on the destination, and may then want the original.
+    if (service === undefined || tasks.length === 0)
+      return {
+        reason:
+          "a task was removed before it was stable. Start it again, or remove one copy with tsctl volume rm --node",
+      };
+    for (const task of tasks) {
+      if (!isWorking(task) || task.nodeId !== toNodeId) return { reason: `${task.name} does not run there yet` };
+      at = Math.max(at, (task.runningSince ?? changedAt(task)) + updateConfigOf(service).monitorMs);
+    }
+  }
+  return isReady(tx.get("node", toNodeId)) ? at : { reason: "the destination is not ready" };
+};

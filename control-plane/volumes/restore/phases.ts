@@ -1,0 +1,174 @@
+// The changes of a restore's phase. Each reads the state anew, so it can be repeated by any leader.
+
+import { fieldError, TswarmError } from "#base/errors.ts";
+import { sameData } from "#base/same-data.ts";
+import { replaceInPlace, settleRevocable } from "#control-plane/orchestrator/write-task.ts";
+import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
+import { allCopies, type Copy, hasLost, servicesWith, taskFor, tasksWith } from "#control-plane/volumes/copies.ts";
+import { nextFailure } from "#control-plane/volumes/series.ts";
+import { RestorePhase, type Service, type Task, type VolumeRestore } from "#proto/gen/types.ts";
+import { isRestoreOver, isUnfinished } from "#proto/model/backup.ts";
+import { keepersOf } from "#proto/model/container-volumes.ts";
+import { withoutLoss } from "#proto/model/lost-data.ts";
+import { isLost, isReady, isSilent, isTakenForDead } from "#proto/model/node.ts";
+import { nodeName } from "#proto/model/object-names.ts";
+import { isJob } from "#proto/model/service.ts";
+import { isLive, isRevocable, isStandalone } from "#proto/model/task.ts";
+import { chooseNode, isPresent, priorityOf, requireNode } from "./placement.ts";
+
+/** So that a client that has lost its connection still learns the result. */
+const KEEP_MS = 3_600_000;
+/** A user's restore fails after this many interruptions. */
+const MOST_ATTEMPTS = 3;
+/** Tasks wait for the restores that never give up. */
+const LONGEST_RETRY_MS = 60_000;
+
+export const failed = (restore: VolumeRestore, message: string): VolumeRestore => ({
+  ...restore,
+  phase: RestorePhase.RESTORE_FAILED,
+  message,
+});
+
+/** The tasks and containers that may write to the copies which are replaced. */
+export const usersOfReplaced = (tx: ReadTx, { volume, replacedNodeIds }: VolumeRestore): Task[] =>
+  replacedNodeIds.flatMap((id) => tasksWith(tx, volume, id));
+
+/** Throws `conflict` if something uses the volume that can't be stopped and started again. */
+export const refuseUsers = (tx: ReadTx, restore: VolumeRestore): void => {
+  const { volume, replacedNodeIds } = restore;
+  const refuse = (reason: string, remedy: string): never => {
+    throw fieldError("conflict", "volume", reason, remedy);
+  };
+  for (const task of usersOfReplaced(tx, restore)) {
+    const node = tx.get("node", task.nodeId)!;
+    if (isSilent(node) && !isTakenForDead(node, task.id))
+      refuse(
+        `${task.name} may still run with ${volume} on ${nodeName(node)}, whose agent does not answer`,
+        `If that host is lost, remove it: tsctl node rm --force ${nodeName(node)}`,
+      );
+    if (isLost(node)) continue;
+    if (isStandalone(task) || isJob(tx.get("service", task.serviceId)?.spec))
+      refuse(`${task.name} uses ${volume}`, "Stop it, or wait until it has ended");
+  }
+  for (const id of replacedNodeIds.filter((each) => each !== restore.nodeId && restore.nodeId !== "")) {
+    const [keeper] = isReady(tx.get("node", id)) ? keepersOf(volume, tx.tasksOfNode(id)) : [];
+    if (keeper !== undefined)
+      refuse(`container ${keeper.name} has ${volume} on another node`, `Remove it: tsctl rm ${keeper.name}`);
+  }
+};
+
+/** Must run alone. The replacements of the tasks wait for the switch. */
+export const stopUsers = (tx: Tx, ctx: WriteContext, restore: VolumeRestore): VolumeRestore => {
+  refuseUsers(tx, restore);
+  // Its node may have changed during the download.
+  if (restore.phase === RestorePhase.RESTORE_FETCHING && !restore.holdsTasks)
+    requireNode(tx, restore, tx.get("node", restore.nodeId));
+  for (const task of usersOfReplaced(tx, restore).filter((each) => !isStandalone(each))) {
+    if (isLive(task)) replaceInPlace(tx, ctx, task);
+    // Otherwise it could be kept when its node returns.
+    else if (isRevocable(task)) settleRevocable(tx, task, false);
+  }
+  return { ...restore, phase: RestorePhase.RESTORE_SWITCHING };
+};
+
+const isOnItsNode = (tx: ReadTx, { volume, nodeId }: VolumeRestore): boolean =>
+  tx.get("node", nodeId)?.description?.volumes.includes(volume) ?? false;
+
+/** Without a node whose copy is renamed, or gone. */
+export const withoutReplaced = (restore: VolumeRestore, isDone: (nodeId: string) => boolean): VolumeRestore => {
+  const replacedNodeIds = restore.replacedNodeIds.filter((id) => !isDone(id));
+  const phase = replacedNodeIds.length === 0 ? RestorePhase.RESTORE_DONE : RestorePhase.RESTORE_CLEANING;
+  return { ...restore, replacedNodeIds, phase };
+};
+
+const remainingLoss = (service: Service, restore: VolumeRestore): Service["lostData"] =>
+  withoutLoss(service.lostData!, { volume: restore.volume, slot: taskFor(service, restore).slot });
+
+/** The one write after which tasks get the restored volume. */
+export const switchToRestored = (tx: Tx, restore: VolumeRestore): VolumeRestore => {
+  if (!isOnItsNode(tx, restore)) throw new TswarmError("unavailable", "the node has not reported the volume");
+  const services = servicesWith(tx, restore);
+  for (const service of services.filter((each) => hasLost(each, restore)))
+    tx.put("service", { ...service, lostData: remainingLoss(service, restore) });
+  const done = { ...restore, message: "", failure: undefined, serviceIds: services.map(({ id }) => id) };
+  return withoutReplaced(done, (id) => id === restore.nodeId);
+};
+
+export const afterFailure = (
+  restore: VolumeRestore,
+  now: number,
+  reason: string,
+  isPassing: boolean,
+): VolumeRestore => {
+  const failure = nextFailure(restore.failure, reason, now);
+  const goesOn = restore.isRecovery || !isUnfinished(restore) || (isPassing && failure.attempts < MOST_ATTEMPTS);
+  if (!goesOn) return failed(restore, reason);
+  return {
+    ...restore,
+    message: reason,
+    failure: { ...failure, retryAt: Math.min(failure.retryAt, now + LONGEST_RETRY_MS) },
+  };
+};
+
+/** The restore of `cluster restore` begins when it is certain that no node has the volume any more. */
+const afterWaiting = (tx: ReadTx, restore: VolumeRestore): VolumeRestore => {
+  const { volume, series } = restore;
+  const holders = allCopies(tx, (name) => name === volume).filter(
+    (copy) => copy.series === series && !restore.replacedNodeIds.includes(copy.node.id),
+  );
+  const returned = holders.find(({ node }) => node.missingSince === undefined)?.node;
+  if (returned !== undefined)
+    return { ...restore, phase: RestorePhase.RESTORE_DONE, message: `it is still on ${nodeName(returned)}` };
+  const waits = (message: string, needsUser: boolean): VolumeRestore => ({ ...restore, message, needsUser });
+  const former = holders[0]?.node;
+  if (former !== undefined && !former.status?.silence?.hostAnswers)
+    return waits(`waiting whether ${nodeName(former)} returns`, false);
+  if (former !== undefined) {
+    const remedy = `Let it join again, or remove it: tsctl node rm --force ${nodeName(former)}`;
+    return waits(`the host of ${nodeName(former)} answers, so it may still have the volume. ${remedy}`, true);
+  }
+  if (restore.snapshot === "")
+    return waits(`it has no backup. To begin with an empty one: tsctl volume restore --cancel ${volume}`, true);
+  const chosen = chooseNode(tx, restore);
+  if ("reason" in chosen) return waits(`${chosen.reason}. ${chosen.remedy}`, [...tx.all("node")].some(isPresent));
+  return { ...waits("", false), phase: RestorePhase.RESTORE_FETCHING, nodeId: chosen.id };
+};
+
+export const waitingAgain = (restore: VolumeRestore): VolumeRestore => ({
+  ...restore,
+  phase: RestorePhase.RESTORE_WAITING,
+  nodeId: "",
+  failure: undefined,
+});
+
+const advanced = (tx: ReadTx, restore: VolumeRestore): VolumeRestore => {
+  const { phase, nodeId, isRecovery } = restore;
+  if (phase === RestorePhase.RESTORE_WAITING) return afterWaiting(tx, restore);
+  const node = tx.get("node", nodeId);
+  if (isUnfinished(restore)) {
+    if (!isLost(node)) return restore;
+    // A node that was told to switch may have the volume, and may return with it.
+    if (isRecovery) return node && phase === RestorePhase.RESTORE_SWITCHING ? restore : waitingAgain(restore);
+    return failed(restore, "its node was lost");
+  }
+  // An old copy is better than none.
+  const isRestored = ({ node, series }: Copy): boolean =>
+    !restore.replacedNodeIds.includes(node.id) && (series === restore.series || restore.owners.length === 0);
+  if (!allCopies(tx, (name) => name === restore.volume).some(isRestored))
+    return failed(restore, "the restored volume was removed");
+  return withoutReplaced(restore, (id) => tx.get("node", id) === undefined);
+};
+
+/** Must run alone. Follows the changes of nodes and services. */
+export const updateRestores = (tx: Tx, now: number): void => {
+  const all = [...tx.all("restore")];
+  for (const { id, meta } of all.filter(isRestoreOver))
+    if (now - (meta?.updatedAt ?? now) > KEEP_MS) tx.delete("restore", id);
+  const ranked = all
+    .filter((restore) => !isRestoreOver(restore))
+    .map((restore) => ({ restore, priority: restore.nodeId === "" ? priorityOf(tx, restore) : Number.MAX_VALUE }));
+  for (const { restore } of ranked.sort((a, b) => b.priority - a.priority)) {
+    const next = advanced(tx, restore);
+    if (!sameData(next, restore)) tx.put("restore", next);
+  }
+};
