@@ -9,9 +9,9 @@ const COMMAND = "export const ls: Verb = () => {};";
 
 describe("the import rules", () => {
   for (const [from, to] of [
-    ["control-plane/api/a.ts", "dashboard/model/b.ts"],
+    ["control-plane/api/control/a.ts", "dashboard/model/b.ts"],
     ["tsctl/status.ts", "dashboard/server/b.ts"],
-    ["client/a.ts", "control-plane/api/b.ts"],
+    ["client/a.ts", "control-plane/api/control/b.ts"],
     ["diagnosis/sources/a.ts", "node-agent/b.ts"],
     ["dashboard/page/a.tsx", "diagnosis/sources/b.ts"],
     ["proto/model/a.ts", "specs/b.ts"],
@@ -61,6 +61,28 @@ describe("the import rules", () => {
     const files = { "node-agent/images/a.ts": 'import koffi from "koffi";', "proto/model/a.ts": "Date.now()" };
     expect(violationsOf(sources(files))).to.have.length(2);
   });
+});
+
+describe("the layers of the control plane", () => {
+  const check = (from, to) => violationsOf(sources({ [`control-plane/${from}`]: importOf(`control-plane/${to}`) }));
+
+  for (const [upper, lower] of [
+    ["operations/a.ts", "orchestrator/rollout/b.ts"],
+    ["api/control/handlers/a.ts", "nodes/dispatcher/b.ts"],
+    ["nodes/dispatcher/a.ts", "nodes/identity/b.ts"],
+    ["volumes/move/a.ts", "volumes/b.ts"],
+    ["manager/a.ts", "manager/recovery/b.ts"],
+    ["store/log/etcd/a.ts", "store/log/raft/b.ts"],
+  ])
+    it(`let ${upper} import ${lower}, and refuse the opposite`, () => {
+      expect(check(upper, lower)).to.deep.equal([]);
+      expect(check(lower, upper)[0]).to.include("from a higher layer");
+    });
+
+  for (const folder of ["new", "volumes/new", "scheduler/new"])
+    it(`refuse the unlisted folder ${folder}`, () => {
+      expect(check(`${folder}/a.ts`, "state/b.ts")[0]).to.include(`control-plane/${folder} has no layer`);
+    });
 });
 
 describe("the picture of the folders", () => {

@@ -1,4 +1,5 @@
 // Applies the import rules. Each violation says what to do instead.
+import { wrongLayers } from "./layers.ts";
 import {
   ALLOWED,
   BANS,
@@ -67,6 +68,7 @@ const cycles = (sources: readonly Source[]): string[] => {
 /** @param sources without tests, which may import everything */
 export const violationsOf = (sources: readonly Source[]): string[] => [
   ...sources.flatMap((source) => [...wrongFolders(source), ...wrongImporters(source), ...sideEffects(source)]),
+  ...sources.flatMap(wrongLayers),
   ...importedCommands(sources),
   ...cycles(sources),
 ];

@@ -1,0 +1,73 @@
+// The direction of imports in the control plane. docs/architecture.md says what each layer does.
+import { type Source, within } from "./sources.ts";
+
+/** The files that are directly in a folder. */
+const OWN_FILES = ".";
+
+/**
+ * The subfolders of each folder, from top to bottom. Each may import only those after it. In a row without
+ * `OWN_FILES`, the subfolders are parts of one module: its files call them, and they use its files.
+ */
+const LAYERS: Readonly<Record<string, readonly string[]>> = {
+  "control-plane": [
+    OWN_FILES,
+    "manager",
+    "api",
+    "monitoring",
+    "controllers",
+    "volumes",
+    "nodes",
+    "store",
+    "operations",
+    "orchestrator",
+    "allocator",
+    "scheduler",
+    "state",
+  ],
+  "control-plane/manager": [OWN_FILES, "recovery"],
+  "control-plane/api": [OWN_FILES, "access", "quorum", "floating", "control"],
+  "control-plane/api/control": ["tools", "handlers"],
+  "control-plane/monitoring": [OWN_FILES, "metrics", "findings", "event-bus"],
+  "control-plane/controllers": [OWN_FILES, "certificates", "traffic"],
+  "control-plane/controllers/certificates": ["acme", "dns"],
+  "control-plane/volumes": ["backup", "restore", "move", OWN_FILES],
+  "control-plane/nodes": [OWN_FILES, "dispatcher", "identity", "faults", "view"],
+  "control-plane/store": [OWN_FILES, "events", "backup-file", "log"],
+  "control-plane/store/log": ["etcd", "raft", "raft-algorithm", OWN_FILES],
+  "control-plane/operations": ["container", "policy", "routes"],
+  "control-plane/orchestrator": ["reasons", "balance", "jobs", "rollout"],
+  "control-plane/state": ["reports", OWN_FILES],
+};
+
+type Place = { readonly folder: string; readonly layer: string };
+
+/** The layer of a file in each folder around it, outermost first. */
+const placesOf = (path: string): Place[] => {
+  const names = path.split("/").slice(0, -1);
+  return names.map((_, depth) => ({
+    folder: names.slice(0, depth + 1).join("/"),
+    layer: names[depth + 1] ?? OWN_FILES,
+  }));
+};
+
+const isListed = ({ folder, layer }: Place): boolean => LAYERS[folder]?.includes(layer) ?? false;
+
+const isAbove = (one: Place, other: Place): boolean => {
+  if (one.folder !== other.folder || !isListed(one) || !isListed(other)) return false;
+  const order = LAYERS[one.folder]!;
+  return order.indexOf(one.layer) < order.indexOf(other.layer);
+};
+
+/** Reports a file in a folder that has no layer, and each import from a higher layer. */
+export const wrongLayers = ({ path, files }: Source): string[] => {
+  if (!within(path, ["control-plane"])) return [];
+  const places = placesOf(path);
+  const unlisted = places.find((place) => place.layer !== OWN_FILES && !isListed(place));
+  if (unlisted !== undefined)
+    return [`${path}: ${unlisted.folder}/${unlisted.layer} has no layer. Add it to scripts/imports/layers.ts`];
+  return files
+    .filter((file) => placesOf(file).some((imported) => places.some((own) => isAbove(imported, own))))
+    .map(
+      (file) => `${path}: imports ${file} from a higher layer. Move what both need down (scripts/imports/layers.ts)`,
+    );
+};
