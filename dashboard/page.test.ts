@@ -41,11 +41,11 @@ describe("the page of the dashboard", () => {
       }
     });
 
-  it("takes less than 60 kB to load, without fonts", async () => {
+  it("takes less than 62 kB to load, without fonts", async () => {
     const source = readFileSync(join(import.meta.dirname, "page/page.css"));
     const styles = (await transform(source, { loader: "css", minify: true })).code;
     const [script, style] = [await bundlePage(true), styles].map((data) => brotliCompressSync(data).length);
-    expect(script! + style!).to.be.within(20_000, 60_000);
+    expect(script! + style!).to.be.within(20_000, 62_000);
   });
 
   it("contains no generated code, although the types of its records are derived from it", async () => {
@@ -62,6 +62,15 @@ describe("the page of the dashboard", () => {
     for (const link of ["/routes", "/services/service-2"])
       expect(await textOf(link), link).to.match(/https:\/\/shop.example.com.*R11.*in 30 days/);
     expect(await textOf("/map")).to.include("system:proxy → service-2:8000");
+  });
+
+  it("shows why tasks were created and stopped", async () => {
+    const reasons = { createReason: "a replica was added", stopReason: "node-2 was drained" };
+    const task = { old: sampleTask({ service: "service-1", name: "service-1.1", isWanted: false, ...reasons }) };
+    const { textContent } = await renderPage(sample({ nodes: 3, services: 1 }, { task }), "/services/service-1");
+    expect(textContent).to.include(
+      "service-1.1 created because a replica was added, stopped because node-2 was drained",
+    );
   });
 
   it("shows the whole error of a task, as text", async () => {

@@ -1,6 +1,7 @@
 import type { Command } from "commander";
 import { readEvents } from "#client/streams.ts";
 import type { Event } from "#proto/gen/control.ts";
+import { reasonAttributes } from "#proto/model/task-reasons.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { askTime, parseTime } from "#tsctl/flags/time.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
@@ -42,7 +43,7 @@ const toDocker = (event: Event) => {
   return {
     Type: type,
     Action: action,
-    Actor: { ID: id, Attributes: attributes },
+    Actor: { ID: id, Attributes: { ...attributes, ...reasonAttributes(event) } },
     scope: "swarm",
     time: Math.floor(at / 1_000),
     timeNano: at * 1_000_000,

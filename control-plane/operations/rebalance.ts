@@ -14,6 +14,7 @@ const describe = (tx: ReadTx, task: Task, from: string, to: string): TaskMove =>
   service: task.serviceName,
   from: nodeNameOr(tx.get("node", from), from),
   to: nodeNameOr(tx.get("node", to), to),
+  ...(task.budgetWait && { budgetWait: task.budgetWait }),
 });
 
 /** The moves of an earlier rebalancing whose new task does not run yet. */

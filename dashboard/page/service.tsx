@@ -1,7 +1,7 @@
 // Did my deploy converge? The slots of one service over time, with its flows, versions, networks, logs and events.
 import type { Cluster, Service as ServiceOfCluster, Task } from "#diagnosis/records/cluster.ts";
 import { isWithoutNode, type Look } from "#diagnosis/records/slots.ts";
-import { clock, duration, shortImage, size } from "#diagnosis/records/text.ts";
+import { clock, duration, shortImage, size, taskName } from "#diagnosis/records/text.ts";
 import { shownEvents } from "../model/events.ts";
 import { historyOf, type Segment } from "../model/history.ts";
 import { FindingsSection, findingsAround } from "./findings.tsx";
@@ -137,6 +137,26 @@ const SlotTable = ({ cluster, service }: Props) => {
   );
 };
 
+/** Why the newest tasks were created and stopped. Tasks of earlier versions don't say. */
+const Reasons = ({ cluster, service }: Props) => {
+  const tasks = [...cluster.records.task]
+    .filter(([, task]) => task.service === service.id && (task.createReason || task.stopReason))
+    .sort(([, a], [, b]) => b.createdAt - a.createdAt);
+  if (tasks.length === 0) return null;
+  return (
+    <section>
+      <h2>Latest tasks</h2>
+      {tasks.slice(0, MAX_EVENTS).map(([id, { name, createdAt, createReason, stopReason }]) => (
+        <p key={id} class="small">
+          <span class="faint">{clock(createdAt)} </span>
+          {taskName(name)} created{createReason && ` because ${createReason}`}
+          {stopReason && <span class="muted">, stopped because {stopReason}</span>}
+        </p>
+      ))}
+    </section>
+  );
+};
+
 const Networks = ({ cluster, service }: Props) => (
   <table class="talk">
     <tbody>
@@ -229,6 +249,7 @@ export const Service = ({ cluster, service }: Props) => {
           <section>
             <SlotTable cluster={cluster} service={service} />
           </section>
+          <Reasons cluster={cluster} service={service} />
           <RoutesOfService cluster={cluster} id={service.id} />
           <section class="flows">
             <h2>Flows</h2>

@@ -86,6 +86,8 @@ const backup = (more: object) => {
   return { cluster: { cluster: sampleAbout({ backups }) } };
 };
 
+const budgetWait = { change: "drain", service: "service-2", replicas: ["service-2.1"], since: 1, until: 0 };
+
 /** One fault of each kind. Programs rely on these codes. */
 const FAULTS: Readonly<Record<string, Changes>> = {
   managers_impaired: { cluster: { cluster: sampleAbout({ warnings: ["x"] }) } },
@@ -141,6 +143,12 @@ const FAULTS: Readonly<Record<string, Changes>> = {
   health_check_failing: task({ error: "", failingCheck: { output: "x", since: NOW - 60_000 } }),
   process_killed: task({ error: "", oomKills: { count: 1, lastAt: NOW, memoryLimit: 0 } }),
   process_killed_earlier: task({ error: "", oomKills: { count: 1, lastAt: 1, memoryLimit: 0 } }),
+  change_waiting: task({ error: "", budgetWait }),
+  change_blocked: {
+    ...task({ error: "", node: "node-3" }),
+    ...node({ isReady: false }),
+    cluster: { cluster: sampleAbout({ volumeWaits: [{ subject: "volume data", wait: budgetWait }] }) },
+  },
   run_skipped: service({ skipped: { count: 1, since: 1, reason: "x", code: "run_active" } }),
   canary_undecided: service({ undecidedCanary: "node-1 sends no measurements" }),
   load_missing: service({ missingLoad: "node-1 sends no measurements" }),

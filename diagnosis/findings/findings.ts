@@ -7,6 +7,7 @@ import { duration } from "#diagnosis/records/text.ts";
 import { type Args, byCause, type Fault, type Kind, merged, type Suspect } from "./kind.ts";
 import { ADVICE_KINDS } from "./kinds/advice.ts";
 import { BACKUP_KINDS } from "./kinds/backups.ts";
+import { BUDGET_KINDS } from "./kinds/budget.ts";
 import { CONNECTION_KINDS } from "./kinds/connections.ts";
 import { DRIFT_KINDS } from "./kinds/drift.ts";
 import { FLOATING_KINDS } from "./kinds/floating.ts";
@@ -42,6 +43,7 @@ export const KINDS: readonly Kind[] = [
   NETWORKING_KINDS,
   SERVICE_KINDS,
   WAIT_KINDS,
+  BUDGET_KINDS,
   TRAFFIC_KINDS,
   BACKUP_KINDS,
   ROUTE_KINDS,

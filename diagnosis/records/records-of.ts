@@ -6,10 +6,11 @@ import { connectsContainers, overlayOptions, protectsContainers } from "#net/mod
 import { driverProperties } from "#net/model/drivers.ts";
 import { type DoctorResponse, type Event, RolloutPhase, type ServiceView } from "#proto/gen/control.ts";
 import type { FaultEnd, FaultSpec } from "#proto/gen/fault.ts";
-import type { QuorumManager, QuorumStatusResponse } from "#proto/gen/quorum.ts";
+import type { QuorumManager, QuorumStatusResponse, VolumeWait } from "#proto/gen/quorum.ts";
 import type { RouteStatus } from "#proto/gen/route_status.ts";
 import {
   type BackupSeries,
+  type BudgetWait,
   FailureAction,
   type Network,
   type Node,
@@ -36,7 +37,9 @@ import { routeUrl } from "#proto/model/route.ts";
 import { isBetweenRuns, isJob, isPaused, isRollback, modeName, replicaCounts } from "#proto/model/service.ts";
 import { hasEnded, isAssigned, isRunning, isStandalone, isUnhealthy, observed, statusTime } from "#proto/model/task.ts";
 import { errorInfoOf, PROGRAM_ENDED, restartInfoOf, withoutTaskPrefix } from "#proto/model/task-error.ts";
+import { shownReason } from "#proto/model/task-reasons.ts";
 import { authorText } from "#proto/model/user.ts";
+import { volumesText } from "#proto/model/volume-move.ts";
 import { protocolName } from "#specs/network/ports.ts";
 import { deniesByDefault } from "#specs/policy/workload.ts";
 
@@ -56,6 +59,8 @@ export const nodeRecord = (node: Node) => {
     name: nodeName(node),
     role: nodeRole(node),
     availability: nodeAvailability(node),
+    /** ms; set while its drain has a deadline */
+    ...(node.drainDeadline > 0 && { drainDeadline: node.drainDeadline }),
     state: nodeState(node),
     isReady: isReady(node),
     /** Why the node is not ready, or which components of its agent fail. */
@@ -132,6 +137,8 @@ export const updateRecord = ({ spec, previousSpec, updateStatus, rotated }: Serv
     /** ms; 0 while it is in progress */
     endedAt: completedAt,
     isPaused: isPaused(state),
+    /** Set if it continues by itself when its obstacle is gone. */
+    ...(updateStatus.resumeMessage !== undefined && { resumes: true }),
     /** Why it was paused or rolled back. */
     message,
     policy: config === undefined ? "" : policyText(config),
@@ -279,6 +286,11 @@ const obstacleOf = ({ status }: Task) => {
   return filter !== undefined && { obstacle: { filter, node, subject } };
 };
 
+const reasonsOf = ({ createReason, stopReason }: Task): { createReason?: string; stopReason?: string } => ({
+  ...(createReason && { createReason: createReason.text }),
+  ...(stopReason && { stopReason: stopReason.text }),
+});
+
 export const taskRecord = (task: Task) => {
   const { failures, error } = isStandalone(task) ? restartsOf(task) : replacementsOf(task);
   return {
@@ -298,6 +310,7 @@ export const taskRecord = (task: Task) => {
     errorCode: (errorInfoOf(task.status) ?? restartInfoOf(task.status))?.code ?? "",
     /** Why it can't leave its drained node. */
     ...(task.drainError && isRunning(task) && { drainError: task.drainError }),
+    ...reasonsOf(task),
     ...obstacleOf(task),
     ...waitsOf(task),
     ...restrictionsOf(task.spec),
@@ -326,7 +339,8 @@ export const taskRecord = (task: Task) => {
 
 /** `at` is in ms. `user` has caused it, and may be empty. `code` is what `reason` says, see proto/model/event-info.ts. */
 export const eventRecord = (event: Event) => {
-  const { at, type, action, id, name, reason, service, node, image } = event;
+  const { at, type, action, id, name, service, node, image } = event;
+  const reason = shownReason(event);
   const user = authorText(event);
   const info = eventInfoOf(event);
   return { at, type, action, id, name, reason, service, node, image, user, ...(info && { code: info.code }) };
@@ -360,6 +374,11 @@ const restoreRecord = ({ volume, series, message, meta }: VolumeRestore) => ({
   since: meta?.createdAt ?? 0,
 });
 
+const volumeWaitRecord = (work: VolumeWait): { subject: string; wait: BudgetWait } => ({
+  subject: volumesText(work),
+  wait: work.budgetWait!,
+});
+
 export const clusterRecord = (status: QuorumStatusResponse) => ({
   name: status.cluster?.spec?.name ?? "",
   term: status.term,
@@ -380,6 +399,7 @@ export const clusterRecord = (status: QuorumStatusResponse) => ({
   ...(status.floating.length > 0 && { floating: status.floating }),
   ...(status.troubledBackups.length > 0 && { backups: status.troubledBackups.map(backupRecord) }),
   ...(status.waitingRestores.length > 0 && { restores: status.waitingRestores.map(restoreRecord) }),
+  ...(status.volumeWaits.length > 0 && { volumeWaits: status.volumeWaits.map(volumeWaitRecord) }),
   /** Why the leader can't publish events on the event bus. Empty if it can, or if there is none. */
   busError: busStatus(status)?.error ?? "",
   /** ms; 0 without an error */

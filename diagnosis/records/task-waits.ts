@@ -1,7 +1,7 @@
 // What a task waits for, and what goes wrong in it while it has not ended.
 
 import { HealthState, type Task, TaskState } from "#proto/gen/types.ts";
-import { changedAt, hasEnded, isAssigned, isRevocable, observed, statusTime } from "#proto/model/task.ts";
+import { changedAt, hasEnded, isAssigned, isLive, isRevocable, observed, statusTime } from "#proto/model/task.ts";
 import { withoutTaskPrefix } from "#proto/model/task-error.ts";
 import { checkText, failedCheck, isUnpacking, progressOf } from "#proto/model/task-progress.ts";
 
@@ -58,6 +58,8 @@ export const waitsOf = (task: Task) => {
     ...(failed && { failingCheck: { output: checkText(failed), since: status!.health!.failingSince! } }),
     /** Its processes that the kernel has killed. `lastAt` is in ms. `memoryLimit` is in bytes, or 0. */
     ...(status?.oomKills && { oomKills: { ...status.oomKills, memoryLimit: spec?.limits?.memoryBytes ?? 0 } }),
+    /** Set while a planned change may not stop it yet. */
+    ...(task.budgetWait && isLive(task) && { budgetWait: task.budgetWait }),
     /** ms; set while it is being stopped: when its time to drain and its grace period are over */
     ...(isStopping && { stopsBy: stopsBy(task) }),
   };

@@ -25,6 +25,7 @@ import { RequestLogsRequest, RequestLogsResponse, RouteStatsRequest, RouteStatsR
 import {
   BackupSeries,
   BackupSnapshot,
+  BudgetWait,
   Cluster,
   ClusterSpec,
   Encryption,
@@ -46,6 +47,7 @@ import {
   SharedFileSpec,
   StoreObject,
   Task,
+  TaskReason,
   TaskSpec,
   TaskState,
   User,
@@ -1079,7 +1081,9 @@ export interface TaskMove {
   task: string;
   service: string;
   from: string;
+  /** names */
   to: string;
+  budgetWait?: BudgetWait | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1420,7 +1424,12 @@ export interface Event {
     | Author
     | undefined;
   /** of a service */
-  specVersion?: number | undefined;
+  specVersion?:
+    | number
+    | undefined;
+  /** of a task */
+  createReason?: TaskReason | undefined;
+  stopReason?: TaskReason | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -13628,6 +13637,9 @@ export const TaskMove: MessageFns<TaskMove> = {
     if (message.to !== "") {
       writer.uint32(42).string(message.to);
     }
+    if (message.budgetWait !== undefined) {
+      BudgetWait.encode(message.budgetWait, writer.uint32(50).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -13692,6 +13704,14 @@ export const TaskMove: MessageFns<TaskMove> = {
             message.to = reader.string();
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.budgetWait = BudgetWait.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -13726,6 +13746,9 @@ export const TaskMove: MessageFns<TaskMove> = {
     message.service = object.service ?? "";
     message.from = object.from ?? "";
     message.to = object.to ?? "";
+    message.budgetWait = (object.budgetWait !== undefined && object.budgetWait !== null)
+      ? BudgetWait.fromPartial(object.budgetWait)
+      : undefined;
     return message;
   },
 };
@@ -17426,6 +17449,12 @@ export const Event: MessageFns<Event> = {
     if (message.specVersion !== undefined) {
       writer.uint32(152).uint64(message.specVersion);
     }
+    if (message.createReason !== undefined) {
+      TaskReason.encode(message.createReason, writer.uint32(162).fork()).join();
+    }
+    if (message.stopReason !== undefined) {
+      TaskReason.encode(message.stopReason, writer.uint32(170).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -17602,6 +17631,22 @@ export const Event: MessageFns<Event> = {
             message.specVersion = longToNumber(reader.uint64());
             continue;
           }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.createReason = TaskReason.decode(reader, reader.uint32());
+            continue;
+          }
+          case 21: {
+            if (tag !== 170) {
+              break;
+            }
+
+            message.stopReason = TaskReason.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -17652,6 +17697,12 @@ export const Event: MessageFns<Event> = {
       ? Author.fromPartial(object.author)
       : undefined;
     message.specVersion = object.specVersion ?? undefined;
+    message.createReason = (object.createReason !== undefined && object.createReason !== null)
+      ? TaskReason.fromPartial(object.createReason)
+      : undefined;
+    message.stopReason = (object.stopReason !== undefined && object.stopReason !== null)
+      ? TaskReason.fromPartial(object.stopReason)
+      : undefined;
     return message;
   },
 };

@@ -8,7 +8,7 @@
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import { DatastoreStatus, UpdateDatastoreRequest, UpdateDatastoreResponse } from "./datastore.ts";
 import { FloatingHolder } from "./floating.ts";
-import { BackupSeries, Cluster, VolumeRestore } from "./types.ts";
+import { BackupSeries, BudgetWait, Cluster, VolumeRestore } from "./types.ts";
 
 export const protobufPackage = "tswarm.v1";
 
@@ -167,6 +167,14 @@ export interface QuorumStatusResponse {
   /** those that fail or are late */
   troubledBackups: BackupSeries[];
   waitingRestores: VolumeRestore[];
+  volumeWaits: VolumeWait[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** A move, backup or restore that may not stop the tasks of these volumes yet. */
+export interface VolumeWait {
+  volumes: string[];
+  budgetWait: BudgetWait | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1394,6 +1402,7 @@ function createBaseQuorumStatusResponse(): QuorumStatusResponse {
     floating: [],
     troubledBackups: [],
     waitingRestores: [],
+    volumeWaits: [],
   };
 }
 
@@ -1458,6 +1467,9 @@ export const QuorumStatusResponse: MessageFns<QuorumStatusResponse> = {
     }
     for (const v of message.waitingRestores) {
       VolumeRestore.encode(v!, writer.uint32(162).fork()).join();
+    }
+    for (const v of message.volumeWaits) {
+      VolumeWait.encode(v!, writer.uint32(170).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1643,6 +1655,14 @@ export const QuorumStatusResponse: MessageFns<QuorumStatusResponse> = {
             message.waitingRestores.push(VolumeRestore.decode(reader, reader.uint32()));
             continue;
           }
+          case 21: {
+            if (tag !== 170) {
+              break;
+            }
+
+            message.volumeWaits.push(VolumeWait.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1696,6 +1716,96 @@ export const QuorumStatusResponse: MessageFns<QuorumStatusResponse> = {
       : undefined;
     message.troubledBackups = object.troubledBackups?.map((e) => BackupSeries.fromPartial(e)) || [];
     message.waitingRestores = object.waitingRestores?.map((e) => VolumeRestore.fromPartial(e)) || [];
+    message.volumeWaits = object.volumeWaits?.map((e) => VolumeWait.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseVolumeWait(): VolumeWait {
+  return { volumes: [], budgetWait: undefined };
+}
+
+export const VolumeWait: MessageFns<VolumeWait> = {
+  encode(message: VolumeWait, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.volumes) {
+      writer.uint32(10).string(v!);
+    }
+    if (message.budgetWait !== undefined) {
+      BudgetWait.encode(message.budgetWait, writer.uint32(18).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): VolumeWait {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseVolumeWait();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.volumes.push(reader.string());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.budgetWait = BudgetWait.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<VolumeWait>): VolumeWait {
+    return VolumeWait.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<VolumeWait>): VolumeWait {
+    const message = createBaseVolumeWait();
+    message.volumes = object.volumes?.map((e) => e) || [];
+    message.budgetWait = (object.budgetWait !== undefined && object.budgetWait !== null)
+      ? BudgetWait.fromPartial(object.budgetWait)
+      : undefined;
     return message;
   },
 };

@@ -27,6 +27,8 @@ $ tsctl events --since 1h --filter service=web --filter type=task
 - Similar events of a service's tasks are shown in one line. \`--no-trunc\` shows each of them, and so does \`--format\`.
 - \`--format json\` and templates have the fields of Docker: \`.Type\`, \`.Action\`, \`.Actor.ID\` and \`.time\`.
   \`.Actor.Attributes\` has \`name\`, \`reason\`, \`service\`, \`stack\`, \`node\`, \`image\`, \`exitCode\`, \`user\`, \`account\` and \`address\`.
+- The events of a task also have \`createReason\` and \`stopReason\`, and for programs \`createReasonCode\` and \`stopReasonCode\`
+  ([reasons of tasks](formatting.md#reasons-of-tasks)). Without \`--format\`, they explain the start of a replacement, and a stop that has no \`reason\`.
 - A change has the [user](users.md) who has made it in \`account\`, and the source of the call in \`address\`. On the socket of a node,
   the account is \`root\`. \`user\` then has what the user's computer says, such as \`eva@laptop\`, and nobody verifies that.
 - The managers keep 10,000 events or more, also over restarts. Starts, stops and repeated failures are forgotten first.

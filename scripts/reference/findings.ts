@@ -29,6 +29,8 @@ A finding says what is wrong or changes now, and which command helps. \`tsctl st
 - A finding that another one explains is left out. \`affected\` of that one lists the connections that fail because of it.
 - If probes have found the cause, \`text\` is the answer of [net why](../guides/cannot-reach.md), and \`remedy\` says what to change. \`cause\` has its
   \`code\`, and its \`place\` with the ids of \`node\`, \`task\` and \`peerNode\`. The examples show the texts without a cause.
+- A planned change that waits for replicas is [change_waiting](#change_waiting). After a minute it is [change_blocked](#change_blocked),
+  if the wait has no time limit and one of these replicas fails or has no ready node.
 - Faults with one cause are one finding. \`others\` counts the further services or objects.
 - \`nodeRef\` is the name of a node, or the beginning of its id if several nodes have that name.
 - \`tsctl describe\` shows the findings of one object, also those of its clients and servers. If the object has a running task on a

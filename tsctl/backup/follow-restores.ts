@@ -6,6 +6,7 @@ import { isUnfinished, seriesText } from "#proto/model/backup.ts";
 import { nodeNameOr } from "#proto/model/object-names.ts";
 import { followRecords } from "#tsctl/backup/records.ts";
 import type { Cli } from "#tsctl/cli.ts";
+import { waitPrinter } from "#tsctl/output/budget-waits.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";
 import { humanSize } from "#tsctl/output/human.ts";
 
@@ -36,6 +37,7 @@ export const followRestores = async (
     return names.get(id) ?? "";
   };
   const shown = new Map<string, string>();
+  const printWait = waitPrinter(cli);
   for await (const records of followRecords(cli, signal)) {
     const restores = records.restores.filter(({ id }) => ids.includes(id));
     if (restores.length < ids.length)
@@ -46,6 +48,7 @@ export const followRestores = async (
       const text = `${seriesText(restore.series)}: ${progressText(restore, await nameOf(restore.nodeId))}`;
       if (shown.get(restore.id) !== text) writeLine(cli.err, text);
       shown.set(restore.id, text);
+      printWait(seriesText(restore.series), restore.budgetWait);
     }
     if (restores.every((restore) => !isUnfinished(restore) || restore.needsUser || isStuck(restore))) return restores;
   }

@@ -2,6 +2,7 @@ import type { BackupSeries } from "#proto/gen/types.ts";
 import { isUnfinished, seriesText } from "#proto/model/backup.ts";
 import { followRecords } from "#tsctl/backup/records.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
+import { waitPrinter } from "#tsctl/output/budget-waits.ts";
 import { warn, writeLine } from "#tsctl/output/control-characters.ts";
 import { humanSize } from "#tsctl/output/human.ts";
 import { startWaiting, type TimeoutOption, timeoutOption } from "#tsctl/waiting.ts";
@@ -14,13 +15,15 @@ const followBackups = async (cli: Cli, begun: readonly BackupSeries[], signal: A
     if (!notes.has(text)) writeLine(cli.err, text);
     notes.add(text);
   };
+  const printWait = waitPrinter(cli);
   for await (const { backups, restores } of followRecords(cli, signal)) {
     for (const [id, requested] of open) {
       const series = backups.find((each) => each.id === id);
       const subject = seriesText(id);
       if (series !== undefined && series.answered < requested) {
         const isRestored = restores.some((restore) => restore.series === id && isUnfinished(restore));
-        if (series.failure?.attempts) note(`${subject}: ${series.failure.reason}; trying again`);
+        if (series.budgetWait) printWait(subject, series.budgetWait);
+        else if (series.failure?.attempts) note(`${subject}: ${series.failure.reason}; trying again`);
         else note(isRestored ? `${subject}: waiting for its restore` : `saving ${subject}`);
         continue;
       }

@@ -58,5 +58,9 @@ describe("tsctl cluster rebalance", () => {
     expect(targets()).to.have.members(["", "", "w1", "w1"]);
     expect(await run()).to.equal(`An earlier rebalancing is in progress. 2 tasks still to move:\n${moves}`);
     expect(JSON.parse(await run("--format", "json")).moves[0]).to.include({ from: "alpha", to: "beta" });
+    const budgetWait = { change: "rebalance", service: "web", replicas: ["web.1"], since: 1, until: 0 };
+    await replicated.write((tx) => tx.put("task", { ...tx.get("task", "web3")!, budgetWait }));
+    const { err } = await tsctl(new FakeCluster(), ["cluster", "rebalance"], { control });
+    expect(err).to.include("web.3: the rebalancing waits for web.1");
   });
 });

@@ -30,6 +30,8 @@ export type Description = {
   readonly findings: readonly Finding[];
   /** What else the managers say about it. */
   readonly notes?: readonly string[];
+  /** Why its tasks were created and stopped. */
+  readonly reasons?: readonly string[];
   /** The next command to type if all conditions hold. */
   readonly next: string;
 };
@@ -51,7 +53,7 @@ const markOf = ({ holds, isDeliberate, isOngoing }: Condition): string => {
 
 /** The state of the object, its conditions and the causes of problems. */
 export const stateText = (
-  { fields, conditions, findings, notes = [] }: Description,
+  { fields, conditions, findings, notes = [], reasons = [] }: Description,
   now: number,
   hasColours = false,
 ): string => {
@@ -71,6 +73,7 @@ export const stateText = (
     section("Conditions", layoutTable(rows)),
     section("Causes", causes.join("")),
     section("Advice", textsOf(true).join("")),
+    section("Reasons of tasks", reasons.map((line) => `  ${escapeLine(line)}\n`).join("")),
   ].join("");
 };
 

@@ -10,6 +10,7 @@ import { isUnhealthy, isWanted, observed, statusTime } from "#proto/model/task.t
 import { withoutTaskPrefix } from "#proto/model/task-error.ts";
 import { type Condition, type Description, isAnyWrong } from "#tsctl/describe/description.ts";
 import { policyFields } from "#tsctl/describe/policy.ts";
+import { reasonLines } from "#tsctl/describe/reasons.ts";
 import { modeText } from "#tsctl/output/services.ts";
 import { servicePorts } from "#tsctl/service/ports.ts";
 import { nextRunText } from "#tsctl/service/runs.ts";
@@ -108,6 +109,7 @@ export const describeService = (
       ...updated(view, now, isOngoing),
     ],
     findings,
+    reasons: reasonLines(tasks),
     notes: services.flatMap((each) => otherReasons(each, findings)),
     next: `tsctl service logs --tail 50 ${name}`,
   };

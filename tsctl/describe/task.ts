@@ -78,6 +78,8 @@ export const describeTask = (task: Task, node: NodeView | undefined, findings: r
       [isStandalone(task) ? "Container" : "Task", `${task.name} (${task.id})`],
       ["Service", task.serviceName],
       ["Image", task.spec?.container?.image],
+      ["Created because", task.createReason?.text],
+      ["Stopped because", task.stopReason?.text],
       ["Addresses", addresses.join(", ")],
       ["Ports", taskPorts(task.ports)],
       ...policyFields(task.spec),

@@ -46,6 +46,63 @@ const found = (seconds: number, tasks: readonly Task[], services = [service("web
 const wrong = (...args: Parameters<typeof found>): string[] =>
   found(...args).flatMap(({ kind, code, text }) => (kind === "wrong" ? `${code}: ${text}` : []));
 
+describe("findings about changes that wait for a replica", () => {
+  const wait = { change: "drain", service: "web", replicas: ["web.1"], since: START, until: 0 };
+  const starting = task({ status: { state: TaskState.TASK_STARTING, health: { state: HealthState.HEALTH_STARTING } } });
+  const stranded = task({ nodeId: "", status: { state: TaskState.TASK_PENDING, error: "no suitable node" } });
+  const kept = (more = {}) =>
+    task({
+      id: "u",
+      name: "web.2",
+      slot: 2,
+      status: { state: TaskState.TASK_RUNNING },
+      budgetWait: { ...wait, ...more },
+    });
+  const ofWait = (findings) => findings.find(({ code }) => code.startsWith("change_"));
+
+  it("name the replica, the end of the wait, and the cost of ending it", () => {
+    const { title, text } = ofWait(found(60, [starting, kept({ until: START + 300_000 })]));
+    expect(title).to.equal("The drain of node1 waits for web.1, which does not serve");
+    expect(text).to.match(/^It goes on anyway in 4 min.*--update-parallelism.*fewer replicas.*--deadline 0s node1$/);
+  });
+
+  for (const [when, seconds, awaited, more, kind] of [
+    ["the replica starts slowly", 900, starting, {}, "change"],
+    ["the wait is short", 59, stranded, {}, "change"],
+    ["the wait has a limit", 60, stranded, { until: START + 300_000 }, "change"],
+    ["only a repair helps", 60, stranded, {}, "wrong"],
+  ] as const)
+    it(`have the severity ${kind} if ${when}`, () =>
+      expect(ofWait(found(seconds, [awaited, kept(more)])).kind).to.equal(kind));
+
+  it("know that a drain goes on at its deadline", () => {
+    const drained = [NodeView.fromPartial({ node: { ...nodes[0]!.node, drainDeadline: START + 90_000 } })];
+    const known = { nodes: drained, tasks: [stranded, kept()], services: [service("web")] };
+    expect(ofWait(findingsIn(known, ["n"], START + 60_000)).text).to.include("goes on anyway in 30 s");
+  });
+
+  it("advise no parallelism for a backup", () =>
+    expect(ofWait(found(60, [stranded, kept({ change: "backup" })])).text).to.equal(
+      "The wait has no time limit, so repair web.1",
+    ));
+
+  it("end when the task is stopped", () =>
+    expect(ofWait(found(1, [starting, { ...kept(), desiredState: TaskState.TASK_SHUTDOWN }]))).to.equal(undefined));
+});
+
+describe("the finding of a paused update", () => {
+  it("says whether it continues by itself", () => {
+    const paused = { state: UpdateState.UPDATE_PAUSED, startedAt: 1, completedAt: 2, message: "port in use" };
+    const texts = [undefined, ""].flatMap((resumeMessage) =>
+      wrong(1, [], [service("web", { updateStatus: { ...paused, resumeMessage } })]),
+    );
+    expect(texts).to.eql([
+      "update_paused: port in use",
+      "update_paused: port in use. It continues by itself when that obstacle is gone",
+    ]);
+  });
+});
+
 describe("findings about waits", () => {
   const { TASK_ASSIGNED, TASK_PENDING, TASK_PREPARING, TASK_READY, TASK_RUNNING, TASK_SHUTDOWN, TASK_STARTING } =
     TaskState;

@@ -2,12 +2,14 @@
 
 import { TswarmError } from "#base/errors.ts";
 import { followChanges } from "#client/watch.ts";
+import { withDeadline } from "#diagnosis/records/budget-waits.ts";
 import { count } from "#diagnosis/records/text.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { isDrained } from "#proto/model/node.ts";
-import { hasEnded, isRunning, isStandalone } from "#proto/model/task.ts";
+import { hasEnded, isLive, isRunning, isStandalone } from "#proto/model/task.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { readNode } from "#tsctl/node/self.ts";
+import { waitPrinter } from "#tsctl/output/budget-waits.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 import { type EarlyEnd, startWaiting, type TimeoutOption } from "#tsctl/waiting.ts";
 
@@ -21,13 +23,15 @@ export const followDrain = async (
   ref: string,
   { wait, ...limit }: { readonly wait?: boolean } & TimeoutOption,
 ): Promise<EarlyEnd | undefined> => {
-  const { id } = (await readNode(cli, ref)).node!;
+  const { id, drainDeadline } = (await readNode(cli, ref)).node!;
   const left = new Map<string, Task>();
   let staying: string[] = [];
   let isOvertaken = false;
+  const printWait = waitPrinter(cli);
   const note = (task: Task, isGone = false): void => {
     if (wait && task.drainError && isRunning(task) && task.drainError !== left.get(task.id)?.drainError)
       warn(cli, `${task.name}: ${task.drainError}`);
+    if (wait && task.budgetWait && isLive(task)) printWait(task.name, withDeadline(task.budgetWait, drainDeadline));
     if (!isGone && !isStandalone(task) && !hasEnded(task)) left.set(task.id, task);
     else left.delete(task.id);
   };

@@ -1,5 +1,6 @@
 // Events as text. When many tasks of a service start, or one fails again and again, one line stands for all these events.
 import type { Event } from "#proto/gen/control.ts";
+import { shownReason } from "#proto/model/task-reasons.ts";
 import { authorText } from "#proto/model/user.ts";
 import { escapeLine } from "#tsctl/output/control-characters.ts";
 
@@ -16,11 +17,11 @@ const groupsOf = (events: readonly Event[]): Event[][] => {
   /** Service id → the groups that may still grow, by what happened. */
   const open = new Map<string, Map<string, Event[]>>();
   for (const event of events) {
-    const { type, action, reason, serviceId, at } = event;
+    const { type, action, serviceId, at } = event;
     // What happens after a change of the service gets a new line.
     if (type === "service") open.delete(serviceId);
     const ofService = open.get(serviceId) ?? new Map<string, Event[]>();
-    const key = JSON.stringify([action, reason]);
+    const key = JSON.stringify([action, shownReason(event)]);
     const known = ofService.get(key);
     if (known !== undefined && at - known.at(-1)!.at < MAX_GAP_MS) {
       known.push(event);
@@ -36,7 +37,8 @@ const groupsOf = (events: readonly Event[]): Event[][] => {
 const timeText = (at: number): string => new Date(at).toISOString();
 
 const lineOf = (event: Event, subject: string, place: string, end = ""): string => {
-  const { at, type, action, reason } = event;
+  const { at, type, action } = event;
+  const reason = shownReason(event);
   const user = authorText(event);
   const text = `${type} ${action} ${subject}${place === "" ? "" : ` on ${place}`}${reason === "" ? "" : `: ${reason}`}${user === "" ? "" : `, by ${user}`}`;
   return `${timeText(at)} ${escapeLine(text)}${end}\n`;

@@ -45,7 +45,7 @@ const ENUMS: Readonly<Record<string, Readonly<Record<string, number>>>> = {
 };
 
 const TIMES = new Set(
-  "createdAt updatedAt startedAt completedAt endedAt decidedAt nextAt startAfter at since notBefore notAfter drainDeadline".split(
+  "createdAt updatedAt startedAt completedAt endedAt decidedAt nextAt startAfter at since notBefore notAfter drainDeadline downSince until".split(
     " ",
   ),
 );

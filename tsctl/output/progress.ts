@@ -1,6 +1,6 @@
 // Formats the progress of services as Docker does: a line for the service and a bar for each slot. A terminal shows
 // updates in place. Other outputs get a line for each change.
-import type { ServiceRollout, SlotRollout } from "#proto/gen/control.ts";
+import { RolloutPhase, type ServiceRollout, type SlotRollout } from "#proto/gen/control.ts";
 import { TaskState } from "#proto/gen/types.ts";
 import type { Output } from "#tsctl/cli.ts";
 import { paintState } from "#tsctl/output/colours.ts";
@@ -44,6 +44,13 @@ export const isVerifying = ({ desired, updated, completed, stableInMs }: Service
 export const summaryLine = (name: string, rollout: ServiceRollout, note: string): string =>
   `${name}: ${countText(rollout)}${note === "" ? "" : `, ${note}`}`;
 
+/** What holds the rollout up, unless the line of a slot or canary says it. Errors of tasks come first in `reasons`. */
+const waitLines = ({ phase, isCanary, reasons, slots }: ServiceRollout): string[] => {
+  if (phase !== RolloutPhase.ROLLOUT_WORKING || isCanary) return [];
+  const reason = reasons.findLast(({ error }) => !slots.some((slot) => slot.error === error));
+  return reason === undefined ? [] : [`held up: ${escapeLine(reason.error)}`];
+};
+
 /** The lines for a service if it is the only one. `verify` is the last line; empty before the tasks run. */
 export const progressLines = (rollout: ServiceRollout, verify: string): string[] => {
   const count = Math.max(rollout.desired, rollout.slots.length);
@@ -53,7 +60,7 @@ export const progressLines = (rollout: ServiceRollout, verify: string): string[]
   const lines = slots.map((slot, i) => slotLine(slot, i, count));
   if (count > MAX_SLOTS && rollout.progress) lines.push(`next task: ${escapeLine(rollout.progress)}`);
   if (rollout.isCanary) lines.push(`canary: ${escapeLine(rollout.message)}`);
-  return [overall, ...lines, ...(verify === "" ? [] : [verify])];
+  return [overall, ...lines, ...waitLines(rollout), ...(verify === "" ? [] : [verify])];
 };
 
 export type LineDisplay = {

@@ -34,6 +34,30 @@ describe("waiting for services", () => {
     }
   });
 
+  it("says whether a paused update or rollback continues by itself", async () => {
+    const cluster = new FakeCluster();
+    await tsctl(cluster, [...create, "-d", "i"]);
+    for (const state of [UpdateState.UPDATE_PAUSED, UpdateState.UPDATE_ROLLBACK_PAUSED])
+      for (const resumeMessage of ["", undefined]) {
+        set(cluster, { updateStatus: { ...status(state, "port in use").updateStatus, resumeMessage } });
+        const { err, code } = await tsctl(cluster, ["service", "wait", "web"]);
+        expect([code, err.includes("continues by itself")], err).to.eql([1, resumeMessage !== undefined]);
+      }
+  });
+
+  it("prints for which replica an update waits, and does not take that for a failure", async () => {
+    const cluster = new FakeCluster();
+    await tsctl(cluster, [...create, "-d", "i"]);
+    const reasons = [{ error: "waits for web.1, which does not serve", slots: 1 }];
+    async function* followService() {
+      yield ServiceRollout.fromPartial({ phase: RolloutPhase.ROLLOUT_WORKING, desired: 2, reasons });
+      yield ServiceRollout.fromPartial({ phase: ROLLOUT_ARRIVED, desired: 2, updated: 2 });
+    }
+    const { out, err, code } = await tsctl(cluster, ["service", "wait", "web"], { control: { followService } });
+    expect(out).to.include("held up: waits for web.1").and.not.include("help:");
+    expect([code, err]).to.eql([0, ""]);
+  });
+
   it("advises no rollback of a migration", async () => {
     const cluster = new FakeCluster();
     await tsctl(cluster, [...create, "-d", "--restart-condition", "none", "i"]);

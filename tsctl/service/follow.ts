@@ -36,6 +36,8 @@ type Followed = {
   rollout?: ServiceRollout;
   /** The message of an automatic rollback that was seen. It says what the rollback has opened. */
   rollbackMessage?: string;
+  /** Its rollout is paused, but continues by itself when the obstacle is gone. */
+  resumes?: boolean;
   /** The remaining monitor time in ms, during which the new tasks must not fail. */
   leftMs: number;
   over: boolean;
@@ -78,16 +80,24 @@ const followOne = async (cli: Cli, service: Followed, changed: () => void, signa
   }
   if (!isFinal) return;
   await compareWithAsked(cli, service);
+  service.resumes = await resumesByItself(cli, service);
   service.over = true;
   changed();
 };
 
+const readService = async (cli: Cli, id: string): Promise<Service | undefined> =>
+  (await retried(cli, async () => undefinedIfMissing((await cli.control()).getService({ ref: id }))))?.service;
+
+const resumesByItself = async (cli: Cli, { id, rollout }: Followed): Promise<boolean> =>
+  rollout?.phase === RolloutPhase.ROLLOUT_PAUSED &&
+  (await readService(cli, id))?.updateStatus?.resumeMessage !== undefined;
+
 const compareWithAsked = async (cli: Cli, service: Followed): Promise<void> => {
   const { asked, id } = service;
   if (!asked.isWhole && asked.changes.length === 0) return;
-  const now = await retried(cli, async () => undefinedIfMissing((await cli.control()).getService({ ref: id })));
-  service.specVersion = now?.service?.specVersion;
-  if (!isUndone(service)) service.overtaken = now && overtakenIn(asked, now.service!);
+  const now = await readService(cli, id);
+  service.specVersion = now?.specVersion;
+  if (!isUndone(service)) service.overtaken = now && overtakenIn(asked, now);
 };
 
 /** An automatic rollback has ended the rollout, and it did not just restore what the command has asked for. */
@@ -113,9 +123,21 @@ const reportReasons = (cli: Cli, rollout: ServiceRollout | undefined): void => {
     writeLine(cli.err, `  ${slots} ${slots === 1 ? "task" : "tasks"}: ${withoutTaskPrefix(error)}`);
 };
 
+/** What to do about a paused rollout. */
+const adviceAfterPause = ({ name, rollout, asked, resumes }: Followed): string => {
+  const byItself = resumes ? "It continues by itself when that obstacle is gone" : undefined;
+  if (rollout?.rollingBack) return byItself ?? `To continue it: tsctl service update ${name}`;
+  // A rollback would run the previous version of a migration.
+  if (asked.service.spec?.task?.restart?.condition === RestartCondition.RESTART_NONE)
+    return byItself ?? `To run it again: tsctl service update --force ${name}`;
+  if (asked.service.rotated || rollout?.suspectSecret) return byItself ?? "If the new secret is wrong, rotate it again";
+  const revert = `To revert it: tsctl service rollback ${name}`;
+  return byItself ? `${byItself}. ${revert}` : revert;
+};
+
 /** Why the rollout did not succeed. Undefined if it did. */
 const failureOf = (service: Followed): string | undefined => {
-  const { name, rollout, overtaken, asked } = service;
+  const { name, rollout, overtaken } = service;
   if (overtaken?.length)
     return `the change of service ${name} was replaced or taken back by another one, in ${overtaken.join(", ")}. See: tsctl service inspect --pretty ${name}`;
   const why = rollout?.message ? `: ${rollout.message}` : "";
@@ -124,14 +146,7 @@ const failureOf = (service: Followed): string | undefined => {
     case RolloutPhase.ROLLOUT_FAILED:
       return `service ${name} has failed tasks that are not restarted. ${see}. To run them again: tsctl service update --force ${name}`;
     case RolloutPhase.ROLLOUT_PAUSED:
-      if (rollout.rollingBack)
-        return `the rollback of service ${name} is paused${why}. ${see}. To continue it: tsctl service update ${name}`;
-      // A rollback would run the previous version of a migration.
-      if (asked.service.spec?.task?.restart?.condition === RestartCondition.RESTART_NONE)
-        return `the update of service ${name} is paused${why}. ${see}. To run it again: tsctl service update --force ${name}`;
-      if (asked.service.rotated || rollout.suspectSecret)
-        return `the update of service ${name} is paused${why}. ${see}. If the new secret is wrong, rotate it again`;
-      return `the update of service ${name} is paused${why}. ${see}. To revert it: tsctl service rollback ${name}`;
+      return `the ${rollout.rollingBack ? "rollback" : "update"} of service ${name} is paused${why}. ${see}. ${adviceAfterPause(service)}`;
     case RolloutPhase.ROLLOUT_ROLLED_BACK:
       return isUndone(service) ? `the update of service ${name} was rolled back${why}. ${see}` : undefined;
     case RolloutPhase.ROLLOUT_BLOCKED:

@@ -2,12 +2,14 @@
 
 import type { Command } from "commander";
 import { naturalOrder } from "#base/text/natural-order.ts";
+import { withDeadline } from "#diagnosis/records/budget-waits.ts";
 import type { Filter, NodeView } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { healthText } from "#proto/model/container.ts";
-import { createdAt, hasEnded, isAssigned, isWanted, observed, statusTime } from "#proto/model/task.ts";
+import { createdAt, hasEnded, isAssigned, isLive, isWanted, observed, statusTime } from "#proto/model/task.ts";
 import { progressOf } from "#proto/model/task-progress.ts";
 import type { Cli } from "#tsctl/cli.ts";
+import { waitPrinter } from "#tsctl/output/budget-waits.ts";
 import { warn, writeLine } from "#tsctl/output/control-characters.ts";
 import { ago, capitalize } from "#tsctl/output/human.ts";
 import { isTable, type ListOptions, listOptions, printList, type Row, shortId, toFilters } from "#tsctl/output/list.ts";
@@ -29,6 +31,11 @@ const LAYOUT = {
     Ports: "PORTS",
     Addresses: "ADDRESSES",
     SpecVersion: "VERSION",
+    CreateReason: "CREATE REASON",
+    CreateReasonCode: "CREATE CODE",
+    StopReason: "STOP REASON",
+    StopReasonCode: "STOP CODE",
+    WaitsFor: "WAITS FOR",
   },
   columns: ["ID", "Name", "Image", "Node", "DesiredState", "CurrentState", "Error", "Ports"],
   key: "ID",
@@ -83,6 +90,11 @@ export const taskRows = (
       Ports: taskPorts(task.ports),
       SpecVersion: task.specVersion,
       Addresses: task.attachments.map((a) => [a.ipv4, a.ipv6].filter((x) => x !== "").join(",")).join(" "),
+      CreateReason: task.createReason?.text ?? "",
+      CreateReasonCode: task.createReason?.code ?? "",
+      StopReason: task.stopReason?.text ?? "",
+      StopReasonCode: task.stopReason?.code ?? "",
+      WaitsFor: (isLive(task) && task.budgetWait?.replicas.join(",")) || "",
     };
   });
 };
@@ -115,6 +127,14 @@ const printWarnings = (cli: Cli, tasks: readonly Task[]): void => {
   for (const [warning, alike] of Map.groupBy(orderTasks(warned), warningOf)) warn(cli, `${namesOf(alike)}: ${warning}`);
 };
 
+const printBudgetWaits = (cli: Cli, tasks: readonly Task[], nodes: readonly NodeView[]): void => {
+  const printWait = waitPrinter(cli);
+  for (const { name, nodeId, budgetWait } of orderTasks(tasks.filter((task) => task.budgetWait && isLive(task)))) {
+    const deadline = nodes.find(({ node }) => node?.id === nodeId)?.node?.drainDeadline;
+    printWait(name, withDeadline(budgetWait!, deadline));
+  }
+};
+
 /** Lists the tasks that match both `filters` and the filters of the user. */
 export const printTasks = async (cli: Cli, filters: readonly Filter[], options: TaskListOptions): Promise<void> => {
   const all = [...filters, ...toFilters(options.filter)];
@@ -127,5 +147,6 @@ export const printTasks = async (cli: Cli, filters: readonly Filter[], options: 
   printList(cli, LAYOUT, taskRows(tasks, nodes, cli.now(), { ...options, nested: table }), options);
   if (cli.out.isTTY && table && options.trunc) printWaiting(cli, tasks);
   if (table) printProgress(cli, tasks);
+  if (table) printBudgetWaits(cli, tasks, nodes);
   if (table) printWarnings(cli, tasks);
 };

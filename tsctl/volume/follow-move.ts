@@ -6,6 +6,7 @@ import { MovePhase, type VolumeMove } from "#proto/gen/types.ts";
 import { nodeNameOr } from "#proto/model/object-names.ts";
 import { isOver, volumesText } from "#proto/model/volume-move.ts";
 import type { Cli } from "#tsctl/cli.ts";
+import { waitPrinter } from "#tsctl/output/budget-waits.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";
 import { humanSize } from "#tsctl/output/human.ts";
 
@@ -36,6 +37,7 @@ export const followMove = async (cli: Cli, begun: VolumeMove, signal: AbortSigna
     writeLine(cli.err, isCopying ? `${text} (${humanSize(now.sentBytes)} sent)` : text);
     shown = { text, at: cli.monotonic() };
   };
+  const printWait = waitPrinter(cli);
   const load = async (): Promise<void> => {
     move = (await (await cli.control()).listVolumeMoves({})).moves.find(({ id }) => id === begun.id);
   };
@@ -45,6 +47,7 @@ export const followMove = async (cli: Cli, begun: VolumeMove, signal: AbortSigna
       throw new TswarmError("unknown_outcome", "the managers no longer know the move. See: tsctl volume ls");
     if (move.phase !== MovePhase.MOVE_FAILED) show(move);
     if (isOver(move)) return move;
+    printWait(volumesText(move), move.budgetWait);
   }
   return undefined;
 };

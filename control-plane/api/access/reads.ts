@@ -195,6 +195,7 @@ export const QUORUM = {
         ...member,
         own: own && { ...own, refusals: scope.seesAll ? own.refusals : [] },
       })),
+      volumeWaits: seenOf(status.volumeWaits, view.ofVolumes),
       troubledBackups: seenOf(status.troubledBackups, view.tables.backup),
       waitingRestores: seenOf(status.waitingRestores, view.tables.restore),
     };

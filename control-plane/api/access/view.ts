@@ -2,13 +2,15 @@
 import type { ReadTx, TableName, Tables } from "#control-plane/state/types.ts";
 import type { Event, Filter } from "#proto/gen/control.ts";
 import type { Fault } from "#proto/gen/fault.ts";
-import type { Cluster, Network, Node, Service, SharedFile, Task } from "#proto/gen/types.ts";
+import type { BudgetWait, Cluster, Network, Node, Service, SharedFile, Task } from "#proto/gen/types.ts";
 import { objectName, stackOf } from "#proto/model/object-names.ts";
 import { type Hiding, hideValues } from "./hide-values.ts";
 import { needsRole, refusal } from "./refusal.ts";
 import type { Scope } from "./scope.ts";
 
 type Filters = { readonly [T in TableName]: (object: Tables[T]) => Tables[T] | undefined };
+
+type MayWait = { readonly budgetWait?: BudgetWait | undefined };
 
 const AS_THEY_ARE: Hiding = { service: (service) => service, task: (task) => task, isShown: () => true };
 
@@ -109,8 +111,20 @@ export class View {
     return volumes.some((volume) => scope.ownsVolume(volume.split("/", 1)[0]!));
   };
 
-  readonly #ofVolume = <T extends { readonly volume: string }>(object: T): T | undefined =>
-    this.scope.ownsVolume(object.volume) ? object : undefined;
+  /** A service of another stack may use the volume too. */
+  #withoutOtherReplicas<T extends MayWait>(work: T): T {
+    const { budgetWait } = work;
+    if (budgetWait === undefined) return work;
+    const service = this.scope.state.serviceByName(budgetWait.service);
+    if (this.scope.hasStack(service ? stackOf(service) : "")) return work;
+    return { ...work, budgetWait: { ...budgetWait, service: "", replicas: [] } };
+  }
+
+  readonly ofVolumes = <T extends MayWait & { readonly volumes: readonly string[] }>(object: T): T | undefined =>
+    object.volumes.every((name) => this.scope.ownsVolume(name)) ? this.#withoutOtherReplicas(object) : undefined;
+
+  readonly #ofVolume = <T extends MayWait & { readonly volume: string }>(object: T): T | undefined =>
+    this.scope.ownsVolume(object.volume) ? this.#withoutOtherReplicas(object) : undefined;
 
   readonly tables: Filters = {
     service: this.service,
@@ -120,7 +134,7 @@ export class View {
     node: this.node,
     cluster: this.cluster,
     lease: (lease) => (this.scope.seesAll ? lease : undefined),
-    move: (move) => (move.volumes.every((name) => this.scope.ownsVolume(name)) ? move : undefined),
+    move: this.ofVolumes,
     backup: this.#ofVolume,
     restore: this.#ofVolume,
     certificate: () => undefined,

@@ -22,6 +22,7 @@ import { floatingHolder } from "#proto/model/floating.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { createClient } from "#proto/rpc/client.ts";
 import type { Handlers } from "#proto/rpc/server.ts";
+import { volumeWaits } from "./volume-waits.ts";
 
 /** A manager that does not answer within this time counts as unreachable. */
 const ANSWER_MS = 1_500;
@@ -116,6 +117,7 @@ export const createQuorumService = (options: QuorumOptions): Handlers<QuorumDefi
         clusterVersion: clusterVersion(state),
         floating: cluster?.spec?.floating?.addresses.map((each) => floatingHolder(each, [...state.all("node")])) ?? [],
         heartbeatMs: heartbeatPeriodMs(state),
+        volumeWaits: volumeWaits(state),
         troubledBackups: troubledSeries(state, clock.now()),
         waitingRestores: [...state.all("restore")].filter(
           (restore) => !isRestoreOver(restore) && (restore.needsUser || restore.failure),

@@ -18,7 +18,14 @@ const SLOW_SYNC_WARNING_MS = 500;
 
 export type QuorumView = Omit<
   QuorumStatusResponse,
-  "cluster" | "nodes" | "heartbeatMs" | "answeredBy" | "floating" | "troubledBackups" | "waitingRestores"
+  | "cluster"
+  | "nodes"
+  | "heartbeatMs"
+  | "answeredBy"
+  | "floating"
+  | "troubledBackups"
+  | "waitingRestores"
+  | "volumeWaits"
 >;
 
 const named = (managers: readonly Pick<QuorumManager, "name" | "nodeId">[]): string =>

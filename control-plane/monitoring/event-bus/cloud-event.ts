@@ -2,6 +2,7 @@
 // (https://github.com/cloudevents/spec, structured mode).
 import type { RecordedEvent } from "#control-plane/state/types.ts";
 import type { Event } from "#proto/gen/control.ts";
+import { reasonAttributes } from "#proto/model/task-reasons.ts";
 
 /** Identifies an event in its cluster. All managers get the same ids. */
 export type EventId = Pick<RecordedEvent, "version" | "ordinal">;
@@ -34,9 +35,10 @@ export const isAfter = ({ version, ordinal }: EventId, id: EventId): boolean =>
   version > id.version || (version === id.version && ordinal > id.ordinal);
 
 /** The data of a message. Fields that don't apply to the event are left out. */
-const dataOf = ({ id, name, reason, service, stack, node, image, exitCode, user, author }: Event): object => {
+const dataOf = (event: Event): object => {
+  const { id, name, reason, service, stack, node, image, exitCode, user, author } = event;
   const by = { user, account: author?.account, address: author?.address };
-  const fields = { id, name, reason, service, stack, node, image, exitCode, ...by };
+  const fields = { id, name, reason, service, stack, node, image, exitCode, ...by, ...reasonAttributes(event) };
   return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined && value !== ""));
 };
 

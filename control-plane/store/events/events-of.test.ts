@@ -25,7 +25,7 @@ import {
   type TaskStatus,
   UpdateState,
 } from "#proto/gen/types.ts";
-import { eventsOf } from "./events-of.ts";
+import { aboutTask, eventsOf } from "./events-of.ts";
 
 const textOf = ({ type, action, name, node, reason }: Event): string => {
   const place = node === "" || type === "node" ? "" : ` on ${node}`;
@@ -63,6 +63,37 @@ describe("events of the cluster", () => {
     cluster.commit((tx) => setSpec(tx, "web", makeSpec("web", replicas, task, rest)));
     cluster.settle(60_000);
   };
+
+  it("reports nothing when a task begins or ends to wait for the budget", () => {
+    deploy(1);
+    news();
+    const [task] = cluster.tasks();
+    const budgetWait = { change: "drain", service: "web", replicas: ["web.2"], since: 1, until: 0 };
+    for (const fields of [{ budgetWait }, { downSince: 1 }, {}])
+      cluster.commit((tx) => tx.put("task", { ...task!, meta: tx.get("task", task!.id)!.meta, ...fields }));
+    expect(news()).to.eql([]);
+  });
+
+  it("has the reasons of a task", () => {
+    const reasons = { createReason: { code: "update", text: "a" }, stopReason: { code: "drain", text: "b" } };
+    expect(aboutTask(Task.fromPartial(reasons), cluster)).to.deep.include(reasons);
+  });
+
+  it("says why a paused update or rollback continues", () => {
+    deploy(1);
+    news();
+    const { UPDATE_PAUSED, UPDATE_UPDATING, UPDATE_ROLLBACK_PAUSED, UPDATE_ROLLBACK_STARTED } = UpdateState;
+    for (const state of [UPDATE_PAUSED, UPDATE_UPDATING, UPDATE_ROLLBACK_PAUSED, UPDATE_ROLLBACK_STARTED]) {
+      const updateStatus = { state, startedAt: 1, completedAt: 0, message: "port in use", resumeMessage: "" };
+      cluster.commit((tx) => tx.put("service", { ...tx.serviceByName("web")!, updateStatus }));
+    }
+    expect(news()).to.eql([
+      "service update_paused web: port in use",
+      "service update_started web: it continues, because its obstacle is gone",
+      "service rollback_paused web: port in use",
+      "service rollback_started web: it continues, because its obstacle is gone",
+    ]);
+  });
 
   it("reports a new service and the start of its tasks, but not the steps in between", () => {
     deploy(2);

@@ -11,10 +11,11 @@ import { type AppliedCommand, appliedCommand, type Change } from "./command.ts";
 import { EVENT_KINDS, type EventKind } from "./kinds.ts";
 
 export const aboutTask = (task: Task, command: Pick<AppliedCommand, "state">): Partial<Event> => {
-  const { id, name, serviceId, serviceName: service, stack, nodeId } = task;
+  const { id, name, serviceId, serviceName: service, stack, nodeId, createReason, stopReason } = task;
   const node = nodeNameOr(command.state.get("node", nodeId), nodeId);
   const exitCode = endedByItself(task) ? task.status?.exitCode : undefined;
-  return { id, name, serviceId, service, stack, nodeId, node, exitCode, image: task.spec?.container?.image ?? "" };
+  const image = task.spec?.container?.image ?? "";
+  return { id, name, serviceId, service, stack, nodeId, node, exitCode, image, createReason, stopReason };
 };
 
 /** What the event says about the changed object. A removed name is taken from the object before the change. */

@@ -11,6 +11,7 @@ import { MovePhase, NodeState, RestorePhase, type Service, TaskState, UpdateStat
 import { eventReason } from "#proto/model/event-info.ts";
 import { isDisconnected, nodeRole, stateOf } from "#proto/model/node.ts";
 import { nodeNameOr, specName, stackOf } from "#proto/model/object-names.ts";
+import { isInProgress, isPaused } from "#proto/model/service.ts";
 import { hasEnded, isUnhealthy, isWanted, observed } from "#proto/model/task.ts";
 import { errorInfoOf, restartInfoOf, withoutTaskPrefix } from "#proto/model/task-error.ts";
 import { checkText, failedCheck } from "#proto/model/task-progress.ts";
@@ -47,12 +48,17 @@ const kindsOf = <T extends TableName>(
 const updateState = (service: Service | undefined): UpdateState =>
   service?.updateStatus?.state ?? UpdateState.UPDATE_STATE_UNSPECIFIED;
 
+/** The managers continue an update or rollback that only an obstacle has paused. */
+const isResumed = (before: Service, after: Service): boolean =>
+  isPaused(updateState(before)) && isInProgress(updateState(after)) && after.updateStatus!.resumeMessage !== undefined;
+
 /** The event happens when the service's update gets this state. */
 const updateBecomes =
   (state: UpdateState) =>
   ({ before, after }: Change<"service">): string | undefined => {
     if (before === undefined || after === undefined || updateState(after) !== state) return undefined;
     if (updateState(before) === state) return undefined;
+    if (isResumed(before, after)) return "it continues, because its obstacle is gone";
     // A completed rollback still has the message that says why it began.
     return state === UpdateState.UPDATE_ROLLBACK_COMPLETED ? "" : (after.updateStatus?.message ?? "");
   };
@@ -142,7 +148,7 @@ const SERVICE = kindsOf("service", [
   },
   {
     action: "rollback_started",
-    text: "The previous settings were restored, by a user or because the update failed.",
+    text: "The previous settings were restored, by a user or because the update failed. Also when a paused rollback continues.",
     find: updateBecomes(UpdateState.UPDATE_ROLLBACK_STARTED),
   },
   {

@@ -86,11 +86,17 @@ const updatePaused = declareKind({
     shouldRunAgain: false as boolean,
     isRotation: false as boolean,
     hasSuspectSecret: false as boolean,
+    resumes: false as boolean,
   },
   title: ({ service, isRollback, others }) =>
     `The ${isRollback ? "rollback" : "update"} of ${service} is paused${othersText(others)}`,
-  text: ({ error, shouldRunAgain }) => withRunAgain(error, shouldRunAgain),
-  remedy({ service, isRollback, shouldRunAgain, isRotation, hasSuspectSecret }) {
+  text: ({ error, shouldRunAgain, resumes }) =>
+    resumes
+      ? `${error.replace(/\.$/, "")}. It continues by itself when that obstacle is gone`
+      : withRunAgain(error, shouldRunAgain),
+  remedy({ service, isRollback, shouldRunAgain, isRotation, hasSuspectSecret, resumes }) {
+    // Nothing has failed, so neither another attempt nor another secret would help.
+    if (resumes && (shouldRunAgain || isRollback || isRotation)) return commandLine`tsctl service ps ${service}`;
     if (shouldRunAgain) return runAgain(service);
     // A rollback would keep the secret, and bring back an earlier release.
     if (isRotation || hasSuspectSecret) return "tsctl secret rotate SECRET FILE";
@@ -105,6 +111,7 @@ const updatePaused = declareKind({
         isRollback,
         isRotation,
         hasSuspectSecret,
+        resumes: service.update.resumes ?? false,
         error: message,
         others: 0,
         shouldRunAgain,

@@ -8,7 +8,7 @@ import { nodeDown } from "./nodes.ts";
 import { doubled } from "./services.ts";
 
 /** Shorter waits are normal. */
-const PATIENCE_MS = 60_000;
+export const PATIENCE_MS = 60_000;
 /** After this time without another kill, a task has probably got over it. */
 const RECENT_KILL_MS = 3_600_000;
 

@@ -8,6 +8,7 @@ import { seededRandom } from "#base/random.ts";
 import { createSkippingClock } from "#base/testing/skipping-clock.ts";
 import { createUserServices } from "#control-plane/api/access/user-services.ts";
 import { createControlService } from "#control-plane/api/control/control-service.ts";
+import { volumeWaits } from "#control-plane/api/quorum/volume-waits.ts";
 import { applyNodeSession, initCluster, registerNode } from "#control-plane/operations/index.ts";
 import { createUser } from "#control-plane/operations/users.ts";
 import { createState } from "#control-plane/state/state.ts";
@@ -167,7 +168,8 @@ export const twoStacks = async () => {
   const control = createControlService({ replicated, log, dispatcher: fakeDispatcher(state, asked), clock, random });
   const quorum = {
     ...Object.fromEntries(Object.keys(QuorumDefinition.methods).map((name) => [name, () => []])),
-    status: async () => QuorumStatusResponse.fromPartial({ troubledBackups: [...state.all("backup")] }),
+    status: async () =>
+      QuorumStatusResponse.fromPartial({ troubledBackups: [...state.all("backup")], volumeWaits: volumeWaits(state) }),
   };
   const connections = { isKnown: () => false, onKnown() {} };
   const node = ofNode(builds);

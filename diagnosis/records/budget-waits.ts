@@ -1,0 +1,36 @@
+// The words for a change that waits for the disruption budget. Commands and findings share them.
+
+import { ownValue } from "#base/own-value.ts";
+import type { BudgetWait } from "#proto/gen/types.ts";
+import { budgetWaitText } from "#proto/model/budget-wait.ts";
+import { duration } from "./text.ts";
+
+const NOUNS: Readonly<Record<string, string>> = {
+  rebalance: "rebalancing",
+  respread: "respreading",
+  volume_move: "move",
+  constraint: "eviction",
+  shutdown: "eviction",
+};
+
+/** Most codes are nouns already, such as "drain". */
+export const changeNoun = (code: string): string => ownValue(NOUNS, code) ?? code.replaceAll("_", " ");
+
+/** A user gets no names of replicas in the stacks of others. */
+export const awaitedText = (wait: Pick<BudgetWait, "replicas">): string =>
+  wait.replicas.length === 0 ? "waits for replicas that do not serve" : budgetWaitText(wait);
+
+/** @param deadline that of the task's node (ms), or 0. It overrides the budget of a drain */
+export const withDeadline = (wait: BudgetWait, deadline = 0): BudgetWait =>
+  wait.change === "drain" && deadline > 0 ? { ...wait, until: Math.min(wait.until || deadline, deadline) } : wait;
+
+/** How long until the change goes on without the replicas (ms). 0: it does not */
+export const remainingMs = ({ until }: BudgetWait, now: number): number =>
+  until === 0 ? 0 : Math.max(1_000, until - now);
+
+export const limitText = (leftMs: number): string =>
+  leftMs === 0 ? "The wait has no time limit" : `It goes on anyway in ${duration(leftMs)}`;
+
+/** Such as "the drain waits for web.1, which does not serve. It goes on anyway in 4 min". */
+export const waitSentence = (wait: BudgetWait, now: number): string =>
+  `the ${changeNoun(wait.change)} ${awaitedText(wait)}. ${limitText(remainingMs(wait, now))}`;
