@@ -228,7 +228,8 @@ verify-install: test-packages vm-packages deb ## Install with npm, and install, 
 	@$(call apt_install,qemu-system-arm $(CROSS_PACKAGES_arm64))
 	@$(TESTS) $(or $(FILES),install)
 
-verify-upgrade: root build ## Upgrade clusters of the released commit of each format of stored data, and of the last commit
+verify-upgrade: root build ## Upgrade clusters of each released commit, and of the last commit
+	@$(MAKE) --no-print-directory upgrade-test FROM=88d3740b
 	@$(MAKE) --no-print-directory upgrade-test FROM=57c607c2
 	@$(MAKE) --no-print-directory upgrade-test FROM=b30b4d39
 	@$(MAKE) --no-print-directory upgrade-test FROM=f043f2a0

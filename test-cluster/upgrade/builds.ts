@@ -14,6 +14,8 @@ export type Build = {
 export const FORMAT_2 = "b30b4d39";
 /** The released commit of format 3. */
 export const FORMAT_3 = "57c607c2";
+/** The commit of 0.3.0, which has format 3 too. */
+export const RELEASE_0_3 = "88d3740b";
 
 export const WORKING_TREE: Build = { name: "the working tree", root: ROOT };
 

@@ -4,14 +4,16 @@
 //   config.json         tsctl's contexts
 //   printed.json        `Printed`
 //   etcd/               from format 3 on: see record-format-3.ts
+//   repository/         from 0.3.0 on: see record-operations.ts
 import { createHash } from "node:crypto";
 import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
 import { run, sleep } from "#test-cluster/netns/system.ts";
-import { type Build, descendsFrom, FORMAT_2, FORMAT_3 } from "#test-cluster/upgrade/builds.ts";
+import { type Build, descendsFrom, FORMAT_2, FORMAT_3, RELEASE_0_3 } from "#test-cluster/upgrade/builds.ts";
 import { type Client, lines, type MixedCluster } from "#test-cluster/upgrade/mixed-cluster.ts";
 import { addFormat3, moveToEtcd, printFormat3, storeEtcd } from "#test-cluster/upgrade/record-format-3.ts";
+import { addOperations, readTables } from "#test-cluster/upgrade/record-operations.ts";
 import { type Printed, type PrintedObjects, samplePath } from "#test-cluster/upgrade/sample.ts";
 
 /** node1 creates the cluster. node2 restores its backup, which makes it write a snapshot. node3 is a worker. */
@@ -91,6 +93,7 @@ export const record = async (cluster: MixedCluster, name: string, build: Build, 
   mkdirSync(sample);
   const isFormat2 = descendsFrom(build.name, FORMAT_2);
   const isFormat3 = descendsFrom(build.name, FORMAT_3);
+  const hasOperations = descendsFrom(build.name, RELEASE_0_3);
   const kinds = ["node", "network", "service", ...(isFormat2 ? ["secret", "config"] : [])];
   const [first, manager, worker] = [FIRST, MANAGER, WORKER].map((node) => cluster.client(build, node)) as [
     Client,
@@ -108,18 +111,20 @@ export const record = async (cluster: MixedCluster, name: string, build: Build, 
   await manager(`cluster restore --advertise-addr ${hosts.node(MANAGER).ipv4}`, join(dir, "first-backup"));
   await cluster.join(build, WORKER, "worker", MANAGER);
   await addContainers(manager, isFormat2);
+  if (hasOperations) await addOperations(site, SHELL, sample);
   if (isFormat3) await addFormat3(site, SHELL);
   await manager(`context create lab ${isFormat2 ? "--host" : "--address"} unix:/run/lab.sock`);
   await sleep(SETTLE_MS);
 
   await manager("cluster backup", join(sample, "backup"));
   const rows = async (tsctl: Client, line: string) => lines(await tsctl(line, "--format", "{{json .}}")).map(parse);
+  const tables = hasOperations ? await readTables(build, join(sample, "backup"), cluster.unlockKey()) : {};
   const printed: Printed = {
     commit: build.name,
     unlockKey: cluster.unlockKey(),
-    objects: await printObjects(manager, kinds),
+    objects: { ...(await printObjects(manager, kinds)), ...tables },
     images: await rows(worker, "image ls --no-trunc"),
-    volumes: isFormat2 ? await rows(manager, "volume ls") : [],
+    volumes: isFormat2 ? (await rows(manager, "volume ls")).filter(({ Node }) => Node !== MANAGER) : [],
     contexts: await rows(manager, "context ls"),
     format3: isFormat3 ? await printFormat3(site) : undefined,
   };

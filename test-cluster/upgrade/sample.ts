@@ -45,4 +45,7 @@ export type Printed = {
   readonly format3?: Format3Output | undefined;
 };
 
+/** Opens the restic repositories of samples. */
+export const RESTIC_SECRET = "RESTIC_PASSWORD=sample\n";
+
 export const samplePath = (name: string): string => join(import.meta.dirname, "testdata", `${name}.tar.gz`);

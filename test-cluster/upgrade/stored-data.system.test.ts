@@ -35,6 +35,7 @@ const SAMPLES: Readonly<Record<string, string>> = {
   "format-2": "9d6db496101e387feeff044782142420d3dd57ba338818b6600a503d8491d1d0",
   "format-3": "8f95bd18ab0d528544fa79dc405403d628fd09fa1bd5d472d8559cce91a3238a",
   "format-3-released": "8ec9c6e1e3c03d0cc9dfed06f3856d2554f544f9e6856bb526ca294b72bd7533",
+  "release-0.3.0": "c39a9c2f86e1086698f23debc2c559e0eced43f752fe1a0af8c6b2b34af0e610",
 };
 
 /** The same for `stored-repository.system.test.ts`. */

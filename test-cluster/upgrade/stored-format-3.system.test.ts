@@ -1,4 +1,4 @@
-// Opens what only the released commit of format 3 has stored (record-format-3.ts), wherever it is stored: in the embedded log, in
+// Opens what only the released commits of format 3 have stored (record-format-3.ts), wherever it is stored: in the embedded log, in
 // the backup, in etcd and on the worker. No certificate is verified, so the sample does not expire.
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { createReadStream, mkdtempSync, readFileSync, rmSync, statSync } from "node:fs";
@@ -121,7 +121,7 @@ const itHasTheCluster = (open: () => Promise<State>, output: () => Format3Output
   });
 };
 
-describe("stored data of format 3", () => {
+const itOpens = (sample: string): void => {
   let dir: string;
   let printed: Printed;
   let withEtcd: PrintedWithEtcd;
@@ -129,7 +129,7 @@ describe("stored data of format 3", () => {
 
   before(() => {
     dir = mkdtempSync(join(tmpdir(), "tswarm-sample-"));
-    run("tar", ["--extract", "--file", samplePath("format-3-released"), "--directory", dir]);
+    run("tar", ["--extract", "--file", samplePath(sample), "--directory", dir]);
     printed = readJson("printed.json");
     withEtcd = readJson("etcd/printed.json");
   });
@@ -227,4 +227,7 @@ describe("stored data of format 3", () => {
       expect(statSync(join(dir, "worker/volumes/mapped/_data/file"))).to.include({ uid: 1234, gid: 5678 });
     });
   });
-});
+};
+
+for (const sample of ["format-3-released", "release-0.3.0"])
+  describe(`stored data of format 3: ${sample}`, () => itOpens(sample));

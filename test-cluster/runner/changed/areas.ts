@@ -18,18 +18,18 @@ const STORED_DATA = [
     `base/node/{stored-format,identity-files,sealed-box,last-record,pki,x509}.ts proto/versions.* proto/v1/{store,types}.proto
      control-plane/store/{backup-file,log/raft}/** control-plane/store/log/* control-plane/store/member-keys.ts control-plane/state/*
      control-plane/operations/cluster-version.ts`,
-    "upgrade:format-3 upgrade:format-2 upgrade:format-1",
+    "upgrade:{latest,format-3} upgrade:format-2 upgrade:format-1",
   ),
   area(
     `node-agent/{main,config}.ts node-agent/membership/node-store.ts
      node-agent/session/{view,data-path-port}.ts node-agent/reconcile/{adoption,task-files}.ts
      node-agent/runtime/{container-record,crun-runtime,exit-dir}.ts node-agent/images/{layout,store}.ts node-agent/images/store/**
      node-agent/volumes/volume-folder.ts node-agent/logs/** node-agent/networking/{handover,resume-dns-servers}.ts`,
-    "upgrade:format-3 upgrade:format-2 upgrade:format-1",
+    "upgrade:{latest,format-3} upgrade:format-2 upgrade:format-1",
   ),
   area(
     "net/policy/{layout,maps,kernel}.ts node-agent/userns/** node-agent/proxy/haproxy/{folder,processes}.ts",
-    "upgrade:format-3",
+    "upgrade:{latest,format-3}",
   ),
 ];
 
@@ -48,8 +48,11 @@ const CONTROL_PLANE = [
     "control-plane/store/* client/repeat-changes.ts node-agent/membership/control-channel.ts",
     "e2e/slow-managers.long",
   ),
-  area("control-plane/orchestrator/**", "control e2e/{rebalance,silent-nodes,example-stacks}.long"),
-  area("control-plane/{scheduler,allocator}/** net/ipam/**", "control properties scale/turns hosts/address-ranges"),
+  area("control-plane/orchestrator/**", "control e2e/{rebalance,silent-nodes,example-stacks}.long upgrade:latest"),
+  area(
+    "control-plane/{scheduler,allocator}/** net/ipam/**",
+    "control properties scale/turns hosts/address-ranges upgrade:latest",
+  ),
   area(
     `control-plane/volumes/* control-plane/volumes/move/** control-plane/scheduler/{moving-volumes,anti-affinity,rivals}.ts node-agent/volumes/{moves,rsync,direct-link}.ts
      node-agent/streams/volume-move.ts tsctl/volume/{move,follow-move}.ts tsctl/node/move-volumes.ts`,
@@ -68,7 +71,7 @@ const CONTROL_PLANE = [
     "e2e/{users,dashboard}.long",
   ),
   area("deploy/stacks/{postgres,etcd}.yaml control-plane/operations/container/run-in-service.ts", "e2e/databases.long"),
-  area("control-plane/nodes/view/** proto/node-view/**", "control scale/large-service upgrade:format-3"),
+  area("control-plane/nodes/view/** proto/node-view/**", "control scale/large-service upgrade:{latest,format-3}"),
   area(
     "control-plane/nodes/dispatcher/**",
     "control e2e/{witnesses,silent-nodes}.long nemesis/agents scale/large-service mutation-gate/control-plane",
@@ -115,7 +118,7 @@ const FEATURES = [
   ),
   area(
     "node-agent/proxy/** node-agent/networking/proxy-on-host.ts specs/route/** tsctl/route/** control-plane/nodes/view/route-items.ts",
-    "e2e/{routes,haproxy,behind-proxies}.long e2e/route-{failures,policy,stacks}.long e2e/acme.long e2e/route-faults.long hosts/routes upgrade:format-3",
+    "e2e/{routes,haproxy,behind-proxies}.long e2e/route-{failures,policy,stacks}.long e2e/acme.long e2e/route-faults.long hosts/routes upgrade:{latest,format-3}",
   ),
   area(
     "{control-plane/api,node-agent}/floating/** control-plane/operations/floating-addresses.ts",
@@ -123,7 +126,7 @@ const FEATURES = [
   ),
   area(
     "{net,node-agent}/policy/** net/bpf/gen/policy.ts node-agent/networking/policy/** control-plane/nodes/view/policy-*.ts",
-    `e2e/policy-fail-closed.long e2e/policy-{links,names,denials}.long e2e/{policy,route-policy,bandwidth}.long upgrade:format-3
+    `e2e/policy-fail-closed.long e2e/policy-{links,names,denials}.long e2e/{policy,route-policy,bandwidth}.long upgrade:{latest,format-3}
      vm:{net,node-agent}/policy vm:e2e/isolation.vm e2e/policy-mutants.long`,
   ),
   area(
@@ -156,7 +159,7 @@ const NETWORKING = [
   ),
   area(
     "net/{plan,exec}/** net/model/!(dns.ts)",
-    "network e2e/{load-balancing,policy-fail-closed}.long hosts/{port-addresses,reported-*} upgrade:format-3 hosts/profiles properties vm:net/exec",
+    "network e2e/{load-balancing,policy-fail-closed}.long hosts/{port-addresses,reported-*} upgrade:{latest,format-3} hosts/profiles properties vm:net/exec",
   ),
   area(
     "net/{kernel,codec}/**",
@@ -175,7 +178,7 @@ const NETWORKING = [
     "net/{probe,trace}/** node-agent/streams/probes/**",
     "e2e/planted-*.long vm:net/{probe/station,trace} vm:node-agent/streams{,/probes}",
   ),
-  area("node-agent/networking/*", "e2e/{load-balancing,lost-peers}.long hosts/dead-backends upgrade:format-3"),
+  area("node-agent/networking/*", "e2e/{load-balancing,lost-peers}.long hosts/dead-backends upgrade:{latest,format-3}"),
   area("node-agent/networking/{parts,networking,host-reconciler}.ts", "e2e/policy-fail-closed.long"),
   area("node-agent/networking/{doctor,published-ports}.ts", "hosts/{firewall-doctor,port-addresses}"),
   area("node-agent/networking/path-limits.ts", "hosts/profiles"),
@@ -195,7 +198,7 @@ const AGENT = [
   ),
   area(
     "node-agent/runtime/**",
-    "e2e/damaged-files.long upgrade:format-3 interruptions vm:node-agent/runtime vm:machines/containers",
+    "e2e/damaged-files.long upgrade:{latest,format-3} interruptions vm:node-agent/runtime vm:machines/containers",
   ),
   area(
     "node-agent/{userns,apparmor}/** node-agent/runtime/oci/user-namespace.ts",
@@ -205,7 +208,7 @@ const AGENT = [
     "node-agent/{images,build,container-files,volumes}/** node-agent/runtime/places.ts base/node/tar/**",
     "e2e/{files-and-images,image-versions,other-builders}.long clients interruptions",
   ),
-  area("tsctl/{build,image,volume}/**", "e2e/{files-and-images,image-versions}.long upgrade:format-3"),
+  area("tsctl/{build,image,volume}/**", "e2e/{files-and-images,image-versions}.long upgrade:{latest,format-3}"),
   area(
     "node-agent/{api,logs}/** node-agent/reconcile/container-feed.ts node-agent/streams/* base/flow-control/**",
     "e2e/{slow-clients,remote-clients}.long scale/streams",
@@ -231,11 +234,11 @@ const CLIENTS = [
   area("client/* proto/rpc/**", "e2e/{slow-clients,remote-clients}.long scale/streams nemesis/nemesis"),
   area(
     "specs/* specs/{container,flags,network,settings,stack}/** tsctl/stack/**",
-    "e2e/example-stacks.long upgrade:format-3",
+    "e2e/example-stacks.long upgrade:{latest,format-3}",
   ),
   area(
     "proto/model/** proto/v1/** tsctl/* tsctl/{container,file,flags,network,node,output,service,system}/** base/template/**",
-    "upgrade:format-3",
+    "upgrade:{latest,format-3}",
   ),
   area("tsctl/{file,node,service,stack}/** tsctl/{status,waiting}.ts diagnosis/findings/** client/*", "operators"),
   area("tsctl/{connection,context,start}/**", "e2e/{kept-ssh,remote-clients}.long"),

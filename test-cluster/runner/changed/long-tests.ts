@@ -39,6 +39,7 @@ const COMMANDS: readonly LongTest[] = [
   make("nemesis:etcd", 4, "nemesis MINUTES=3 DATASTORE=etcd", "verify-etcd"),
   make("clusters:thorough", 15, "suite SUITE=clusters THOROUGH=1", "verify-clusters"),
   make("clusters:etcd", 9, "suite SUITE=clusters DATASTORE=etcd", "verify-etcd"),
+  make("upgrade:latest", 4, "upgrade-test FROM=88d3740b", "verify-upgrade"),
   make("upgrade:format-3", 3, "upgrade-test FROM=57c607c2", "verify-upgrade"),
   make("upgrade:format-2", 3, "upgrade-test FROM=b30b4d39", "verify-upgrade"),
   make("upgrade:format-1", 2, "upgrade-test FROM=f043f2a0", "verify-upgrade"),

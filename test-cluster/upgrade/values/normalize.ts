@@ -42,7 +42,7 @@ const BUILD_VERSION = /^(engine)?version$/i;
 /** Keys whose numbers depend on the moment or on the build. 0 stays, because it means "none". */
 const CHANGING_NUMBER = /^((agent|manager)?pid|(cluster)?version|index)$/i;
 /** Keys of times since 1970. Their number of digits shows the unit. */
-const TIMESTAMP = /^(time|timeNano|certificateShown|runningSince)$/;
+const TIMESTAMP = /^(time|timeNano|certificateShown|runningSince|observedSince)$/;
 
 const replaceTexts = (text: string, names: Names): string => {
   let result = text;

@@ -5,7 +5,14 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
 import { ensureImages } from "#test-cluster/images/images.ts";
-import { type Build, descendsFrom, FORMAT_2, WORKING_TREE } from "#test-cluster/upgrade/builds.ts";
+import {
+  type Build,
+  descendsFrom,
+  FORMAT_2,
+  FORMAT_3,
+  RELEASE_0_3,
+  WORKING_TREE,
+} from "#test-cluster/upgrade/builds.ts";
 import { lines, type MixedCluster } from "#test-cluster/upgrade/mixed-cluster.ts";
 import type { Reporter } from "#test-cluster/upgrade/rolling-upgrade.ts";
 import { formatDifferences, parseAccepted, without } from "#test-cluster/upgrade/values/accepted.ts";
@@ -16,7 +23,7 @@ import { isCompared, parseScript, type Step } from "#test-cluster/upgrade/values
 /** A manager and a worker. */
 export const VALUES_NODES = ["node1", "node2"];
 /** The commits that accepted.txt can name, oldest first. */
-const RELEASES = ["f043f2a0", FORMAT_2, "57c607c2"];
+const RELEASES = ["f043f2a0", FORMAT_2, FORMAT_3, RELEASE_0_3];
 /** Format 1 has fewer commands. */
 const LEAST_COMPARED = 150;
 const IMAGE = "localhost/busybox:1";
