@@ -2,6 +2,7 @@ import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import { silentLogger } from "#base/log.ts";
 import { rescheduled } from "#control-plane/orchestrator/jobs/job-runs.ts";
+import { stopForVolume } from "#control-plane/orchestrator/reasons/volume.ts";
 import { makeNode, makeSpec, setSpec } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { ADDRESS_QUARANTINE_MS } from "#control-plane/state/apply.ts";
 import { createState } from "#control-plane/state/state.ts";
@@ -36,7 +37,7 @@ const setup = (delayMs = 5, clock = createManualClock(), prefetch?: LeaderLoopOp
   const proposed: Command[] = [];
   let made = 0;
   let inFlight = 0;
-  const log = { fails: false, mostInFlight: 0 };
+  const log = { fails: false, mostInFlight: 0, alone: Promise.resolve() };
   const context = () => ({ now: clock.now(), newId: () => `id${made++}` });
   const propose = (command: Command): Promise<{ result: ApplyResult }> =>
     new Promise((resolve, reject) => {
@@ -60,7 +61,7 @@ const setup = (delayMs = 5, clock = createManualClock(), prefetch?: LeaderLoopOp
     for (const id of ["n1", "n2", "n3"]) tx.put("node", makeNode(id));
   });
   const loop = createLeaderLoop({
-    replicated: { state, context, notAlone: async () => {}, propose },
+    replicated: { state, context, notAlone: () => log.alone, propose },
     clock,
     prefetch,
     logger: silentLogger,
@@ -296,6 +297,54 @@ describe("a running task", () => {
       await setNode(NodeAvailability.ACTIVE);
       expect([task().nodeId, task().drainError]).to.deep.equal([nodeId, undefined]);
     });
+  });
+});
+
+describe("planned changes in the leader loop", () => {
+  it("stop no replica if a backup has stopped another one between the decision and its proposal", async () => {
+    const { state, clock, log, loop, write, deploy, advance } = setup();
+    loop.start();
+    deploy(2);
+    await clock.pass(100);
+    advance(TaskState.TASK_RUNNING);
+    await clock.pass(60_000);
+    const [saved, drained] = state.tasksOfService("web");
+    const { promise, resolve } = Promise.withResolvers();
+    log.alone = promise;
+    const node = state.get("node", drained.nodeId);
+    write((tx) => tx.put("node", { ...node, spec: { ...node.spec, availability: NodeAvailability.DRAIN } }));
+    await clock.pass(100);
+    write((tx) =>
+      stopForVolume(tx, { now: clock.now(), newId: () => "next" }, [saved], { code: "backup", volume: "data" }),
+    );
+    resolve();
+    await clock.pass(100);
+    expect(state.get("task", drained.id).budgetWait?.replicas).to.deep.equal([saved.name]);
+  });
+
+  it("continue a paused update when another service has released its port", async () => {
+    const { state, clock, loop, write, advance } = setup();
+    const pinned = { placement: { constraints: ["node.id==n1"] } };
+    const ports = [{ published: 8099, target: 80, protocol: PortProtocol.TCP, mode: PortMode.HOST }];
+    const spec = { annotations: { name: "ingress" }, driver: "overlay", ingress: true };
+    const subnets = [{ subnet: "10.0.0.0/24", gateway: "10.0.0.1" }];
+    loop.start();
+    write((tx) => {
+      setSpec(tx, "web", makeSpec("web", 1, pinned));
+      setSpec(tx, "blue", makeSpec("blue", 1, pinned, { ports }));
+      tx.put("network", Network.fromPartial({ id: "in", spec, vni: 4096, subnets }));
+    });
+    await clock.pass(100);
+    advance(TaskState.TASK_RUNNING);
+    write((tx) => setSpec(tx, "web", makeSpec("web", 1, pinned, { ports })));
+    await clock.pass(30_000);
+    expect(state.get("service", "web").updateStatus.state).to.equal(UpdateState.UPDATE_PAUSED);
+    write((tx) => {
+      for (const { id } of tx.tasksOfService("blue")) tx.delete("task", id);
+      tx.delete("service", "blue");
+    });
+    await clock.pass(100);
+    expect(state.get("service", "web").updateStatus.state).to.equal(UpdateState.UPDATE_UPDATING);
   });
 });
 

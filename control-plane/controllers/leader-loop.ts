@@ -18,6 +18,7 @@ import { bundlesOf } from "#control-plane/store/bundles.ts";
 import { MOST_CHANGES, splitChanges } from "#control-plane/store/split-changes.ts";
 import type { Change, Command } from "#proto/gen/store.ts";
 import { createImageGate } from "./image-gate.ts";
+import { watchStaleStops } from "./stale-stops.ts";
 import { type Work, WorkQueue } from "./work-queue.ts";
 
 export type LeaderLoopOptions = {
@@ -100,9 +101,11 @@ export const createLeaderLoop = ({ replicated, prefetch, clock, logger }: Leader
     schedulePass();
   };
   const gate = prefetch && createImageGate(prefetch, clock, wake);
+  const stops = watchStaleStops(state);
 
   const onChange = (batch: StateBatch): void => {
     gate?.stateChanged(batch);
+    stops.stateChanged(batch);
     queue.stateChanged(batch);
     schedulePass();
   };
@@ -144,11 +147,12 @@ export const createLeaderLoop = ({ replicated, prefetch, clock, logger }: Leader
       }
       let conflict = false;
       const decidedFor = specVersions(commands);
+      stops.decided(commands);
       for (const command of commands) {
         await replicated.notAlone();
         if (started !== generation) return;
-        // The other commands took a while, and the user has updated or removed a service in the meantime.
-        if (!isCurrent(command, decidedFor)) {
+        // The other commands took a while, and meanwhile a service was updated or removed, or has lost a replica.
+        if (!isCurrent(command, decidedFor) || stops.isStale(command)) {
           conflict = true;
           continue;
         }

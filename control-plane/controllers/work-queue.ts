@@ -2,13 +2,14 @@
 // blocks the manager while it computes, and a leader that does not respond for half a second is replaced.
 
 import { sameData } from "#base/same-data.ts";
+import { findsNoNode } from "#control-plane/orchestrator/classify.ts";
 import { IdleSlots } from "#control-plane/orchestrator/idle-slots.ts";
 import { affectedServices } from "#control-plane/orchestrator/orchestrate.ts";
 import { affectsNodes, Candidates } from "#control-plane/scheduler/candidates.ts";
 import type { ReadTx, StateBatch, StateEvent } from "#control-plane/state/types.ts";
 import type { Service, Task } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
-import { isUnhealthy, isUnplaced, observed } from "#proto/model/task.ts";
+import { hasExited, isUnhealthy, isUnplaced, observed } from "#proto/model/task.ts";
 import { liveSettings } from "#specs/policy/live-settings.ts";
 
 /** The maximum number of tasks that get an address and a node in one pass. */
@@ -43,6 +44,9 @@ const isRelevant = (before: Task, after: Task): boolean =>
   before.revocable !== after.revocable ||
   before.nodeId !== after.nodeId ||
   before.moveTo !== after.moveTo ||
+  before.moveReason?.code !== after.moveReason?.code ||
+  hasExited(before) !== hasExited(after) ||
+  findsNoNode(before) !== findsNoNode(after) ||
   before.specVersion !== after.specVersion ||
   before.attachments.length !== after.attachments.length;
 
@@ -64,8 +68,8 @@ export class WorkQueue {
   readonly #timers = new Map<string, number>();
   /** Service id → the names of the services on which it depends, for services that have no tasks yet because of them. */
   readonly #waiting = new Map<string, readonly string[]>();
-  /** Ids of services whose updates wait for a node. */
-  readonly #awaitingRoom = new Set<string>();
+  /** Service id → the earliest time (ms) of the next attempt, for updates that wait for a node. */
+  readonly #awaitingRoom = new Map<string, number>();
   /** When the tasks without a node must be tried again (ms). */
   #retryAt = Number.POSITIVE_INFINITY;
   #everything = true;
@@ -135,13 +139,15 @@ export class WorkQueue {
 
   #retryAll(): void {
     for (const id of this.#unplaced) this.#untried.add(id);
-    this.postpone(this.#awaitingRoom);
+    for (const [id, at] of this.#awaitingRoom)
+      if (at === 0) this.#services.add(id);
+      else this.#timers.set(id, Math.min(at, this.#timers.get(id) ?? at));
     this.#awaitingRoom.clear();
   }
 
   /** Lets these services be processed again together with the tasks without a node. */
-  awaitRoom(services: Iterable<string>): void {
-    for (const id of services) this.#awaitingRoom.add(id);
+  awaitRoom(services: ReadonlyMap<string, number>): void {
+    for (const [id, at] of services) this.#awaitingRoom.set(id, at);
   }
 
   /** Drops all caches and processes everything again. */

@@ -6,7 +6,7 @@ import { sha256 } from "#base/node/sha256.ts";
 import { sameData } from "#base/same-data.ts";
 import { isSameName } from "#base/text/same-name.ts";
 import { checkVersion, store } from "#control-plane/operations/references.ts";
-import { isUpdating } from "#control-plane/orchestrator/update.ts";
+import { isUpdating } from "#control-plane/orchestrator/rollout/status.ts";
 import { withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import { kindOfFile } from "#control-plane/state/keys.ts";
 import type { FileKind, ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";

@@ -1,10 +1,11 @@
 // Rebalancing: moves tasks of replicated services to nodes with fewer tasks. The plan is written to the tasks, and the
-// orchestrator carries it out as it drains nodes (orchestrator/drain.ts).
+// orchestrator carries it out (orchestrator/reasons/rebalance.ts).
 
+import { REBALANCE } from "#control-plane/orchestrator/balance/move-reasons.ts";
 import { type Move, planRebalance } from "#control-plane/orchestrator/balance/rebalance.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { RebalanceClusterResponse, TaskMove } from "#proto/gen/control.ts";
-import { type Task, TaskState } from "#proto/gen/types.ts";
+import { type Task, type TaskReason, TaskState } from "#proto/gen/types.ts";
 import { nodeName, nodeNameOr, objectName } from "#proto/model/object-names.ts";
 import { byAge, isLive, isRebalanced, observed } from "#proto/model/task.ts";
 
@@ -53,9 +54,9 @@ export const rebalance = (
 };
 
 /** Tells the orchestrator to carry out these moves. Leaves out tasks that have ended since the moves were planned. */
-export const beginMoves = (tx: Tx, moves: readonly Move[]): void => {
+export const beginMoves = (tx: Tx, moves: readonly Move[], moveReason: TaskReason = REBALANCE): void => {
   for (const { task, to } of moves) {
     const now = tx.get("task", task.id);
-    if (now !== undefined && isLive(now)) tx.put("task", { ...now, moveTo: to.id });
+    if (now !== undefined && isLive(now)) tx.put("task", { ...now, moveTo: to.id, moveReason });
   }
 };

@@ -3,9 +3,8 @@
 import { naturalOrder } from "#base/text/natural-order.ts";
 import { nodesFor } from "#control-plane/orchestrator/modes.ts";
 import { isHeld } from "#control-plane/orchestrator/needs-patience.ts";
+import { isStartFirst, updateConfigOf } from "#control-plane/orchestrator/rollout/status.ts";
 import { isCurrent } from "#control-plane/orchestrator/slot.ts";
-import { isStartFirst } from "#control-plane/orchestrator/takeover.ts";
-import { updateConfigOf } from "#control-plane/orchestrator/update.ts";
 import { createRoom, type Room } from "#control-plane/scheduler/replacement.ts";
 import {
   hasOneSlot,

@@ -1,6 +1,6 @@
 import { expect } from "chai";
+import { createTask } from "#control-plane/orchestrator/apply.ts";
 import { isCurrent } from "#control-plane/orchestrator/slot.ts";
-import { createTask } from "#control-plane/orchestrator/write-task.ts";
 import type { State } from "#control-plane/state/types.ts";
 import type { ServiceSpec } from "#proto/gen/types.ts";
 import * as ops from "./index.ts";

@@ -1,22 +1,22 @@
 // Lets the orchestrator leave out the slots of a replicated service in which nothing happens, so that the cost of a change
 // does not depend on the number of replicas.
 //
-// A slot becomes idle when a complete run has written nothing to it, and its only unfinished task waits for no decision
-// and stays on its node. It stays idle until one of its tasks, their node, or the settings of the service change. Idle slots
+// A slot becomes idle when a complete run has written nothing to it, no reason has a wish for it, and it has only one
+// unfinished task. It stays idle until one of its tasks, their node, or the settings of the service change. Idle slots
 // affect others only by their number. This is only a cache: the orchestrator decides the same without it.
 
 import { sameData } from "#base/same-data.ts";
 import type { Tx } from "#control-plane/state/types.ts";
 import { type Service, type Task, TaskState } from "#proto/gen/types.ts";
-import { isSilent } from "#proto/model/node.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";
-import { isAssigned, isLeaving, isWanted, isWorking } from "#proto/model/task.ts";
-import { isGivenUp } from "./needs-patience.ts";
+import { isWanted } from "#proto/model/task.ts";
+import { type ClassifiedSlot, serves } from "./classify.ts";
+import type { Planned } from "./orchestrate-service.ts";
 import type { IdleKind, OmittedSlots, Pass } from "./pass.ts";
-import { isOccupied, isOutdated, type Slot, slotsOf } from "./slot.ts";
-import { leavesNode } from "./takeover.ts";
-import { isPastTrial, isUpdating, updateConfigOf } from "./update.ts";
-import { isTied } from "./update-step.ts";
+import { isTied } from "./rollout/batch.ts";
+import { isUpdating, updateConfigOf } from "./rollout/status.ts";
+import { isPastTrial } from "./rollout/update.ts";
+import { isOccupied, isOutdated, slotsOf } from "./slot.ts";
 
 /** All that decisions about a slot depend on, except for its tasks, their nodes and the time. */
 const settingsOf = (tx: Tx, service: Service): unknown => ({
@@ -29,15 +29,13 @@ const settingsOf = (tx: Tx, service: Service): unknown => ({
 });
 
 /** Undefined if the slot is not idle. `isUpToDate`: no update is in progress or due. */
-const kindOf = (pass: Pass, slot: Slot, isUpToDate: boolean): IdleKind | undefined => {
-  const { tx, imageWaits } = pass;
-  const [task] = slot.live;
-  if (task?.desiredState !== TaskState.TASK_RUNNING || slot.live.length > 1 || task.isCanary) return undefined;
-  if (isAssigned(task) && (isGivenUp(tx, task) || leavesNode(pass, task))) return undefined;
-  if (isSilent(tx.get("node", task.nodeId))) return undefined;
-  if (slot.tasks.some((each) => isLeaving(each) || imageWaits?.has(each.id))) return undefined;
+const kindOf = (pass: Pass, slot: ClassifiedSlot, isUpToDate: boolean): IdleKind | undefined => {
+  const task = slot.working[0] ?? slot.starting[0];
+  if (task?.desiredState !== TaskState.TASK_RUNNING || slot.tasks.length - slot.ended.length > 1) return undefined;
+  if (task.isCanary || task.downSince !== undefined) return undefined;
+  if (slot.tasks.some(({ id }) => pass.imageWaits?.has(id))) return undefined;
   if (isTied(task) && isOutdated(slot)) return undefined;
-  if (isWorking(task) && isPastTrial(pass, slot)) return isOutdated(slot) ? "outdated" : "current";
+  if (serves(slot) && isPastTrial(pass, slot)) return isOutdated(slot) ? "outdated" : "current";
   return isUpToDate && slot.tasks.length === 1 && task.moveTo === "" ? "new" : undefined;
 };
 
@@ -45,6 +43,7 @@ const kindOf = (pass: Pass, slot: Slot, isUpToDate: boolean): IdleKind | undefin
 export class ServiceSlots implements OmittedSlots {
   readonly settings: unknown;
   readonly counts = { current: 0, outdated: 0, new: 0 };
+  readonly starting = new Set<string>();
   /** The ids of the committed tasks of all slots that are not idle. */
   readonly active: Set<string>;
   /** Both by the number of an idle slot. */
@@ -67,7 +66,10 @@ export class ServiceSlots implements OmittedSlots {
   activate(number: number): void {
     const kind = this.#kinds[number];
     if (kind === undefined) return;
-    for (const id of this.#taskIds[number]!) this.active.add(id);
+    for (const id of this.#taskIds[number]!) {
+      this.active.add(id);
+      this.starting.delete(id);
+    }
     this.counts[kind]--;
     this.#kinds[number] = undefined;
     this.#taskIds[number] = undefined;
@@ -83,19 +85,20 @@ export class ServiceSlots implements OmittedSlots {
   }
 
   /**
-   * Must be called after all stages have seen all active slots. It does not matter whether their writes get committed.
-   * @param before the tasks before the first stage
+   * Must be called after all active slots were planned. It does not matter whether the writes get committed.
+   * @param before the tasks before the run
    */
-  findIdle(pass: Pass, before: readonly Task[]): void {
+  findIdle({ pass, busySlots }: Planned, before: readonly Task[]): void {
     const { tx, service } = pass;
-    const written = new Set<number>();
-    for (const { id, slot } of [...before, ...pass.tasks()]) if (tx.isWritten("task", id)) written.add(slot);
+    const busy = new Set(busySlots);
+    for (const { id, slot } of [...before, ...pass.tasks()]) if (tx.isWritten("task", id)) busy.add(slot);
     const slots = [...pass.slots().values()];
     const isUpToDate = !isUpdating(service) && !tx.isWritten("service", service.id) && !slots.some(isOutdated);
     for (const slot of slots) {
-      const kind = written.has(slot.number) ? undefined : kindOf(pass, slot, isUpToDate);
+      const kind = busy.has(slot.number) ? undefined : kindOf(pass, slot, isUpToDate);
       if (kind === undefined) continue;
       this.counts[kind]++;
+      for (const { id } of slot.starting) this.starting.add(id);
       this.#kinds[slot.number] = kind;
       this.#taskIds[slot.number] = slot.tasks.map(({ id }) => id);
       for (const { id } of slot.tasks) this.active.delete(id);
@@ -151,7 +154,7 @@ export class IdleSlots {
       this.#services.set(serviceId, all);
       return all;
     }
-    // The stages must see that the service has tasks, and the next batch of an update.
+    // The run must see that the service has tasks, and the next batch of an update.
     known.activateFirst("current", 1);
     known.activateFirst("new", 1);
     known.activateFirst("outdated", updateConfigOf(service).parallelism || Number.POSITIVE_INFINITY);

@@ -33,6 +33,3 @@ export const isGivenUp = (state: ReadTx, task: Task): boolean => {
 /** The task keeps its slot, although the agent of its node is silent. */
 export const isHeld = (state: ReadTx, task: Task): boolean =>
   isSilent(state.get("node", task.nodeId)) && isLive(task) && !isGivenUp(state, task);
-
-/** A held task that may get a replacement. It serves until that runs, whatever the order of updates is. */
-export const isHeldReplica = (state: ReadTx, task: Task): boolean => isHeld(state, task) && !isExclusive(state, task);

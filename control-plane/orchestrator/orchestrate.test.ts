@@ -17,8 +17,8 @@ import {
 } from "#proto/gen/types.ts";
 import { changedAt, hasEnded, isLive, isRunning, observed } from "#proto/model/task.ts";
 import { orchestrate } from "./orchestrate.ts";
+import { DEFAULT_UPDATE } from "./rollout/status.ts";
 import { createFakeCluster, type FakeCluster, makeNode, makeSpec, setSpec } from "./testing/fake-cluster.ts";
-import { DEFAULT_UPDATE } from "./update.ts";
 
 const running = (cluster: FakeCluster): Task[] => cluster.tasks().filter(isRunning);
 const slots = (tasks: readonly Task[]): number[] => tasks.map((task) => task.slot).sort((a, b) => a - b);
@@ -462,7 +462,7 @@ describe("orchestrator", () => {
 
     const onePerNode = { placement: { maxReplicasPerNode: 1 } };
     for (const when of ["before the update", "during the update"])
-      it(`updates the remaining replicas when a node is drained ${when}`, () => {
+      it(`stops no other replica while one has no node, because its node is drained ${when}`, () => {
         const cluster = createFakeCluster(28, 3);
         deploy(cluster, "web", 3, image("1", onePerNode), { update: DEFAULT_UPDATE });
         cluster.settle(60_000);
@@ -475,8 +475,8 @@ describe("orchestrator", () => {
           drain();
         }
         for (const until = cluster.now + 60_000; cluster.now < until; cluster.now += 250)
-          while (step(cluster)) expect(running(cluster)).not.to.have.length(0);
-        expect(running(cluster).map(version)).to.deep.equal(["2", "2"]);
+          while (step(cluster)) expect(running(cluster).length).to.be.at.least(2);
+        expect(running(cluster).map(version)).to.deep.equal(["1", "1"]);
         setNode(cluster, "n1", NodeState.NODE_READY);
         cluster.settle(60_000);
         expect(running(cluster).map(version)).to.deep.equal(["2", "2", "2"]);

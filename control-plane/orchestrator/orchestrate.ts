@@ -3,25 +3,11 @@
 // one stopped.
 
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
-import { type Service, type Task, TaskState } from "#proto/gen/types.ts";
+import type { Task } from "#proto/gen/types.ts";
 import { isGlobal } from "#proto/model/service.ts";
-import { drain } from "./drain.ts";
 import type { IdleSlots } from "./idle-slots.ts";
-import { endRun, startDueRun } from "./jobs/job-runs.ts";
-import type { OmittedSlots, Pass, TaskPass } from "./pass.ts";
-import { promote } from "./promote.ts";
-import { reapHistory, reapRemoved } from "./reap.ts";
-import { reclaim } from "./reclaim.ts";
-import { replaceHeld } from "./replace-held.ts";
-import { orphanTasks, restartTasks } from "./restart.ts";
-import { endCanary, runCanary } from "./rollout/canary.ts";
-import { awaitDependencies } from "./rollout/dependencies.ts";
-import { updateAcceptsWhileStarting } from "./rollout/starting-dependencies.ts";
-import { scale } from "./scale.ts";
-import { slotsOf } from "./slot.ts";
-import { cleanUpContainers } from "./standalone-containers.ts";
-import { update } from "./update.ts";
-import { endTask } from "./write-task.ts";
+import { orchestrateService } from "./orchestrate-service.ts";
+import { NONE_OMITTED, type Pass } from "./pass.ts";
 
 /**
  * Ids of services and nodes that changed since the last run. A changed task marks its service. Standalone containers
@@ -37,8 +23,8 @@ export type Orchestrated = {
   readonly wakeAt?: number;
   /** Service id → time (ms) at which the service must be processed again. Has only services of this run. */
   readonly wakes: ReadonlyMap<string, number>;
-  /** Ids of the services that must be processed again when nodes or their free resources change. */
-  readonly awaitingRoom: readonly string[];
+  /** Ids of the services that must be processed again when nodes or their free resources change, with the earliest time. */
+  readonly awaitingRoom: ReadonlyMap<string, number>;
   /** Ids of the services that were processed, completely or in part. */
   readonly services: ReadonlySet<string>;
   /** Ids of new tasks, which need addresses and a node. */
@@ -49,8 +35,6 @@ export type Orchestrated = {
 
 /** For each service with new tasks, the scheduler compares all nodes. This many take as long as looking at one task. */
 const NODES_PER_TASK = 5;
-
-const NONE_OMITTED: OmittedSlots = { size: 0, counts: { current: 0, outdated: 0, new: 0 }, has: () => false };
 
 /**
  * Brings the tasks of all dirty services closer to their specs.
@@ -75,7 +59,7 @@ export const orchestrate = (
   const services = new Set<string>();
   const postponed: string[] = [];
   const wakes = new Map<string, number>();
-  const awaitingRoom: string[] = [];
+  const awaitingRoom = new Map<string, number>();
   const isFull = (): boolean => tx.writes >= limits.writes;
   let tasks = 0;
   for (const id of affectedServices(tx, dirty)) {
@@ -86,12 +70,14 @@ export const orchestrate = (
       const before = read();
       tasks += before.length;
       services.add(id);
-      const wake = (at: number): void => void wakes.set(id, Math.min(at, wakes.get(id) ?? at));
-      const awaitRoom = (): void => void awaitingRoom.push(id);
+      const wake = (at: number): void => {
+        if (at < (wakes.get(id) ?? Infinity)) wakes.set(id, at);
+      };
+      const awaitRoom = (notBefore = 0): void => void awaitingRoom.set(id, notBefore);
       const createdBefore = created.length;
       const omitted = selected ?? NONE_OMITTED;
-      const pass = orchestrateService(id, { tx, ctx, tasks: read, omitted, isFull, wake, awaitRoom, imageWaits });
-      if (pass !== undefined && !isFull()) selected?.findIdle(pass, before);
+      const planned = orchestrateService(id, { tx, ctx, tasks: read, omitted, isFull, wake, awaitRoom, imageWaits });
+      if (planned !== undefined && !isFull()) selected?.findIdle(planned, before);
       if (created.length > createdBefore) tasks += Math.floor(tx.count("node") / NODES_PER_TASK);
     }
     if (!isNext || isFull()) postponed.push(id);
@@ -130,51 +116,4 @@ const cachedUntilWrite = <T>(tx: Tx, compute: () => T): (() => T) => {
     if (known?.revision !== tx.revision) known = { value: compute(), revision: tx.revision };
     return known.value;
   };
-};
-
-/** Returns the pass of the stages, or undefined if the service did not get that far. */
-const orchestrateService = (id: string, outer: TaskPass): Pass | undefined => {
-  const { tx, tasks, isFull } = outer;
-  const known = tx.get("service", id);
-  orphanTasks(outer);
-  if (id !== "" && (known === undefined || known.pendingDelete)) endAll(outer);
-  if (id === "") cleanUpContainers(outer);
-  reapRemoved(outer);
-  if (known === undefined || isFull()) return;
-  if (known.pendingDelete) {
-    if (tasks().length > 0) return;
-    // The containers of `service run` would be left without its network policy.
-    for (const task of tx.tasksOfService("")) if (task.runsAs === id) endTask(tx, task, TaskState.TASK_REMOVE);
-    tx.delete("service", id);
-    return;
-  }
-  const passFor = (service: Service): Pass => ({
-    ...outer,
-    service,
-    slots: cachedUntilWrite(tx, () => slotsOf({ tx, service }, tasks())),
-  });
-  const first = passFor(known);
-  // Before `startDueRun`, which must know whether the last run is over.
-  reclaim(first);
-  restartTasks(first);
-  const service = awaitDependencies(outer, startDueRun(first));
-  if (service.waitsFor !== "" && tasks().length === 0) return;
-  const awaited = service === known ? first : passFor(service);
-  const tried = runCanary(awaited);
-  const pass = tried === service ? awaited : passFor(tried);
-  for (const stage of STAGES) if (!isFull()) stage(pass);
-  reapHistory(pass);
-  promote(pass);
-  updateAcceptsWhileStarting(pass);
-  return pass;
-};
-
-/** Run in this order. Each stage sees the writes of the earlier ones. */
-const STAGES: readonly ((pass: Pass) => void)[] = [drain, scale, update, endCanary, replaceHeld, endRun];
-
-const endAll = ({ tx, tasks, isFull }: TaskPass): void => {
-  for (const task of tasks()) {
-    if (isFull()) return;
-    endTask(tx, task, TaskState.TASK_REMOVE);
-  }
 };

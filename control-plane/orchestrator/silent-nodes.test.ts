@@ -17,8 +17,8 @@ import {
 } from "#proto/gen/types.ts";
 import { hasEnded, isLive, isRunning } from "#proto/model/task.ts";
 import { CLUSTER_VERSION } from "#proto/versions.ts";
-import { DEFAULT_SILENT_NODE_MS, DOUBT_MS } from "./replace-held.ts";
-import { ORPHAN_AFTER_MS } from "./restart.ts";
+import { ORPHAN_AFTER_MS } from "./reap.ts";
+import { DEFAULT_SILENT_NODE_MS, DOUBT_MS } from "./reasons/silence.ts";
 import { rolloutOf } from "./rollout/progress.ts";
 import { createFakeCluster, type FakeCluster, makeNetwork, makeSpec, setSpec } from "./testing/fake-cluster.ts";
 

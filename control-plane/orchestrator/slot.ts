@@ -39,21 +39,18 @@ export type ServiceInState = {
 const only = (tasks: readonly Task[], matches: (task: Task) => boolean): readonly Task[] =>
   tasks.every(matches) ? tasks : tasks.filter(matches);
 
+export const slotOf = (service: ServiceInState, number: number, tasks: readonly Task[]): Slot => {
+  const live = only(tasks, isLive);
+  const current = only(tasks, (task) => isCurrent(service, task));
+  return { number, tasks, live, current, finished: live.length === 0 && isFinished(tasks, current) };
+};
+
 /** @param tasks all tasks of the service */
 export const slotsOf = (service: ServiceInState, tasks: readonly Task[]): Map<number, Slot> => {
   const slots = new Map<number, Slot>();
   const present = isGlobal(service.service.spec) ? tasks.filter((task) => !isSuspended(service.tx, task)) : tasks;
-  for (const [number, members] of Map.groupBy(present, (task) => task.slot)) {
-    const live = only(members, isLive);
-    const current = only(members, (task) => isCurrent(service, task));
-    slots.set(number, {
-      number,
-      tasks: members,
-      live,
-      current,
-      finished: live.length === 0 && isFinished(members, current),
-    });
-  }
+  for (const [number, members] of Map.groupBy(present, (task) => task.slot))
+    slots.set(number, slotOf(service, number, members));
   return slots;
 };
 
@@ -169,6 +166,14 @@ const hasWantedPorts = ({ spec }: Service, task: Task, mesh: string | undefined)
  * The task ended by itself and will not be replaced. The restart supervisor marks this with the desired state COMPLETE.
  */
 export const isFinal = (task: Task): boolean => task.desiredState === TaskState.TASK_COMPLETE;
+
+const ENDED_BY_ITSELF: ReadonlySet<TaskState> = new Set([
+  TaskState.TASK_COMPLETE,
+  TaskState.TASK_FAILED,
+  TaskState.TASK_REJECTED,
+]);
+
+export const endedByItself = (task: Task): boolean => ENDED_BY_ITSELF.has(observed(task));
 
 /** With the restart condition `none` a slot gets only one task, no matter how that ends. */
 export const runsOnce = (spec: TaskSpec | undefined): boolean =>

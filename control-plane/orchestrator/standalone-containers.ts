@@ -3,8 +3,8 @@
 import { TaskState } from "#proto/gen/types.ts";
 import { isAutoRemoved } from "#proto/model/container.ts";
 import { hasEnded } from "#proto/model/task.ts";
+import { changeTask, endTask } from "./apply.ts";
 import type { TaskPass } from "./pass.ts";
-import { endTask } from "./write-task.ts";
 
 /** Marks ended containers as complete, and removes those that were started with `--rm`. */
 export const cleanUpContainers = ({ tx, tasks, isFull }: TaskPass): void => {
@@ -12,7 +12,7 @@ export const cleanUpContainers = ({ tx, tasks, isFull }: TaskPass): void => {
     if (isFull()) return;
     if (!hasEnded(task)) continue;
     // Its node keeps the log for clients that still read it.
-    if (isAutoRemoved(task)) tx.delete("task", task.id);
+    if (isAutoRemoved(task)) changeTask(tx, { kind: "delete", task });
     else endTask(tx, task, TaskState.TASK_COMPLETE);
   }
 };

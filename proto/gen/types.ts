@@ -1676,7 +1676,11 @@ export interface Task {
    * ms, clock of the leader: its slot has not served reliably since then. Replacements inherit it. It is removed when the task
    * has run for the monitor time.
    */
-  downSince?: number | undefined;
+  downSince?:
+    | number
+    | undefined;
+  /** A planned change of any kind has stopped the serving task of its slot for this one. */
+  holdsBudget?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -14184,6 +14188,9 @@ export const Task: MessageFns<Task> = {
     if (message.downSince !== undefined) {
       writer.uint32(696).uint64(message.downSince);
     }
+    if (message.holdsBudget !== undefined) {
+      writer.uint32(704).bool(message.holdsBudget);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -14560,6 +14567,14 @@ export const Task: MessageFns<Task> = {
             message.downSince = longToNumber(reader.uint64());
             continue;
           }
+          case 88: {
+            if (tag !== 704) {
+              break;
+            }
+
+            message.holdsBudget = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -14653,6 +14668,7 @@ export const Task: MessageFns<Task> = {
       ? BudgetWait.fromPartial(object.budgetWait)
       : undefined;
     message.downSince = object.downSince ?? undefined;
+    message.holdsBudget = object.holdsBudget ?? undefined;
     return message;
   },
 };

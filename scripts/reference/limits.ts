@@ -18,7 +18,9 @@ import { ACME_LIMITS } from "#control-plane/operations/routes/acme.ts";
 import { ACME_SECRET_LIMITS } from "#control-plane/operations/routes/acme-secrets.ts";
 import { USER_LIMITS } from "#control-plane/operations/users.ts";
 import { WORKER_LIMITS } from "#control-plane/operations/worker-limits.ts";
-import { MAX_BACKOFF_MS, ORPHAN_AFTER_MS } from "#control-plane/orchestrator/restart.ts";
+import { BROKEN_AFTER_MS } from "#control-plane/orchestrator/absence.ts";
+import { ORPHAN_AFTER_MS } from "#control-plane/orchestrator/reap.ts";
+import { MAX_BACKOFF_MS } from "#control-plane/orchestrator/reasons/restart.ts";
 import { DYNAMIC as HOST_PORTS } from "#control-plane/scheduler/host-ports.ts";
 import { ADDRESS_QUARANTINE_MS } from "#control-plane/state/apply.ts";
 import { MAX_REPORTED, MOST_NODE_ADDRESSES } from "#control-plane/state/reports/node-report.ts";
@@ -177,6 +179,7 @@ ${HEAD}
 | [schedule](jobs.md#schedules) of a job | ${count(MAX_SCHEDULE)} characters | |
 | stop grace period, drain timeout, and each duration of a health check | ${duration(DAY_MS)} | |
 | interval of a [health check](health-checks.md) | at least ${duration(MIN_INTERVAL_MS)} | shorter intervals are raised to it |
+| time for which a drain or an update [waits for a broken replica](updates.md#overlapping-changes) | ${duration(BROKEN_AFTER_MS)} | plus the start period of its health check |
 | growth of the restart delay while tasks are rejected | up to ${duration(MAX_BACKOFF_MS)} | a longer \`--restart-delay\` still applies |
 | time for which \`tsctl\` [waits for a failing service](updates.md#waiting-for-the-end) | ${duration(PATIENCE_MS)}, and at least ${count(MIN_FAILURES)} failures | \`--timeout\` changes it |
 | ended tasks that are kept for each slot | ${count(CLUSTER_DEFAULTS.taskHistory)} by default | \`tsctl cluster update --task-history-limit\` changes it |

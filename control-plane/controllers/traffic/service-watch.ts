@@ -1,7 +1,8 @@
 // What the leader has learned about the traffic of one service, and the writes that follow from it. Pure. None of it is stored: a
 // new leader measures anew.
 import { setCanary } from "#control-plane/orchestrator/rollout/canary.ts";
-import { haltOrRollBack, updateStateOf } from "#control-plane/orchestrator/update.ts";
+import { haltOrRollBack } from "#control-plane/orchestrator/rollout/failure.ts";
+import { updateStateOf } from "#control-plane/orchestrator/rollout/status.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { AutoscaleStatus, type ServiceLoad, type WatchedService } from "#proto/gen/traffic.ts";
 import type { Service, Task } from "#proto/gen/types.ts";

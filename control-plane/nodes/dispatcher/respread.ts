@@ -3,6 +3,7 @@
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import { beginMoves } from "#control-plane/operations/rebalance.ts";
+import { RESPREAD } from "#control-plane/orchestrator/balance/move-reasons.ts";
 import { planRespread } from "#control-plane/orchestrator/balance/rebalance.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";
@@ -20,7 +21,7 @@ export const respread = (tx: Tx, { now }: WriteContext): void => {
   const returned = [...tx.all("node")].filter(hasReturned).sort((a, b) => a.status!.since - b.status!.since);
   const nodes = returned.filter(({ status }) => status!.since + SETTLE_MS / 2 <= now).slice(0, MOST_NODES);
   if (nodes.length === 0 || nodes[0]!.status!.since + SETTLE_MS > now) return;
-  beginMoves(tx, planRespread(tx, nodes, now));
+  beginMoves(tx, planRespread(tx, nodes, now), RESPREAD);
   for (const node of nodes) tx.put("node", { ...node, status: { ...node.status!, absentSince: undefined } });
 };
 

@@ -6,8 +6,6 @@
 
 import { isExclusive } from "#control-plane/orchestrator/needs-patience.ts";
 import { runsOnce } from "#control-plane/orchestrator/slot.ts";
-import { isStartFirst } from "#control-plane/orchestrator/takeover.ts";
-import { isUpdating } from "#control-plane/orchestrator/update.ts";
 import { type Candidate, candidateOf, failingNodes, reserve } from "#control-plane/scheduler/candidate.ts";
 import { countingFilters, type Filter, fixedFilters, isActive, type Wanted } from "#control-plane/scheduler/filters.ts";
 import { nodeGroupOf } from "#control-plane/scheduler/same-node.ts";
@@ -20,6 +18,7 @@ import { objectName } from "#proto/model/object-names.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";
 import { createdAt, isLive, isLocalVolume, isRebalanced, isRecovering, isRunning } from "#proto/model/task.ts";
 import { hostPorts } from "#specs/network/ports.ts";
+import { isStartFirst, isUpdating } from "../rollout/status.ts";
 import { add, countMove, IMBALANCE, type Spread, spreadChange, spreadOf } from "./evenness.ts";
 
 export type Move = { readonly task: Task; readonly from: Node; readonly to: Node };

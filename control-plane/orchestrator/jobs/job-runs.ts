@@ -96,7 +96,7 @@ const skippedRuns = (service: Service, starts: boolean, now: number): SkippedRun
 
 /**
  * Starts a run if one is due. If several scheduled times have passed, because no manager was leading, there is one run.
- * `restartTasks` must have processed the tasks that have ended.
+ * `restart` must have processed the tasks that have ended.
  * @return the service as written
  */
 export const startDueRun = (pass: Pass): Service => {

@@ -1,19 +1,23 @@
-// The first phase of an update: the new version runs in additional slots, while all replicas keep the former one. These stages
-// only keep its tasks. The verdict on its traffic comes from control-plane/controllers/traffic (docs/design/traffic.md).
+// The first phase of an update: the new version runs in additional slots, while all replicas keep the former one. This file
+// only keeps its tasks. The verdict on its traffic comes from control-plane/controllers/traffic (docs/design/traffic.md).
 
 import { sameData } from "#base/same-data.ts";
-import type { Pass } from "#control-plane/orchestrator/pass.ts";
 import { isCanarySlot, isFinal, isOccupied, isOutdated, type Slot } from "#control-plane/orchestrator/slot.ts";
-import { haltOrRollBack, hasFailed, updateStateOf } from "#control-plane/orchestrator/update.ts";
-import { createTask, endTask } from "#control-plane/orchestrator/write-task.ts";
 import type { Tx } from "#control-plane/state/types.ts";
 import { CanaryStatus } from "#proto/gen/traffic.ts";
-import { type Service, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
+import { type Service, type Task, type TaskReason, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { hasCanary, isObserved } from "#proto/model/canary.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { isAssigned, isLive, isRunning, isWorking } from "#proto/model/task.ts";
 import { PROGRAM_ENDED, withoutTaskPrefix } from "#proto/model/task-error.ts";
 import { formatDuration } from "#specs/quantities.ts";
+import type { Pass, View } from "../pass.ts";
+import { create, type SlotPlan, stop } from "../steps.ts";
+import { haltOrRollBack, hasFailed } from "./failure.ts";
+import { updateStateOf } from "./status.ts";
+
+const BEGUN: TaskReason = { code: "canary", text: "a canary began to try the new version" };
+const OVER: TaskReason = { code: "canary", text: "the canary was no longer needed" };
 
 const messageOf = (service: Service, canary: CanaryStatus | undefined): string => {
   if (canary === undefined || canary.promotedAt > 0) return "";
@@ -43,6 +47,8 @@ const needsCanary = (pass: Pass): boolean => {
   const { service } = pass;
   if (service.spec?.canary === undefined || service.spec.replicas === 0 || service.rotated) return false;
   if (updateStateOf(service) !== UpdateState.UPDATE_UPDATING || service.updateStatus!.canary) return false;
+  // An obstacle pauses an update only after its canary.
+  if (service.updateStatus!.resumeMessage !== undefined) return false;
   const replicas = replicasOf(pass);
   return replicas.every(isOutdated) && replicas.some(({ live }) => live.some(isRunning));
 };
@@ -58,7 +64,7 @@ const failureOf = ({ service, tasks }: Pass): string | undefined => {
 
 /** Creates the missing tasks, and returns whether all of them run. None gets more traffic than a replica had before. */
 const keepTasks = (pass: Pass, service: Service): boolean => {
-  const { tx, ctx, omitted, isFull } = pass;
+  const { omitted, isFull } = pass;
   const { replicas, canary } = service.spec!;
   const wanted = Math.max(1, Math.ceil((replicas * canary!.sharePercent) / 100));
   const slots = pass.slots();
@@ -66,7 +72,7 @@ const keepTasks = (pass: Pass, service: Service): boolean => {
   for (let number = replicas + 1, count = own.length; count < wanted && !isFull(); number++) {
     const slot = slots.get(number);
     if (omitted.has(number) || (slot !== undefined && (isOccupied(slot) || isCanarySlot(slot)))) continue;
-    createTask(tx, ctx, service, number, { isCanary: true });
+    pass.apply(number, [create(BEGUN, { isCanary: true })]);
     count++;
   }
   return own.filter(({ live }) => live.some((task) => isWorking(task))).length >= wanted;
@@ -80,16 +86,13 @@ export const runCanary = (pass: Pass): Service => {
   const hasFormer = service.spec!.replicas > 0 && replicasOf(pass).some(isOutdated);
   if (!hasCanary(service) || !hasFormer) return setCanary(tx, service, undefined);
   const failure = failureOf(pass);
-  if (failure !== undefined) {
-    haltOrRollBack(pass, service, failure);
-    return tx.get("service", service.id)!;
-  }
+  if (failure !== undefined) return haltOrRollBack(pass, service, failure);
   const areRunning = service.waitsFor === "" && keepTasks(pass, service);
   return setCanary(tx, service, areRunning && !isObserved(service) ? { observedSince: ctx.now } : {});
 };
 
 /** After a promotion the additional tasks serve until the end of the update, unless a replica needs their room. */
-export const endCanary = ({ tx, tasks, service: { id } }: Pass): void => {
+export function* endCanary({ tx, tasks, service: { id } }: View): Iterable<SlotPlan> {
   const additional = tasks().filter((task) => task.isCanary && task.desiredState < TaskState.TASK_SHUTDOWN);
   if (additional.length === 0) return;
   const service = tx.get("service", id)!;
@@ -97,5 +100,5 @@ export const endCanary = ({ tx, tasks, service: { id } }: Pass): void => {
   const isPromoted = Boolean(service.updateStatus?.canary?.promotedAt);
   const areNeeded = hasCanary(service) || (isPromoted && !tasks().some(lacksRoom));
   for (const task of additional)
-    if (!areNeeded || !isOfPresentCanary(service, task)) endTask(tx, task, TaskState.TASK_SHUTDOWN);
-};
+    if (!areNeeded || !isOfPresentCanary(service, task)) yield [task.slot, [stop(task, OVER)]];
+}

@@ -5,12 +5,12 @@
 import { wantedSlots } from "#control-plane/orchestrator/modes.ts";
 import type { TaskPass } from "#control-plane/orchestrator/pass.ts";
 import { isOutdated, runsOnce, type Slot, slotsOf } from "#control-plane/orchestrator/slot.ts";
-import { updateStateOf } from "#control-plane/orchestrator/update.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Dependency, type Service, type Task, TaskState } from "#proto/gen/types.ts";
 import { hasCanary } from "#proto/model/canary.ts";
 import { isPaused } from "#proto/model/service.ts";
 import { isLive, isRunning, observed } from "#proto/model/task.ts";
+import { updateStateOf } from "./status.ts";
 
 const hasSucceeded = (slot: Slot): boolean => slot.current.some((task) => observed(task) === TaskState.TASK_COMPLETE);
 /** As in Compose, it does not matter whether the container is healthy, or has ended since. */

@@ -7,12 +7,12 @@ import {
   setSpec,
 } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { createWalk } from "#control-plane/orchestrator/testing/random-walk.ts";
-import { DEFAULT_UPDATE } from "#control-plane/orchestrator/update.ts";
 import { RolloutPhase, type ServiceRollout } from "#proto/gen/control.ts";
 import { RestartCondition, ServiceMode, type Task, type TaskSpec, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { createdAt, isRunning, observed } from "#proto/model/task.ts";
 import { PROGRAM_ENDED } from "#proto/model/task-error.ts";
 import { rolloutOf } from "./progress.ts";
+import { DEFAULT_UPDATE } from "./status.ts";
 
 const { ROLLOUT_ARRIVED, ROLLOUT_FAILED, ROLLOUT_PAUSED, ROLLOUT_ROLLED_BACK, ROLLOUT_WORKING } = RolloutPhase;
 const SEEDS = repetitions(350);

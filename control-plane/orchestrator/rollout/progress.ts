@@ -12,9 +12,9 @@ import {
   settledSince,
   slotsOf,
 } from "#control-plane/orchestrator/slot.ts";
-import { updateConfigOf, updateStateOf } from "#control-plane/orchestrator/update.ts";
 import { RolloutPhase, type RolloutReason, ServiceRollout, type SlotRollout } from "#proto/gen/control.ts";
 import { type Service, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
+import { budgetWaitText } from "#proto/model/budget-wait.ts";
 import { hasCanary } from "#proto/model/canary.ts";
 import { isSilent, isUnanswered } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
@@ -22,6 +22,7 @@ import { isBetweenRuns, isInProgress, isJob, isPaused, isRollback } from "#proto
 import { byAge, hasExited, isLive, isRunning, isWanted, observed } from "#proto/model/task.ts";
 import { PROGRAM_ENDED } from "#proto/model/task-error.ts";
 import { progressOf } from "#proto/model/task-progress.ts";
+import { updateConfigOf, updateReasonOf, updateStateOf } from "./status.ts";
 
 /** Larger services are described without single slots, because every change of a task sends the description again. */
 const MAX_SLOTS = 20;
@@ -52,6 +53,9 @@ export const rolloutOf = (target: ServiceInState, tasks: readonly Task[], now: n
   const reasons = countReasons(described);
   if (state === UpdateState.UPDATE_UPDATING && service.updateStatus!.message !== "")
     reasons.push({ error: service.updateStatus!.message, slots: slots.filter(isOutdated).length });
+  for (const { name, budgetWait } of tasks)
+    if (budgetWait?.change === updateReasonOf(service).code)
+      reasons.push({ error: `${name} ${budgetWaitText(budgetWait)}`, slots: 1 });
   return ServiceRollout.fromPartial({
     phase,
     stableInMs: MAY_CHANGE.includes(phase) ? Math.max(0, newest + updateConfigOf(service).monitorMs - now) : 0,

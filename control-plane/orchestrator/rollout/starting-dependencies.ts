@@ -17,9 +17,9 @@ const beginAccepting = (tx: Tx, name: string): void => {
   tx.put("service", { ...service, acceptsWhileStarting: true });
 };
 
-/** Must follow the stages that create tasks, so that a node learns of a task and of its dependency's backends together. */
+/** Must follow the plans that create tasks, so that a node learns of a task and of its dependency's backends together. */
 export const updateAcceptsWhileStarting = ({ tx, tasks, service: { id } }: Pass): void => {
-  // The stages may have written the service.
+  // The run may have written the service.
   const service = tx.get("service", id)!;
   if (service.acceptsWhileStarting && tasks().some(isRunning))
     tx.put("service", { ...service, acceptsWhileStarting: undefined });

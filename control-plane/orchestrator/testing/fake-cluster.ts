@@ -31,8 +31,8 @@ export type FakeCluster = {
   readonly random: Random;
   readonly ctx: WriteContext;
   now: number;
-  /** How a task behaves once it is started. The default is "run". */
-  fate(task: Task): "run" | "fail" | "complete" | "reject";
+  /** How a task behaves once it is started. With "hang" it stays STARTING. The default is "run". */
+  fate(task: Task): "run" | "fail" | "complete" | "reject" | "hang";
   commit(write: (tx: Tx) => void): void;
   /** Runs the leader's controllers once, over everything or only over `dirty`. */
   control(dirty?: Dirty, limits?: Limits): { readonly wakeAt?: number; readonly postponed: readonly string[] };
@@ -161,6 +161,7 @@ export const createFakeCluster = (
       return task.desiredState === TaskState.TASK_COMPLETE ? undefined : TaskState.TASK_SHUTDOWN;
     const fate = cluster.fate(task);
     if (state === TaskState.TASK_PREPARING && fate === "reject") return TaskState.TASK_REJECTED;
+    if (state === TaskState.TASK_STARTING && fate === "hang") return undefined;
     if (state === TaskState.TASK_RUNNING) {
       if (fate === "fail") return TaskState.TASK_FAILED;
       return fate === "complete" ? TaskState.TASK_COMPLETE : undefined;
@@ -209,7 +210,8 @@ export const createFakeCluster = (
       if (chosen === undefined) return false;
       const { task, after } = chosen;
       const pid = after === TaskState.TASK_RUNNING ? 1 : 0;
-      cluster.commit((tx) => tx.put("task", { ...task, status: { ...EMPTY, at: cluster.now, state: after, pid } }));
+      const status = { ...EMPTY, at: cluster.now, state: after, pid };
+      cluster.commit((tx) => tx.put("task", { ...task, status, runningSince: pid ? cluster.now : undefined }));
       return true;
     },
     settle: (forMs = 0) => {

@@ -1,6 +1,6 @@
 // Derives events from the changes of the state.
 
-import { endedByItself } from "#control-plane/orchestrator/restart.ts";
+import { endedByItself } from "#control-plane/orchestrator/slot.ts";
 import type { ReadTx, StateBatch, StateEvent, TableName } from "#control-plane/state/types.ts";
 import { Event } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";

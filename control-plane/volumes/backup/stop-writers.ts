@@ -1,14 +1,15 @@
 // `consistent: stop`: stops the tasks that write to a volume, but only if they can be started again.
 
 import { TswarmError } from "#base/errors.ts";
+import { stopForVolume } from "#control-plane/orchestrator/reasons/volume.ts";
 import { runsOnce } from "#control-plane/orchestrator/slot.ts";
-import { replaceInPlace } from "#control-plane/orchestrator/write-task.ts";
 import { createRoom } from "#control-plane/scheduler/replacement.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { tasksWith } from "#control-plane/volumes/copies.ts";
 import { type BackupSeries, type Task, UpdateState } from "#proto/gen/types.ts";
+import { budgetWaitText } from "#proto/model/budget-wait.ts";
 import { isInProgress, isJob } from "#proto/model/service.ts";
-import { isLive, isWorking, writtenVolumes } from "#proto/model/task.ts";
+import { isLive, writtenVolumes } from "#proto/model/task.ts";
 
 export type Stopped = { readonly old: Task; readonly replacement: Task };
 
@@ -30,13 +31,12 @@ export const stopWriters = (tx: Tx, ctx: WriteContext, series: BackupSeries): St
     };
     if (isInProgress(service.updateStatus?.state ?? UpdateState.UPDATE_STATE_UNSPECIFIED))
       refuse("it is being updated");
-    const isMissing = (other: Task): boolean => isLive(other) && !isWorking(other) && other.nodeId !== task.nodeId;
-    const missing = tx.tasksOfService(service.id).find(isMissing);
-    if (missing !== undefined) refuse(`${missing.name} does not run either`);
     const obstacle = room.take(service, task, { keepsSpec: true, to: task.nodeId });
     if (obstacle !== undefined) refuse(obstacle.reason(), obstacle.kind === "passing");
     return true;
   });
+  const result = stopForVolume(tx, ctx, writers, { code: "backup", volume: series.volume });
+  if (result.refusal) throw new TswarmError("unavailable", `it ${budgetWaitText(result.refusal.wait)}`);
   tx.put("backup", { ...series, holdsTasks: true });
-  return writers.map((old) => ({ old, replacement: replaceInPlace(tx, ctx, old) }));
+  return result.stopped.flatMap(({ old, replacement }) => (replacement ? { old, replacement } : []));
 };

@@ -1,11 +1,12 @@
 // The changes of a move's phase. Each reads the state anew, so it can be repeated by any leader.
 
-import { updateConfigOf } from "#control-plane/orchestrator/update.ts";
-import { replaceInPlace } from "#control-plane/orchestrator/write-task.ts";
+import { stopForVolume } from "#control-plane/orchestrator/reasons/volume.ts";
+import { updateConfigOf } from "#control-plane/orchestrator/rollout/status.ts";
 import { hasAllVolumes } from "#control-plane/scheduler/moving-volumes.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { followersOf, obstacleOf, usersOf } from "#control-plane/volumes/users.ts";
 import { MovePhase, TaskState, type VolumeMove } from "#proto/gen/types.ts";
+import { budgetWaitText } from "#proto/model/budget-wait.ts";
 import { isReady } from "#proto/model/node.ts";
 import { isJob } from "#proto/model/service.ts";
 import { changedAt, isAssigned, isWorking } from "#proto/model/task.ts";
@@ -55,7 +56,11 @@ export const stopTasks = (tx: Tx, ctx: WriteContext, move: VolumeMove): VolumeMo
   const obstacle = obstacleOf(tx, move);
   if (obstacle !== undefined) return afterFailure(move, obstacle.reason, obstacle.remedy === undefined);
   const followers = followersOf(tx, move);
-  for (const task of followers.filter(isAssigned)) replaceInPlace(tx, ctx, task);
+  const { refusal } = stopForVolume(tx, ctx, followers.filter(isAssigned), {
+    code: "volume_move",
+    volume: move.volumes[0]!,
+  });
+  if (refusal !== undefined) return { ...move, message: `it ${budgetWaitText(refusal.wait)}` };
   const lasting = followers.filter(({ serviceId }) => !isJob(tx.get("service", serviceId)?.spec));
   const slots = lasting.map(({ serviceId, slot }) => ({ serviceId, slot }));
   return { ...move, phase: MovePhase.MOVE_STOPPING, message: "", slots, stops: move.stops + 1 };

@@ -2,18 +2,19 @@
 
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
-import { replaceInPlace, settleRevocable } from "#control-plane/orchestrator/write-task.ts";
+import { stopForVolume } from "#control-plane/orchestrator/reasons/volume.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { allCopies, type Copy, hasLost, servicesWith, taskFor, tasksWith } from "#control-plane/volumes/copies.ts";
 import { nextFailure } from "#control-plane/volumes/series.ts";
 import { RestorePhase, type Service, type Task, type VolumeRestore } from "#proto/gen/types.ts";
 import { isRestoreOver, isUnfinished } from "#proto/model/backup.ts";
+import { budgetWaitText } from "#proto/model/budget-wait.ts";
 import { keepersOf } from "#proto/model/container-volumes.ts";
 import { withoutLoss } from "#proto/model/lost-data.ts";
 import { isLost, isReady, isSilent, isTakenForDead } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { isJob } from "#proto/model/service.ts";
-import { isLive, isRevocable, isStandalone } from "#proto/model/task.ts";
+import { isStandalone } from "#proto/model/task.ts";
 import { chooseNode, isPresent, priorityOf, requireNode } from "./placement.ts";
 
 /** So that a client that has lost its connection still learns the result. */
@@ -63,11 +64,9 @@ export const stopUsers = (tx: Tx, ctx: WriteContext, restore: VolumeRestore): Vo
   // Its node may have changed during the download.
   if (restore.phase === RestorePhase.RESTORE_FETCHING && !restore.holdsTasks)
     requireNode(tx, restore, tx.get("node", restore.nodeId));
-  for (const task of usersOfReplaced(tx, restore).filter((each) => !isStandalone(each))) {
-    if (isLive(task)) replaceInPlace(tx, ctx, task);
-    // Otherwise it could be kept when its node returns.
-    else if (isRevocable(task)) settleRevocable(tx, task, false);
-  }
+  const users = usersOfReplaced(tx, restore).filter((each) => !isStandalone(each));
+  const { refusal } = stopForVolume(tx, ctx, users, { code: "restore", volume: restore.volume });
+  if (refusal !== undefined) throw new TswarmError("unavailable", `it ${budgetWaitText(refusal.wait)}`);
   return { ...restore, phase: RestorePhase.RESTORE_SWITCHING };
 };
 

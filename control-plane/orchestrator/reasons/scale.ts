@@ -1,54 +1,61 @@
 // Gives a service the slots that it should have. Replicated services have as many as replicas, global ones one for each
 // suitable node. New slots get the lowest free numbers.
 
-import { type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
+import { type Task, type TaskReason, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { hasCanary } from "#proto/model/canary.ts";
 import { isUnanswered } from "#proto/model/node.ts";
 import { isBetweenRuns, isGlobal, isJob } from "#proto/model/service.ts";
 import { changedAt, isLive, isLocalVolume, isRecovering, isRunning, isWorking } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
-import { nodesFor } from "./modes.ts";
-import type { Pass } from "./pass.ts";
-import { endedByItself } from "./restart.ts";
-import { byNumber, isCanarySlot, isFinal, isOccupied, isOutdated, type Slot } from "./slot.ts";
-import { createTask, endTask, type TaskBase } from "./write-task.ts";
+import { nodesFor } from "../modes.ts";
+import type { View } from "../pass.ts";
+import { byNumber, endedByItself, isCanarySlot, isFinal, isOccupied, isOutdated, type Slot } from "../slot.ts";
+import { create, nodeReason, type SlotPlan, stop, type TaskBase } from "../steps.ts";
 
-export const scale = (pass: Pass): void => {
-  if (isJob(pass.service.spec) && pass.service.waitsFor === "") repeatJob(pass);
-  if (isGlobal(pass.service.spec)) scaleGlobal(pass);
-  else scaleReplicated(pass);
-};
+const NEW_REPLICA: TaskReason = { code: "scale", text: "a replica was added" };
+const SCALED_DOWN: TaskReason = { code: "scale", text: "the service was scaled down" };
+const NEW_RUN: TaskReason = { code: "job_run", text: "a run of the job began" };
 
-const getsNoTasks = ({ service, tasks }: Pass): boolean =>
+/** Each plan must be applied before the next one is taken. */
+export function* scale(view: View): Iterable<SlotPlan> {
+  if (isJob(view.service.spec) && view.service.waitsFor === "") yield* repeatJob(view);
+  yield* isGlobal(view.service.spec) ? scaleGlobal(view) : scaleReplicated(view);
+}
+
+const reasonOfNew = ({ service }: View): TaskReason => (isJob(service.spec) ? NEW_RUN : NEW_REPLICA);
+
+const removal = ({ number, tasks }: Slot, reason: TaskReason): SlotPlan => [
+  number,
+  tasks.map((task) => stop(task, reason, TaskState.TASK_REMOVE)),
+];
+
+const getsNoTasks = ({ service, tasks }: View): boolean =>
   isBetweenRuns(service) || (service.waitsFor !== "" && !tasks().some(isLive));
 
-const scaleReplicated = (pass: Pass): void => {
-  const { tx, ctx, service, omitted, isFull } = pass;
+function* scaleReplicated(view: View): Iterable<SlotPlan> {
+  const { service, omitted } = view;
   const wanted = (service.spec?.replicas ?? 0) - omitted.size;
-  const occupied = [...pass.slots().values()].filter(isOccupied);
+  const occupied = [...view.slots().values()].filter(isOccupied);
   const hasData = service.spec?.task?.container?.mounts.some(isLocalVolume) ?? false;
-  for (const slot of surplus(pass, occupied, occupied.length - wanted, hasData)) {
-    if (isFull()) return;
-    for (const task of slot.tasks) endTask(tx, task, TaskState.TASK_REMOVE);
-  }
-  if (getsNoTasks(pass)) return;
+  for (const slot of surplus(view, occupied, occupied.length - wanted, hasData)) yield removal(slot, SCALED_DOWN);
+  if (getsNoTasks(view)) return;
   const taken = new Set(occupied.map((slot) => slot.number));
-  const additional = new Set([...pass.slots().values()].filter(isCanarySlot).map((slot) => slot.number));
-  const version = versionOfNew(pass);
+  const additional = new Set([...view.slots().values()].filter(isCanarySlot).map((slot) => slot.number));
+  const version = versionOfNew(view);
   let free = (service.spec?.maxConcurrent || wanted) - occupied.filter((slot) => slot.live.length > 0).length;
-  for (let number = 1; taken.size < wanted && free > 0 && !isFull(); number++) {
+  for (let number = 1; taken.size < wanted && free > 0; number++) {
     if (omitted.has(number) || taken.has(number) || additional.has(number)) continue;
     taken.add(number);
     free--;
-    createTask(tx, ctx, service, number, version);
+    yield [number, [create(reasonOfNew(view), version)]];
   }
-};
+}
 
 /**
  * While an update is paused or waits for another service or a canary, tasks in new slots are like a running one of the former version. Those
  * of the new version would fail too, and the service could not be scaled up.
  */
-const versionOfNew = ({ service, slots }: Pass): { readonly from?: TaskBase } => {
+const versionOfNew = ({ service, slots }: View): { readonly from?: TaskBase } => {
   const isHeldBack = service.updateStatus?.state === UpdateState.UPDATE_PAUSED || service.waitsFor !== "";
   if (!isHeldBack && !hasCanary(service)) return {};
   const former = [...slots().values()]
@@ -60,42 +67,42 @@ const versionOfNew = ({ service, slots }: Pass): { readonly from?: TaskBase } =>
 };
 
 /** Creates the missing tasks of a global service, and ends those on nodes that the service's constraints exclude. */
-const scaleGlobal = (pass: Pass): void => {
-  const { tx, ctx, service, isFull } = pass;
+function* scaleGlobal(view: View): Iterable<SlotPlan> {
+  const { tx, service } = view;
   const placement = service.spec?.task?.placement;
   /** Node id → slot. */
   const numbers = new Map<string, number>();
   const served = new Set<string>();
-  for (const slot of pass.slots().values()) {
+  for (const slot of view.slots().values()) {
     const nodeId = slot.tasks[0]!.fixedNodeId;
     const node = tx.get("node", nodeId);
     numbers.set(nodeId, slot.number);
     if (node === undefined || !matchesPlacement(node, placement))
-      for (const task of slot.tasks) endTask(tx, task, TaskState.TASK_REMOVE);
+      yield removal(slot, nodeReason(tx, nodeId, "constraint", "no longer satisfies the constraints"));
     else if (isOccupied(slot)) served.add(nodeId);
   }
-  if (getsNoTasks(pass)) return;
-  const taken = new Set(pass.tasks().map((task) => task.slot));
+  if (getsNoTasks(view)) return;
+  const taken = new Set(view.tasks().map((task) => task.slot));
   let next = 1;
   const newNumber = (): number => {
     while (taken.has(next)) next++;
     return next++;
   };
-  const version = versionOfNew(pass);
+  const version = versionOfNew(view);
   for (const { id } of nodesFor(tx, service)) {
-    if (isFull()) return;
-    if (!served.has(id)) createTask(tx, ctx, service, numbers.get(id) ?? newNumber(), { ...version, fixedNodeId: id });
+    if (served.has(id)) continue;
+    yield [numbers.get(id) ?? newNumber(), [create(reasonOfNew(view), { ...version, fixedNodeId: id })]];
   }
-};
+}
 
 /** After an update of a job, or when a scheduled run begins, all its tasks run again. */
-const repeatJob = ({ tx, slots, isFull }: Pass): void => {
+function* repeatJob({ slots }: View): Iterable<SlotPlan> {
   for (const slot of slots().values()) {
-    if (isFull()) return;
     if (!isOccupied(slot) || !isOutdated(slot)) continue;
-    for (const task of slot.tasks) if (isLive(task) || isFinal(task)) endTask(tx, task, TaskState.TASK_SHUTDOWN);
+    const former = slot.tasks.filter((task) => isLive(task) || isFinal(task));
+    yield [slot.number, former.map((task) => stop(task, NEW_RUN))];
   }
-};
+}
 
 /** A slot in which a task has ended by itself this recently is removed before others. */
 const RECENT_MS = 5 * 60_000;
@@ -105,7 +112,7 @@ const RECENT_MS = 5 * 60_000;
  * nodes with the most slots of this service, then the highest numbers. Among running slots with data only the number counts:
  * a service that is created again has the lowest ones, and must find the current data there.
  */
-const surplus = ({ tx, ctx }: Pass, slots: readonly Slot[], count: number, hasData: boolean): readonly Slot[] => {
+const surplus = ({ tx, ctx }: View, slots: readonly Slot[], count: number, hasData: boolean): readonly Slot[] => {
   if (count <= 0) return [];
   const hasEndedLately = (task: Task): boolean => endedByItself(task) && changedAt(task) > ctx.now - RECENT_MS;
   const isUp = (task: Task): boolean =>

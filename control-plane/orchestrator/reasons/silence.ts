@@ -1,13 +1,13 @@
 // Replaces the replicas of a silent node when nobody has supervised them for too long (docs/design/lost-nodes.md). Each one serves
 // until its replacement runs.
 
-import type { Node, Service, Task } from "#proto/gen/types.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
+import type { Node, Service, Task, TaskReason } from "#proto/gen/types.ts";
 import { isDrained, isUnanswered } from "#proto/model/node.ts";
-import { isWorking } from "#proto/model/task.ts";
-import { isHeldReplica } from "./needs-patience.ts";
-import type { Pass } from "./pass.ts";
-import { isFinal, runsOnce } from "./slot.ts";
-import { createTask, endRevocably } from "./write-task.ts";
+import type { View } from "../pass.ts";
+import { isFinal, runsOnce } from "../slot.ts";
+import { nodeReason } from "../steps.ts";
+import type { Wish } from "./wish.ts";
 
 export const DEFAULT_SILENT_NODE_MS = 5 * 60_000;
 /** The time for a replica that gives no answer, if that may be the leader's fault. */
@@ -23,15 +23,19 @@ const replacedAt = ({ spec }: Service, node: Node, task: Task): number => {
   return isUnanswered(node, task.id) ? earliest : Math.max(earliest, node.status!.since + timeoutMs);
 };
 
-export const replaceHeld = ({ tx, ctx, service, slots, isFull, wake }: Pass): void => {
-  for (const { live, tasks } of slots().values()) {
-    if (isFull()) return;
-    const held = live.find((task) => isHeldReplica(tx, task));
-    if (held === undefined) continue;
-    if (live.some((task) => task !== held && isWorking(task))) endRevocably(tx, held);
-    if (live.length > 1 || tasks.some(isFinal) || runsOnce(held.spec)) continue;
+export const silenceReason = (tx: ReadTx, { nodeId }: Task): TaskReason =>
+  nodeReason(tx, nodeId, "node_silent", "did not report to the managers");
+
+export function* silence({ tx, ctx, service, slots, wake }: View): Iterable<Wish> {
+  for (const slot of slots().values()) {
+    const [held] = slot.held;
+    if (held === undefined || slot.live.length > 1 || slot.tasks.some(isFinal) || runsOnce(held.spec)) continue;
     const at = replacedAt(service, tx.get("node", held.nodeId)!, held);
-    if (at <= ctx.now) createTask(tx, ctx, service, held.slot, { from: held });
-    else if (at < Number.POSITIVE_INFINITY) wake(at);
+    if (at > ctx.now) {
+      wake(at);
+      continue;
+    }
+    const reason = silenceReason(tx, held);
+    yield { kind: "wish", slot, tasks: [], reason, terms: { waitsFor: "none" }, successor: { from: held } };
   }
-};
+}

@@ -19,51 +19,59 @@ import {
   observed,
 } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
-import { countMove, IMBALANCE, type Spread, spreadChange, spreadOf } from "./balance/evenness.ts";
-import { isExclusive } from "./needs-patience.ts";
-import type { Pass } from "./pass.ts";
-import { isCurrent, isFinal, type Slot } from "./slot.ts";
-import { endTask, settleRevocable } from "./write-task.ts";
+import { countMove, IMBALANCE, type Spread, spreadChange, spreadOf } from "../balance/evenness.ts";
+import { isExclusive } from "../needs-patience.ts";
+import type { View } from "../pass.ts";
+import { isCurrent, isFinal, type Slot } from "../slot.ts";
+import { amend, nodeReason, type SlotPlan, type Step, stop } from "../steps.ts";
 
 /** Agents of earlier cluster versions report a task as running for a moment after a power failure (`hasExited`). */
 const EXITS_SINCE_VERSION = 12;
 
 /** A node that is not ready may have started the task without saying so. */
-const mayHaveStarted = ({ tx }: Pass, task: Task): boolean =>
+const mayHaveStarted = ({ tx }: View, task: Task): boolean =>
   Boolean(task.status?.startedAt || task.status?.pid) ||
   isRunning(task) ||
   (isAssigned(task) && !hasEnded(task) && !isReady(tx.get("node", task.nodeId)));
 
-const serves = ({ tx }: Pass, task: Task): boolean => {
+const serves = ({ tx }: View, task: Task): boolean => {
   const node = tx.get("node", task.nodeId);
   return isWorking(task) && !isGone(node) && !isUnanswered(node, task.id);
 };
 
 /** The task of a job has succeeded while its node was away. */
-const hasSucceeded = ({ service }: Pass, task: Task): boolean =>
+const hasSucceeded = ({ service }: View, task: Task): boolean =>
   isJob(service.spec) &&
   task.revocable === true &&
   task.desiredState === TaskState.TASK_SHUTDOWN &&
   observed(task) === TaskState.TASK_COMPLETE;
 
 /** The task can't be kept, whenever its node returns: a later one has done its work, or has used its data. */
-const isSuperseded = (pass: Pass, { tasks, live }: Slot, task: Task): boolean => {
+const isSuperseded = (view: View, { tasks, live }: Slot, task: Task): boolean => {
   // The slot of a canary may have become that of a replica, or the other way round.
   if (task.isCanary || live.some(({ isCanary }) => isCanary)) return true;
-  if (isJob(pass.service.spec) && (live.length === 0 || !isCurrent(pass, task))) return true;
-  const isSuccessor = (other: Task): boolean => createdAt(other) > createdAt(task) && mayHaveStarted(pass, other);
-  return tasks.some(isSuccessor) && (isJob(pass.service.spec) || isExclusive(pass.tx, task));
+  if (isJob(view.service.spec) && (live.length === 0 || !isCurrent(view, task))) return true;
+  const isSuccessor = (other: Task): boolean => createdAt(other) > createdAt(task) && mayHaveStarted(view, other);
+  return tasks.some(isSuccessor) && (isJob(view.service.spec) || isExclusive(view.tx, task));
 };
 
-export const reclaim = (pass: Pass): void => {
-  const { tx, service } = pass;
+const keep = ({ tx }: View, { tasks }: Slot, task: Task): Step[] => {
+  const reason = nodeReason(tx, task.nodeId, "node_returned", "returned with the former task");
+  return [
+    amend(task, { desiredState: TaskState.TASK_RUNNING, revocable: undefined, stopReason: undefined }),
+    ...tasks.filter((other) => isLive(other) || isFinal(other)).map((other) => stop(other, reason)),
+  ];
+};
+
+export function* reclaim(view: View): Iterable<SlotPlan> {
+  const { tx, service } = view;
   let spread: Spread | undefined;
   const loadOf = ({ id }: Node): number => tx.tasksOfNode(id).filter(isLive).length;
 
   /** If so, the exchange is counted for the following slots. */
   const winsAgainst = (task: Task, replacement: Task): boolean => {
     const [from, to] = [tx.get("node", replacement.nodeId)!, tx.get("node", task.nodeId)!];
-    if (!isRunning(task) || !isCurrent(pass, task)) return false;
+    if (!isRunning(task) || !isCurrent(view, task)) return false;
     if ((to.description?.clusterVersion ?? 0) < EXITS_SINCE_VERSION) return false;
     if (isDrained(to) || !matchesPlacement(to, service.spec?.task?.placement)) return false;
     if (isSilent(from)) return true;
@@ -76,20 +84,18 @@ export const reclaim = (pass: Pass): void => {
 
   const isKept = (task: Task, { live }: Slot): boolean => {
     if (hasExited(task)) return false;
-    const serving = live.find((other) => serves(pass, other));
+    const serving = live.find((other) => serves(view, other));
     if (serving !== undefined) return winsAgainst(task, serving);
     return isRunning(task) || isStartingUp(task.status) || isRecovering(task);
   };
 
-  for (const slot of pass.slots().values()) {
-    if (pass.isFull()) return;
-    const isDue = (task: Task): boolean => isReady(tx.get("node", task.nodeId)) || isSuperseded(pass, slot, task);
+  for (const slot of view.slots().values()) {
+    if (slot.live.length === slot.tasks.length) continue;
+    const isDue = (task: Task): boolean => isReady(tx.get("node", task.nodeId)) || isSuperseded(view, slot, task);
     // The write causes another pass, which decides about further tasks of the slot.
-    const task = slot.tasks.find((each) => (isRevocable(each) && isDue(each)) || hasSucceeded(pass, each));
+    const task = slot.tasks.find((each) => (isRevocable(each) && isDue(each)) || hasSucceeded(view, each));
     if (task === undefined) continue;
-    const keeps = !isSuperseded(pass, slot, task) && (hasEnded(task) || isKept(beforeReplacement(task), slot));
-    settleRevocable(tx, task, keeps);
-    if (keeps)
-      for (const other of slot.tasks) if (isLive(other) || isFinal(other)) endTask(tx, other, TaskState.TASK_SHUTDOWN);
+    const keeps = !isSuperseded(view, slot, task) && (hasEnded(task) || isKept(beforeReplacement(task), slot));
+    yield [slot.number, keeps ? keep(view, slot, task) : [amend(task, { revocable: false })]];
   }
-};
+}

@@ -1,0 +1,65 @@
+// Replaces outdated tasks. ../rollout/update.ts decides whether the update goes on, and with which slots.
+
+import { type Task, UpdateOrder } from "#proto/gen/types.ts";
+import { isJob } from "#proto/model/service.ts";
+import { isLive, isRecovering, isRunning, isWorking } from "#proto/model/task.ts";
+import { withoutLiveSettings } from "#specs/policy/live-settings.ts";
+import type { Terms } from "../budget.ts";
+import type { ClassifiedSlot } from "../classify.ts";
+import type { View } from "../pass.ts";
+import { type Batch, imageWaitOf, isPendingReplacement } from "../rollout/batch.ts";
+import { batchSize, updateConfigOf, updateReasonOf } from "../rollout/status.ts";
+import { isFinal, isOccupied, isOutdated, sameSpec } from "../slot.ts";
+import { amend, type TaskChange } from "../steps.ts";
+import type { Wish } from "./wish.ts";
+
+/**
+ * An update has its own rules for the failures and the monitor time of new tasks. It only waits for a probation while another
+ * change does, which would otherwise never get its turn.
+ */
+const termsOf = ({ service }: View, batch: Batch, evicted: ReadonlySet<ClassifiedSlot>): Terms => {
+  const isAlone = evicted.values().every(isOutdated);
+  return {
+    waitsFor: "unbroken",
+    limit: batchSize(updateConfigOf(service)),
+    ignores: ({ kind, slot }) => (kind === "probation" ? isAlone : kind === "down" && batch.failed.has(slot.number)),
+  };
+};
+
+/** A task that keeps running after a change of its service gets the new constraints and versions of files. */
+const hasToAdopt = ({ service }: View, task: Task): boolean =>
+  isLive(task) && task.specVersion !== service.specVersion && !sameSpec(task.spec, service.spec?.task);
+
+/** @param evicted the slots that other changes want to stop */
+export function* update(view: View, batch: Batch, evicted: ReadonlySet<ClassifiedSlot>): Iterable<Wish | TaskChange> {
+  const { service } = view;
+  // Updated jobs run again (see scale.ts).
+  if (isJob(service.spec)) return;
+  const reason = updateReasonOf(service);
+  const common = { kind: "wish", reason, terms: termsOf(view, batch, evicted), hasOwnPace: true } as const;
+  const isStartFirst = updateConfigOf(service).order === UpdateOrder.START_FIRST;
+  const outdatedIn = (slot: ClassifiedSlot): Task[] =>
+    slot.live.filter((task) => !slot.current.includes(task) && !slot.held.includes(task));
+
+  // A slot that has its new task already is completed even if the update is paused.
+  for (const slot of view.slots().values()) {
+    if (!isOccupied(slot)) continue;
+    for (const task of slot.current)
+      if (hasToAdopt(view, task))
+        yield amend(task, { spec: withoutLiveSettings(service.spec?.task), specVersion: service.specVersion });
+    if (slot.live.length < 2 || isOutdated(slot)) continue;
+    const tasks = outdatedIn(slot);
+    if (tasks.length > 0) yield { ...common, slot, tasks, startsFirst: isStartFirst };
+  }
+
+  for (const slot of batch.slots) {
+    if (imageWaitOf(view, slot) !== undefined) continue;
+    const live = outdatedIn(slot);
+    const startsFirst = isStartFirst && live.some(isWorking);
+    const replacesRunning =
+      !startsFirst && live.some((task) => isRunning(task) || isRecovering(task) || isPendingReplacement(task));
+    const successor = { replacesRunning, fixedNodeId: slot.tasks[0]!.fixedNodeId };
+    yield { ...common, slot, tasks: [...live, ...slot.tasks.filter(isFinal)], startsFirst, successor };
+  }
+  if (batch.waiting !== undefined) yield { ...common, ...batch.waiting, tasks: outdatedIn(batch.waiting.slot) };
+}

@@ -1,0 +1,82 @@
+// Stops tasks so that a volume is at rest for a backup, a move or a restore. The caller fences the scheduler in the same
+// transaction, so this reason is not asked in the leader's passes. It has the same budget and the same plan as all others.
+
+import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
+import type { Task } from "#proto/gen/types.ts";
+import { isLive, isRevocable } from "#proto/model/task.ts";
+import { plannedReplacement } from "../absence.ts";
+import { applySteps, changeTask } from "../apply.ts";
+import { createBudget, type Refusal, type Terms } from "../budget.ts";
+import { type ClassifiedSlot, classify, classifyAll } from "../classify.ts";
+import { NONE_OMITTED } from "../pass.ts";
+import { planSlot } from "../plan-slot.ts";
+import { runsOnce, slotOf } from "../slot.ts";
+import { amend } from "../steps.ts";
+import type { Wish } from "./wish.ts";
+
+export type VolumeWork = { readonly code: "backup" | "volume_move" | "restore"; readonly volume: string };
+
+export type Stopped = { readonly old: Task; readonly replacement: Task | undefined };
+
+const KINDS: Readonly<Record<VolumeWork["code"], { readonly participle: string; readonly terms: Terms }>> = {
+  // Backups run unattended, and are in no hurry.
+  backup: { participle: "saved", terms: { waitsFor: "all", limit: 1 } },
+  volume_move: { participle: "moved", terms: { waitsFor: "all" } },
+  // The members of a cluster may only get healthy when all of them are restored.
+  restore: {
+    participle: "restored",
+    terms: { waitsFor: "replaced", ignores: ({ slot }) => plannedReplacement(slot)?.createReason?.code === "restore" },
+  },
+};
+
+const liveByService = (tasks: readonly Task[]): Map<string, Task[]> =>
+  Map.groupBy(tasks.filter(isLive), ({ serviceId }) => serviceId);
+
+/** Undefined if these tasks, of any services, may stop now. */
+export const refusalToStop = (
+  tx: ReadTx,
+  now: number,
+  tasks: readonly Task[],
+  work: VolumeWork,
+): Refusal | undefined => {
+  const refusals = [...liveByService(tasks)].flatMap(([id, own]) => {
+    const service = tx.get("service", id)!;
+    const slots = classifyAll(tx, service, tx.tasksOfService(id));
+    const budget = createBudget({ tx, ctx: { now }, service, slots: () => slots, omitted: NONE_OMITTED });
+    const stopping = new Set(own.flatMap(({ slot }) => slots.get(slot) ?? []));
+    return budget.refusal([...stopping], work.code, KINDS[work.code].terms) ?? [];
+  });
+  return refusals.find(({ isLasting }) => isLasting) ?? refusals[0];
+};
+
+const wishFor = (slot: ClassifiedSlot, task: Task, { code, volume }: VolumeWork): Wish => {
+  const { participle, terms } = KINDS[code];
+  const successor = { from: task, replacesRunning: true, fixedNodeId: task.fixedNodeId };
+  const reason = { code, text: `volume ${volume} was ${participle}` };
+  return { kind: "wish", slot, tasks: [task], reason, terms, successor: runsOnce(task.spec) ? undefined : successor };
+};
+
+/** Must run alone. Stops all tasks and gives their slots new ones with the same spec, or writes nothing. */
+export const stopForVolume = (
+  tx: Tx,
+  ctx: WriteContext,
+  tasks: readonly Task[],
+  work: VolumeWork,
+): { readonly refusal: Refusal } | { readonly refusal?: undefined; readonly stopped: readonly Stopped[] } => {
+  const refusal = refusalToStop(tx, ctx.now, tasks, work);
+  if (refusal !== undefined) return { refusal };
+  // Otherwise such a task could be kept when its node returns.
+  for (const task of tasks.filter(isRevocable)) changeTask(tx, amend(task, { revocable: false }));
+  const stopped: Stopped[] = [];
+  for (const [id, own] of liveByService(tasks)) {
+    const service = tx.get("service", id)!;
+    const members = Map.groupBy(tx.tasksOfService(id), ({ slot }) => slot);
+    for (const [number, users] of Map.groupBy(own, ({ slot }) => slot)) {
+      const slot = classify(tx, slotOf({ tx, service }, number, members.get(number)!));
+      const wishes = users.map((task) => wishFor(slot, tx.get("task", task.id)!, work));
+      const [replacement] = applySteps(tx, ctx, service, number, planSlot(tx, slot, wishes));
+      for (const old of users) stopped.push({ old, replacement });
+    }
+  }
+  return { stopped };
+};

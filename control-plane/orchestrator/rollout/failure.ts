@@ -1,0 +1,66 @@
+// What counts as a failure of an update, and what follows from one.
+
+import {
+  formerSecretsOf,
+  removedSecretOfService,
+  withPresentSecrets,
+} from "#control-plane/scheduler/present-secrets.ts";
+import { FailureAction, RestartCondition, type Service, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
+import { hasCanary } from "#proto/model/canary.ts";
+import { isRollback } from "#proto/model/service.ts";
+import { createdAt, isRunning, observed } from "#proto/model/task.ts";
+import type { Pass } from "../pass.ts";
+import { endedByItself } from "../slot.ts";
+import { openingWarnings, protectionOf, serviceOpenings } from "./openings.ts";
+import { previousOnPresentNetworks } from "./present-networks.ts";
+import { routeConflicts, withSharedCertificates } from "./route-conflicts.ts";
+import { amendStatus, setStatus, updateConfigOf, updateStateOf } from "./status.ts";
+
+/**
+ * The task was created by this update and ended by itself. A completed task failed only if its policy restarts it. The
+ * restart of a node says nothing about the new version.
+ */
+export const hasFailed = (task: Task, startedAt: number): boolean => {
+  if (!endedByItself(task) || task.status?.nodeRestarted || createdAt(task) < startedAt) return false;
+  if (observed(task) !== TaskState.TASK_COMPLETE) return true;
+  const condition = task.spec?.restart?.condition ?? RestartCondition.RESTART_ANY;
+  return condition !== RestartCondition.RESTART_NONE && condition !== RestartCondition.RESTART_ON_FAILURE;
+};
+
+/**
+ * Rolls back to the previous spec if the failure action or a canary says so, its networks exist and its routes are free.
+ * Otherwise pauses. Returns the service as written.
+ */
+export const haltOrRollBack = (pass: Pick<Pass, "tx" | "ctx">, service: Service, reason: string): Service => {
+  if (isRollback(updateStateOf(service))) {
+    // The message of an automatic rollback says what it has opened.
+    const { message } = service.updateStatus!;
+    const both = message === "" ? reason : `${reason}; it began because ${message}`;
+    return setStatus(pass, service, UpdateState.UPDATE_ROLLBACK_PAUSED, both);
+  }
+  const pause = (why: string): Service => setStatus(pass, service, UpdateState.UPDATE_PAUSED, why);
+  const previous = previousOnPresentNetworks(pass.tx, service);
+  const rollsBack = hasCanary(service) || updateConfigOf(service).failureAction === FailureAction.FAILURE_ROLLBACK;
+  if (!rollsBack || previous === undefined) return pause(reason);
+  if (service.rotated) return pause(`${reason}; no rollback: it would keep the new version of the secret`);
+  const removed = removedSecretOfService(pass.tx, previous, service.spec);
+  if (removed !== undefined) return pause(`${reason}; no rollback: secret ${removed} was removed`);
+  const spared = hasCanary(service) ? pass.tx.tasksOfService(service.id).filter(isRunning) : [];
+  const [suspect] = spared.flatMap((task) => (task.isCanary ? [] : formerSecretsOf(pass.tx, task.spec)));
+  if (suspect !== undefined) {
+    const paused = pause(`${reason}; no rollback: it would give all replicas the new version of secret ${suspect}`);
+    return amendStatus(pass.tx, paused, { suspectSecret: suspect });
+  }
+  const own = new Set([service.id]);
+  const spec = withSharedCertificates(pass.tx, { ...previous, task: withPresentSecrets(pass.tx, previous.task) }, own);
+  const [conflict] = routeConflicts(pass.tx, spec, own);
+  if (conflict !== undefined) return pause(`${reason}; no rollback: ${conflict.reason}`);
+  const back: Service = { ...service, spec, previousSpec: undefined, specVersion: service.specVersion + 1 };
+  const openings = serviceOpenings(protectionOf(pass.tx, service.spec!), protectionOf(pass.tx, spec));
+  return setStatus(
+    pass,
+    back,
+    UpdateState.UPDATE_ROLLBACK_STARTED,
+    [reason, ...openingWarnings("rollback", openings)].join("; "),
+  );
+};

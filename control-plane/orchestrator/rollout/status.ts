@@ -1,0 +1,58 @@
+// Reads and writes `service.update_status`, and the update settings that apply in each state.
+
+import type { Tx, WriteContext } from "#control-plane/state/types.ts";
+import {
+  type Service,
+  type TaskReason,
+  UpdateConfig,
+  UpdateOrder,
+  UpdateState,
+  type UpdateStatus,
+} from "#proto/gen/types.ts";
+import { isInProgress, isPaused, isRollback } from "#proto/model/service.ts";
+
+/** The update settings of services without any: one task at a time, each monitored for 5 s. */
+export const DEFAULT_UPDATE: UpdateConfig = UpdateConfig.fromPartial({ parallelism: 1, monitorMs: 5000 });
+
+export const updateStateOf = ({ updateStatus }: Service): UpdateState =>
+  updateStatus?.state ?? UpdateState.UPDATE_STATE_UNSPECIFIED;
+
+export const updateConfigOf = (service: Service): UpdateConfig =>
+  (isRollback(updateStateOf(service)) ? service.spec?.rollback : service.spec?.update) ?? DEFAULT_UPDATE;
+
+const UPDATE: TaskReason = { code: "update", text: "the service was updated" };
+const ROLLBACK: TaskReason = { code: "rollback", text: "the service was rolled back" };
+
+export const updateReasonOf = (service: Service): TaskReason =>
+  isRollback(updateStateOf(service)) ? ROLLBACK : UPDATE;
+
+/** How many slots may be replaced at the same time. */
+export const batchSize = ({ parallelism }: UpdateConfig = DEFAULT_UPDATE): number => parallelism || Infinity;
+
+export const isStartFirst = (service: Service): boolean => service.spec?.update?.order === UpdateOrder.START_FIRST;
+
+/** An update or rollback is in progress, or was paused. */
+export const isUpdating = (service: Service): boolean =>
+  isInProgress(updateStateOf(service)) || isPaused(updateStateOf(service));
+
+/** Changes some fields of the status. Returns the service as written. */
+export const amendStatus = (tx: Tx, service: Service, fields: Partial<UpdateStatus>): Service => {
+  const written: Service = { ...service, updateStatus: { ...service.updateStatus!, ...fields } };
+  tx.put("service", written);
+  return written;
+};
+
+/** Enters another state, and drops the details of the last one. Returns the service as written. */
+export const setStatus = (
+  { tx, ctx }: { readonly tx: Tx; readonly ctx: WriteContext },
+  service: Service,
+  state: UpdateState,
+  message: string,
+): Service => {
+  const begins = isInProgress(state);
+  const startedAt = begins ? ctx.now : (service.updateStatus?.startedAt ?? ctx.now);
+  const completedAt = begins ? 0 : ctx.now;
+  const written: Service = { ...service, updateStatus: { state, startedAt, completedAt, message } };
+  tx.put("service", written);
+  return written;
+};
