@@ -26,6 +26,8 @@ export type Job = {
   readonly at: number;
   /** Jobs with a lock in common run one after the other. "all": it runs alone. */
   readonly locks: readonly string[] | "all";
+  /** It only waits for its turn. It begins when its locks are free, but does not take them. */
+  readonly isIdle?: boolean;
   /** No backup begins before it. */
   readonly isUrgent?: boolean;
   /** The series whose tasks it may keep waiting. */

@@ -51,6 +51,7 @@ export const updateSeries = (tx: Tx, now: number, isRunning: (id: string) => boo
   for (const source of sourcesOf(tx, names, ({ series }) => left.has(series))) {
     const next = updated(tx, source, now);
     next.holdsTasks &&= isRunning(next.id);
+    if (next.budgetWait !== undefined && !isRunning(next.id)) next.budgetWait = undefined;
     if (!sameData(next, left.get(next.id))) tx.put("backup", next);
     left.delete(next.id);
   }
@@ -103,6 +104,7 @@ export const afterSuccess = (series: BackupSeries, attempt: Attempt, last: Backu
   dueAt: nextTime(series.schedule, attempt.now),
   durationMs: Math.max(attempt.now - attempt.beganAt, 0),
   failure: undefined,
+  budgetWait: undefined,
   needsCleanup: true,
 });
 
@@ -116,7 +118,7 @@ export const afterFailure = (
   const scheduled = nextTime(series.schedule, attempt.now) || failure.retryAt;
   const retryAt = failure.attempts > RETRY_MS.length ? scheduled : Math.min(failure.retryAt, scheduled);
   const answered = isPassing && failure.attempts < MOST_ATTEMPTS ? series.answered : attempt.requested;
-  return { ...series, answered, failure: { ...failure, retryAt } };
+  return { ...series, answered, failure: { ...failure, retryAt }, budgetWait: undefined };
 };
 
 export const troubledSeries = (tx: Pick<ReadTx, "all">, now: number): BackupSeries[] =>

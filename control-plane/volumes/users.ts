@@ -97,8 +97,9 @@ const taskObstacles = (tx: ReadTx, route: Route): Obstacle[] => {
         reason: `${nodeName(to)} does not satisfy the constraints of ${name}`,
         remedy: `Choose another node, or remove the constraint, which restarts nothing: tsctl service update --constraint-rm CONSTRAINT ${serviceName}`,
       };
+    // The move waits for the end of the update (hold.ts), and only then is the room known.
     if (task.nodeId !== "" && isInProgress(service.updateStatus?.state ?? UpdateState.UPDATE_STATE_UNSPECIFIED))
-      return { reason: `${serviceName} is being updated` };
+      return [];
     const group = nodeGroupOf(tx, service.id);
     const stays = ({ id }: { readonly id: string }): boolean =>
       tx

@@ -1,10 +1,12 @@
 // `node update --move-volumes`: moves the volumes of a node one after the other, so that only one database is down at a time.
 
 import { fieldError, TswarmError } from "#base/errors.ts";
+import type { VolumeMove } from "#proto/gen/types.ts";
 import { isAutoRemoved } from "#proto/model/container.ts";
 import { isReady } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { isLive, isStandalone } from "#proto/model/task.ts";
+import { volumesText } from "#proto/model/volume-move.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { readNode } from "#tsctl/node/self.ts";
 import { warn, writeLine } from "#tsctl/output/control-characters.ts";
@@ -39,16 +41,36 @@ const movableVolumes = async (cli: Cli, nodeId: string): Promise<{ names: string
   return { names: own.filter((name) => !stays(name)), staying: own.filter(stays) };
 };
 
+/** Like `followMove`, but also returns undefined if the move waits for a replica after `deadline` has resolved. */
+const followUntilOverdue = (
+  cli: Cli,
+  move: VolumeMove,
+  signal: AbortSignal,
+  deadline: Promise<void> | undefined,
+): Promise<VolumeMove | undefined> => {
+  const overdue = new AbortController();
+  let isWaiting = false;
+  const giveUpIfWaiting = (): void => {
+    if (isWaiting) overdue.abort();
+  };
+  return followMove(cli, move, AbortSignal.any([signal, overdue.signal]), ({ budgetWait }) => {
+    isWaiting = budgetWait !== undefined;
+    if (isWaiting) void deadline?.then(giveUpIfWaiting);
+  });
+};
+
 /**
  * Returns the volumes that belong to the node, or undefined if `signal` is aborted. Throws `conflict` after it has tried all
  * volumes, if one could not be moved.
  * @param known the result of an earlier call
+ * @param deadline after it, moves that wait for a replica are left to the next call
  */
 const moveVolumes = async (
   cli: Cli,
   ref: string,
   signal: AbortSignal,
-  known: readonly string[] = [],
+  known: readonly string[],
+  deadline?: Promise<void>,
 ): Promise<string[] | undefined> => {
   const from = (await readNode(cli, ref)).node!.id;
   const { names, staying } = await movableVolumes(cli, from);
@@ -63,9 +85,10 @@ const moveVolumes = async (
       const { move } = await (await cli.control()).moveVolume({ name, from, to: "", cancel: false });
       if (move === undefined) continue;
       for (const volume of move.volumes) tried.add(volume);
-      const ended = await followMove(cli, move, signal);
-      if (ended === undefined) return undefined;
-      checkMoved(ended);
+      const ended = await followUntilOverdue(cli, move, signal, deadline);
+      if (ended !== undefined) checkMoved(ended);
+      else if (signal.aborted) return undefined;
+      else warn(cli, `the deadline has passed, so ${ref} is drained before the move of ${volumesText(move)} has ended`);
     } catch (error) {
       const { message } = TswarmError.from(error);
       // Volumes that belong together have the same error.
@@ -89,12 +112,14 @@ const moveVolumes = async (
 export const withMovedVolumes = async <T>(
   cli: Cli,
   ref: string,
-  limit: TimeoutOption,
+  limit: TimeoutOption & { readonly deadline?: number },
   drain: () => Promise<T>,
 ): Promise<T | undefined> => {
   const waiting = startWaiting(cli, limit);
   try {
-    const staying = await moveVolumes(cli, ref, waiting.signal);
+    // A move would wait forever for a broken replica. The drain stops its tasks at the deadline, and it then goes on.
+    const deadline = limit.deadline === undefined ? undefined : cli.sleep(limit.deadline, waiting.signal);
+    const staying = await moveVolumes(cli, ref, waiting.signal, [], deadline);
     const result = staying && (await drain());
     // The node has accepted new tasks until now.
     if (staying && (await moveVolumes(cli, ref, waiting.signal, staying))) return result;

@@ -23,7 +23,12 @@ const phaseText = ({ phase, slots, isRelayed }: VolumeMove, from: string, to: st
 };
 
 /** Returns the move when it is over, or undefined if `signal` is aborted before. */
-export const followMove = async (cli: Cli, begun: VolumeMove, signal: AbortSignal): Promise<VolumeMove | undefined> => {
+export const followMove = async (
+  cli: Cli,
+  begun: VolumeMove,
+  signal: AbortSignal,
+  onChange?: (move: VolumeMove) => void,
+): Promise<VolumeMove | undefined> => {
   const { nodes } = await (await cli.control()).listNodes({ filters: [] });
   const nameOf = (id: string): string => nodeNameOr(nodes.find(({ node }) => node?.id === id)?.node, id);
   let move: VolumeMove | undefined = begun;
@@ -45,6 +50,7 @@ export const followMove = async (cli: Cli, begun: VolumeMove, signal: AbortSigna
     for (const { $case, value } of changes) if ($case === "move") move = value;
     if (move === undefined)
       throw new TswarmError("unknown_outcome", "the managers no longer know the move. See: tsctl volume ls");
+    onChange?.(move);
     if (move.phase !== MovePhase.MOVE_FAILED) show(move);
     if (isOver(move)) return move;
     printWait(volumesText(move), move.budgetWait);

@@ -1,8 +1,10 @@
 // `tsctl volume restore --snapshot` and `--cancel`.
 
 import { TswarmError } from "#base/errors.ts";
-import { RestorePhase } from "#proto/gen/types.ts";
+import { RestartCondition, RestorePhase, type Service } from "#proto/gen/types.ts";
 import { isUnfinished, seriesText } from "#proto/model/backup.ts";
+import { objectName } from "#proto/model/object-names.ts";
+import { isJob } from "#proto/model/service.ts";
 import { followRestores } from "#tsctl/backup/follow-restores.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { resolveSelf } from "#tsctl/node/self.ts";
@@ -18,7 +20,10 @@ export type SnapshotOptions = TimeoutOption & {
   detach?: true;
 };
 
-/** Resolves when the services with the volume run again. */
+const staysStopped = ({ spec }: Service): boolean =>
+  !isJob(spec) && spec?.task?.restart?.condition === RestartCondition.RESTART_NONE;
+
+/** Resolves when the services with the volume run again, if their restart condition allows that. */
 export const restoreSnapshot = async (cli: Cli, name: string, options: SnapshotOptions): Promise<void> => {
   const { snapshot = "", cancel = false, force = false, detach, timeout } = options;
   const control = await cli.control();
@@ -39,6 +44,12 @@ export const restoreSnapshot = async (cli: Cli, name: string, options: SnapshotO
   }
   const { services } = await control.listServices({ filters: [] });
   const users = services.flatMap(({ service }) => (service && ended.serviceIds.includes(service.id) ? service : []));
-  if (users.length > 0) await followServices(cli, users, { timeout, quiet: true });
+  for (const service of users.filter(staysStopped).map(objectName))
+    writeLine(
+      cli.err,
+      `${service} has the restart condition none. To run it again: tsctl service update --force ${service}`,
+    );
+  const restarted = users.filter((service) => !staysStopped(service));
+  if (restarted.length > 0) await followServices(cli, restarted, { timeout, quiet: true });
   writeLine(cli.out, name);
 };

@@ -6,13 +6,14 @@ import { sameData } from "#base/same-data.ts";
 import { sleepWith } from "#base/sleep.ts";
 import type { ReadTx, StateEvent } from "#control-plane/state/types.ts";
 import type { Job, RunnerOptions } from "#control-plane/volumes/job.ts";
-import { restoreJobs } from "#control-plane/volumes/restore/jobs.ts";
+import { forgetWaits, restoreJobs } from "#control-plane/volumes/restore/jobs.ts";
 import { updateRestores } from "#control-plane/volumes/restore/phases.ts";
 import { removeLostNodes } from "#control-plane/volumes/restore/recovery.ts";
 import { updateSeries } from "#control-plane/volumes/series.ts";
 import type { Node } from "#proto/gen/types.ts";
 import { createCleanup } from "./cleanup-job.ts";
 import { saveJobs } from "./save-jobs.ts";
+import type { Waited } from "./turn.ts";
 
 /** Changes within this time share one pass. */
 const GATHER_MS = 100;
@@ -45,6 +46,7 @@ const runUntil = (options: RunnerOptions, stopped: AbortSignal): void => {
   const { state } = replicated;
   const running = new Map<Job, AbortController>();
   const cleanupJobs = createCleanup();
+  const waited: Waited = new Map();
   let timer = { at: Number.POSITIVE_INFINITY, cancel: (): void => {} };
   let isPassing = false;
 
@@ -83,14 +85,14 @@ const runUntil = (options: RunnerOptions, stopped: AbortSignal): void => {
     const now = clock.now();
     const jobs = [
       ...restoreJobs(state),
-      ...saveJobs(state, now).sort((a, b) => a.at - b.at),
+      ...saveJobs(state, now, waited).sort((a, b) => a.at - b.at),
       ...cleanupJobs(state, now),
     ];
     const keys = new Set(jobs.map(({ key }) => key));
     for (const [{ key }, controller] of running) if (!keys.has(key)) controller.abort();
     const yields = jobs.some(({ isUrgent }) => isUrgent);
     for (const job of jobs) {
-      const isBlocked = running.keys().some((other) => other.key === job.key || collide(job, other));
+      const isBlocked = running.keys().some((other) => other.key === job.key || (!other.isIdle && collide(job, other)));
       if (job.at > now) passAfter(job.at - now);
       else if (!isBlocked && !(job.series && yields)) void run(job);
     }
@@ -106,6 +108,7 @@ const runUntil = (options: RunnerOptions, stopped: AbortSignal): void => {
         (tx, ctx) => {
           passAfter(removeLostNodes(tx, ctx) - ctx.now);
           updateRestores(tx, ctx.now);
+          forgetWaits(tx, new Set(running.keys().map(({ key }) => key)));
           updateSeries(tx, ctx.now, (id) => running.keys().some(({ series }) => series === id));
         },
         { alone: true },

@@ -5,6 +5,7 @@ import { openRepository, saveSnapshot } from "#base/linux/restic.ts";
 import { sleepWith } from "#base/sleep.ts";
 import { interrupted, isPassing, openUntil } from "#control-plane/nodes/dispatcher/ask-node.ts";
 import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
+import type { Stopped } from "#control-plane/orchestrator/reasons/volume.ts";
 import { acceptSnapshot } from "#control-plane/state/reports/node-report.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { encodeState } from "#control-plane/store/backup-file/encode-state.ts";
@@ -26,7 +27,8 @@ import { isUnfinished, STATE_FILE, STATE_SERIES, snapshotFlags } from "#proto/mo
 import { isLost, isReady } from "#proto/model/node.ts";
 import { nodeName, nodeNameOr, objectName } from "#proto/model/object-names.ts";
 import { hasEnded, isLive, isRunning } from "#proto/model/task.ts";
-import { type Stopped, stopWriters } from "./stop-writers.ts";
+import { stopWriters } from "./stop-writers.ts";
+import { awaitBackupTurn, backupDelay, type Waited } from "./turn.ts";
 
 /** For tasks to stop, and to run again. */
 const TASKS_MS = 600_000;
@@ -60,14 +62,14 @@ const requestFor = (tx: ReadTx, series: BackupSeries): AgentBackupRequest => {
   return { repository, snapshot, consistent, before, taskId: taskForCommand(tx, copy, found) };
 };
 
-const saveVolume = async (context: JobContext, series: BackupSeries): Promise<BackupSnapshot> => {
+/** Returns undefined if another change has taken the turn during the first copy. The node is then free for other backups. */
+const saveVolume = async (context: JobContext, series: BackupSeries): Promise<BackupSnapshot | undefined> => {
   const { replicated, broker, signal, logger } = context;
   const { state } = replicated;
   const request = requestFor(state, series);
   const stream = await openUntil(broker, series.nodeId, { $case: "backup", value: request }, signal);
-  let stopped: Stopped[] = [];
-  const stop = async (): Promise<void> => {
-    stopped = await write(context, (tx, ctx) => stopWriters(tx, ctx, tx.get("backup", series.id)!));
+  let stopped: readonly Stopped[] = [];
+  const proceedWhenStopped = async (): Promise<void> => {
     const haveEnded = (): boolean =>
       !isReady(state.get("node", series.nodeId)) ||
       stopped.every(({ old }) => hasEnded(state.get("task", old.id) ?? old) || !state.get("task", old.id));
@@ -76,13 +78,17 @@ const saveVolume = async (context: JobContext, series: BackupSeries): Promise<Ba
   };
   const areBack = (): boolean =>
     stopped.every(({ replacement }) => {
-      const task = state.get("task", replacement.id);
+      const task = replacement && state.get("task", replacement.id);
       return task === undefined || !isLive(task) || isRunning(task);
     });
   for await (const { frame: outer } of stream.frames) {
     const frame = outer?.$case === "backup" ? outer.value.frame : undefined;
-    if (frame?.$case === "ready") await stop();
-    else if (frame?.$case === "released" && state.get("backup", series.id)?.holdsTasks)
+    if (frame?.$case === "ready") {
+      const held = await write(context, (tx, ctx) => stopWriters(tx, ctx, tx.get("backup", series.id)!));
+      if (held === undefined) return undefined;
+      stopped = held;
+      await proceedWhenStopped();
+    } else if (frame?.$case === "released" && state.get("backup", series.id)?.holdsTasks)
       await write(context, (tx) => changeSeries(tx, series.id, (now) => ({ ...now, holdsTasks: false })));
     else if (frame?.$case === "saved") {
       // The next replica is only stopped when this one is back. Tasks that don't start have their own finding.
@@ -113,7 +119,8 @@ const saveState = async ({ replicated: { state }, log, clock, signal }: JobConte
   return { ...snapshot, id: await saveSnapshot(repository, args, { signal, input: pieces }) };
 };
 
-export const saveJobs = (tx: ReadTx, now: number): Job[] => {
+export const saveJobs = (tx: ReadTx, now: number, waited: Waited): Job[] => {
+  for (const id of waited.keys()) if (tx.get("backup", id) === undefined) waited.delete(id);
   const policies = policiesIn(tx);
   const restored = new Set([...tx.all("restore")].filter(isUnfinished).map(({ series }) => series));
   return [...tx.all("backup")].flatMap((series): Job | [] => {
@@ -121,23 +128,32 @@ export const saveJobs = (tx: ReadTx, now: number): Job[] => {
     const at = nextAttempt(series);
     if (at === undefined || restored.has(id)) return [];
     const attempt = (ended: number) => ({ requested, beganAt: now, now: ended });
-    return {
+    const found = policyOf(tx, policies, series);
+    // The replicas of a service are not paused or stopped together.
+    const serviceLock = `service ${found?.service.id ?? series.volume}`;
+    const save: Job = {
       key: `save ${id} ${nodeId} ${repository}`,
       at,
       series: id,
-      // The replicas of a service are not paused or stopped together.
-      locks: [`save on ${nodeId}`, `service ${policyOf(tx, policies, series)?.service.id ?? series.volume}`],
+      locks: [`save on ${nodeId}`, serviceLock],
       async run(context) {
         const snapshot = await (id === STATE_SERIES ? saveState(context) : saveVolume(context, series));
+        if (snapshot === undefined) return;
+        waited.delete(id);
         await write(context, (tx, ctx) =>
           changeSeries(tx, id, (known) => afterSuccess(known, attempt(ctx.now), snapshot)),
         );
       },
-      fail: (tx, ended, error) =>
+      fail(tx, ended, error) {
+        waited.delete(id);
         changeSeries(tx, id, (known) => ({
           ...afterFailure(known, attempt(ended), error.message, isPassing(error)),
           holdsTasks: false,
-        })),
+        }));
+      },
     };
+    if (at > now || backupDelay(tx, now, series, found) === undefined) return save;
+    // It has the same key, so a backup that has begun goes on.
+    return { ...save, locks: [serviceLock], isIdle: true, run: (context) => awaitBackupTurn(context, series, waited) };
   });
 };

@@ -101,7 +101,7 @@ const cancelMove = (tx: Tx, name: string, moves: readonly VolumeMove[]): VolumeM
   const cancelled =
     move.phase === MovePhase.MOVE_CANCELLING
       ? move
-      : { ...move, phase: MovePhase.MOVE_CANCELLING, message: "it was cancelled" };
+      : { ...move, phase: MovePhase.MOVE_CANCELLING, message: "it was cancelled", budgetWait: undefined };
   tx.put("move", cancelled);
   return cancelled;
 };

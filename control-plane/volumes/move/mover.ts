@@ -13,12 +13,13 @@ import type { Prefetch } from "#control-plane/nodes/dispatcher/prefetch.ts";
 import { hasImages } from "#control-plane/scheduler/filters.ts";
 import type { StateEvent, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";
+import { awaitTurn } from "#control-plane/volumes/await-turn.ts";
 import { followersOf, usersOf } from "#control-plane/volumes/users.ts";
 import { MovePhase, type VolumeMove } from "#proto/gen/types.ts";
 import { isReady } from "#proto/model/node.ts";
 import { usedImages } from "#proto/model/used-images.ts";
 import { isOver } from "#proto/model/volume-move.ts";
-import { afterFailure, afterLoss, stableAt, stopTasks, switchCopies } from "./phases.ts";
+import { afterFailure, afterLoss, delayed, moveDelay, stableAt, stopTasks, switchCopies } from "./phases.ts";
 import { copyOnce, moveStep } from "./relay.ts";
 
 /** The tasks are stopped after a pass that was this short, because the last one will not take longer. */
@@ -98,6 +99,16 @@ const copyAll = async (worker: Worker, isLast: boolean, onBytes?: () => void): P
   return "";
 };
 
+/** Nothing is copied meanwhile. Further passes follow, so that the last one stays short. */
+const awaitMoveTurn = (worker: Worker): Promise<void> => {
+  const { replicated, clock, move } = worker;
+  return awaitTurn(worker, {
+    nodeIds: [move.fromNodeId, move.toNodeId],
+    delay: () => moveDelay(replicated.state, clock.now(), move),
+    record: (delay) => change(worker, (now) => delayed(now, delay)),
+  });
+};
+
 const copyWhileRunning = async (worker: Worker): Promise<void> => {
   const { replicated, dispatcher, clock, move, signal } = worker;
   const to = replicated.state.get("node", move.toNodeId)!;
@@ -112,6 +123,7 @@ const copyWhileRunning = async (worker: Worker): Promise<void> => {
   // Files that are replaced while they are read can fail a pass. If all passes fail, so would the last one.
   if (!problems.includes("")) throw new TswarmError("internal", problems.at(-1)!);
   await change(worker, (now, tx, ctx) => stopTasks(tx, ctx, now), true);
+  if (!signal.aborted && moveDelay(replicated.state, clock.now(), move)) await awaitMoveTurn(worker);
 };
 
 const copyTheRest = async (outer: Worker): Promise<void> => {
@@ -183,6 +195,8 @@ const workOnce = async (worker: Worker): Promise<void> => {
   const { replicated, move } = worker;
   if (isOver(move)) return forget(worker);
   if (afterLoss(replicated.state, move)) return change(worker, (now, tx) => afterLoss(tx, now) ?? now);
+  // A new leader continues the wait.
+  if (replicated.state.get("move", move.id)?.budgetWait) return awaitMoveTurn(worker);
   if (move.phase === MovePhase.MOVE_COPYING) return copyWhileRunning(worker);
   if (move.phase === MovePhase.MOVE_STOPPING) return copyTheRest(worker);
   if (move.phase === MovePhase.MOVE_STARTING) return awaitStable(worker);

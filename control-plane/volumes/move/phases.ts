@@ -1,12 +1,11 @@
 // The changes of a move's phase. Each reads the state anew, so it can be repeated by any leader.
 
-import { stopForVolume } from "#control-plane/orchestrator/reasons/volume.ts";
 import { updateConfigOf } from "#control-plane/orchestrator/rollout/status.ts";
 import { hasAllVolumes } from "#control-plane/scheduler/moving-volumes.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
+import { type Delay, delayOf, type Hold, holdTasks, withWait } from "#control-plane/volumes/hold.ts";
 import { followersOf, obstacleOf, usersOf } from "#control-plane/volumes/users.ts";
 import { MovePhase, TaskState, type VolumeMove } from "#proto/gen/types.ts";
-import { budgetWaitText } from "#proto/model/budget-wait.ts";
 import { isReady } from "#proto/model/node.ts";
 import { isJob } from "#proto/model/service.ts";
 import { changedAt, isAssigned, isWorking } from "#proto/model/task.ts";
@@ -30,13 +29,19 @@ export const afterFailure = (move: VolumeMove, reason: string, isPassing: boolea
     isRelayed: interruptions >= MOST_DIRECT_ATTEMPTS,
     phase: goesOn ? MovePhase.MOVE_COPYING : MovePhase.MOVE_CANCELLING,
     message: reason,
+    budgetWait: undefined,
   };
 };
 
 /** What follows if one of the nodes was removed, or a copy that the move relies on. Undefined if nothing was. */
 export const afterLoss = (tx: ReadTx, move: VolumeMove): VolumeMove | undefined => {
   const { phase, fromNodeId, toNodeId } = move;
-  const fail = (message: string): VolumeMove => ({ ...move, phase: MovePhase.MOVE_FAILED, message });
+  const fail = (message: string): VolumeMove => ({
+    ...move,
+    phase: MovePhase.MOVE_FAILED,
+    message,
+    budgetWait: undefined,
+  });
   if (tx.get("node", toNodeId) === undefined)
     return fail(phase === MovePhase.MOVE_CANCELLING ? move.message : "the destination was removed");
   if (hasSwitched(move) && !hasAllVolumes(tx, toNodeId, move)) return fail("the new copy was removed");
@@ -51,19 +56,35 @@ export const afterLoss = (tx: ReadTx, move: VolumeMove): VolumeMove | undefined 
   return undefined;
 };
 
+const moveHold = (tx: ReadTx, move: VolumeMove): Hold => ({
+  code: "volume_move",
+  volume: move.volumes[0]!,
+  tasks: followersOf(tx, move).filter(isAssigned),
+});
+
+/** Undefined if it is the move's turn, or if it will fail anyway. */
+export const moveDelay = (tx: ReadTx, now: number, move: VolumeMove): Delay | undefined => {
+  const isDoomed = afterLoss(tx, move) !== undefined || obstacleOf(tx, move)?.remedy !== undefined;
+  return isDoomed ? undefined : delayOf(tx, now, moveHold(tx, move));
+};
+
+/** A delay is no interruption: the move stays in its phase, and only says what it waits for. */
+export const delayed = (move: VolumeMove, delay: Delay | undefined): VolumeMove => ({
+  ...withWait(move, delay),
+  message: delay?.text ?? "",
+});
+
 /** Must run alone, so that no other task is assigned to the source meanwhile. The replacements wait for the next phase. */
 export const stopTasks = (tx: Tx, ctx: WriteContext, move: VolumeMove): VolumeMove => {
+  const delay = moveDelay(tx, ctx.now, move);
+  if (delay !== undefined) return delayed(move, delay);
   const obstacle = obstacleOf(tx, move);
   if (obstacle !== undefined) return afterFailure(move, obstacle.reason, obstacle.remedy === undefined);
   const followers = followersOf(tx, move);
-  const { refusal } = stopForVolume(tx, ctx, followers.filter(isAssigned), {
-    code: "volume_move",
-    volume: move.volumes[0]!,
-  });
-  if (refusal !== undefined) return { ...move, message: `it ${budgetWaitText(refusal.wait)}` };
+  if (holdTasks(tx, ctx, moveHold(tx, move)) === undefined) return move;
   const lasting = followers.filter(({ serviceId }) => !isJob(tx.get("service", serviceId)?.spec));
   const slots = lasting.map(({ serviceId, slot }) => ({ serviceId, slot }));
-  return { ...move, phase: MovePhase.MOVE_STOPPING, message: "", slots, stops: move.stops + 1 };
+  return { ...move, phase: MovePhase.MOVE_STOPPING, message: "", budgetWait: undefined, slots, stops: move.stops + 1 };
 };
 
 /** The one write after which the new copy counts. Must run alone. */

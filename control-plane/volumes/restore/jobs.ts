@@ -2,21 +2,45 @@
 
 import { ask, interrupted, isPassing, openUntil } from "#control-plane/nodes/dispatcher/ask-node.ts";
 import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
-import type { ReadTx, Tx } from "#control-plane/state/types.ts";
+import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
+import { awaitTurn, LONGEST_DELAY_MS } from "#control-plane/volumes/await-turn.ts";
+import { delayOf, withWait } from "#control-plane/volumes/hold.ts";
 import { type Job, type JobContext, until, write } from "#control-plane/volumes/job.ts";
 import { AgentRestoreRequest } from "#proto/gen/dispatcher.ts";
 import { RestorePhase, type VolumeRestore } from "#proto/gen/types.ts";
 import { isRestoreOver, isUnfinished } from "#proto/model/backup.ts";
 import { isLost, isReady } from "#proto/model/node.ts";
-import { afterFailure, stopUsers, switchToRestored, usersOfReplaced, withoutReplaced } from "./phases.ts";
+import { afterFailure, restoreHold, stopUsers, switchToRestored, usersOfReplaced, withoutReplaced } from "./phases.ts";
 
 const STOP_MS = 600_000;
 
 /** Throws if the restore has ended meanwhile. */
-const change = (tx: Tx, { id, nodeId }: VolumeRestore, next: (restore: VolumeRestore) => VolumeRestore): void => {
+const currentOf = (tx: ReadTx, { id, nodeId }: VolumeRestore): VolumeRestore => {
   const restore = tx.get("restore", id);
   if (restore?.nodeId !== nodeId || isRestoreOver(restore)) throw interrupted();
-  tx.put("restore", next(restore));
+  return restore;
+};
+
+const change = (tx: Tx, restore: VolumeRestore, next: (restore: VolumeRestore) => VolumeRestore): void =>
+  tx.put("restore", next(currentOf(tx, restore)));
+
+/** The node keeps the downloaded files meanwhile. */
+const stopInTurn = async (context: JobContext, restore: VolumeRestore): Promise<void> => {
+  const { replicated, clock } = context;
+  const endsAt = clock.monotonic() + LONGEST_DELAY_MS;
+  const tryToStop = (tx: Tx, ctx: WriteContext): boolean => {
+    const before = currentOf(tx, restore);
+    const after = stopUsers(tx, ctx, before);
+    if (after === before) return false;
+    tx.put("restore", after);
+    return true;
+  };
+  while (!(await write(context, tryToStop)))
+    await awaitTurn(context, {
+      limitMs: endsAt - clock.monotonic(),
+      delay: () => delayOf(replicated.state, clock.now(), restoreHold(replicated.state, restore)),
+      record: (delay) => write(context, (tx) => change(tx, restore, (now) => withWait(now, delay))),
+    });
 };
 
 const fetchAndSwitch = async (context: JobContext, restore: VolumeRestore): Promise<void> => {
@@ -30,7 +54,7 @@ const fetchAndSwitch = async (context: JobContext, restore: VolumeRestore): Prom
     usersOfReplaced(state, restore).every((task) => isLost(state.get("node", task.nodeId)));
   for await (const { frame } of stream.frames) {
     if (frame?.$case === "done") return write(context, (tx) => change(tx, restore, (now) => switchToRestored(tx, now)));
-    await write(context, (tx, ctx) => change(tx, restore, (now) => stopUsers(tx, ctx, now)));
+    await stopInTurn(context, restore);
     await until(context, haveStopped, STOP_MS, "its tasks have not stopped");
     await stream.send({ frame: { $case: "proceed", value: true } });
   }
@@ -46,6 +70,15 @@ const setAside = async (context: JobContext, restore: VolumeRestore, nodeId: str
   );
 };
 
+const keyOf = ({ id, nodeId }: VolumeRestore): string => `restore ${id} ${nodeId}`;
+
+/** Only a restore whose job runs can wait for its turn. A new leader begins with the download. */
+export const forgetWaits = (tx: Tx, runningKeys: ReadonlySet<string>): void => {
+  for (const restore of [...tx.all("restore")])
+    if (restore.budgetWait !== undefined && !runningKeys.has(keyOf(restore)))
+      tx.put("restore", { ...restore, budgetWait: undefined });
+};
+
 export const restoreJobs = (state: ReadTx): Job[] =>
   [...state.all("restore")].flatMap((restore): Job[] => {
     const { id, phase, nodeId, failure } = restore;
@@ -57,7 +90,7 @@ export const restoreJobs = (state: ReadTx): Job[] =>
     };
     if (isUnfinished(restore)) {
       const run = (context: JobContext): Promise<void> => fetchAndSwitch(context, restore);
-      return [{ ...common, key: `restore ${id} ${nodeId}`, locks: [`restore on ${nodeId}`], run }];
+      return [{ ...common, key: keyOf(restore), locks: [`restore on ${nodeId}`], run }];
     }
     return restore.replacedNodeIds
       .filter((each) => isReady(state.get("node", each)))

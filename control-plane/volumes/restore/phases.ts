@@ -2,13 +2,12 @@
 
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
-import { stopForVolume } from "#control-plane/orchestrator/reasons/volume.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { allCopies, type Copy, hasLost, servicesWith, taskFor, tasksWith } from "#control-plane/volumes/copies.ts";
+import { type Hold, holdTasks } from "#control-plane/volumes/hold.ts";
 import { nextFailure } from "#control-plane/volumes/series.ts";
 import { RestorePhase, type Service, type Task, type VolumeRestore } from "#proto/gen/types.ts";
 import { isRestoreOver, isUnfinished } from "#proto/model/backup.ts";
-import { budgetWaitText } from "#proto/model/budget-wait.ts";
 import { keepersOf } from "#proto/model/container-volumes.ts";
 import { withoutLoss } from "#proto/model/lost-data.ts";
 import { isLost, isReady, isSilent, isTakenForDead } from "#proto/model/node.ts";
@@ -28,6 +27,7 @@ export const failed = (restore: VolumeRestore, message: string): VolumeRestore =
   ...restore,
   phase: RestorePhase.RESTORE_FAILED,
   message,
+  budgetWait: undefined,
 });
 
 /** The tasks and containers that may write to the copies which are replaced. */
@@ -58,16 +58,20 @@ export const refuseUsers = (tx: ReadTx, restore: VolumeRestore): void => {
   }
 };
 
-/** Must run alone. The replacements of the tasks wait for the switch. */
+export const restoreHold = (tx: ReadTx, restore: VolumeRestore): Hold => ({
+  code: "restore",
+  volume: restore.volume,
+  tasks: usersOfReplaced(tx, restore).filter((task) => !isStandalone(task)),
+});
+
+/** Must run alone. The replacements of the tasks wait for the switch. Returns `restore` itself if it is not its turn. */
 export const stopUsers = (tx: Tx, ctx: WriteContext, restore: VolumeRestore): VolumeRestore => {
   refuseUsers(tx, restore);
   // Its node may have changed during the download.
   if (restore.phase === RestorePhase.RESTORE_FETCHING && !restore.holdsTasks)
     requireNode(tx, restore, tx.get("node", restore.nodeId));
-  const users = usersOfReplaced(tx, restore).filter((each) => !isStandalone(each));
-  const { refusal } = stopForVolume(tx, ctx, users, { code: "restore", volume: restore.volume });
-  if (refusal !== undefined) throw new TswarmError("unavailable", `it ${budgetWaitText(refusal.wait)}`);
-  return { ...restore, phase: RestorePhase.RESTORE_SWITCHING };
+  if (holdTasks(tx, ctx, restoreHold(tx, restore)) === undefined) return restore;
+  return { ...restore, phase: RestorePhase.RESTORE_SWITCHING, budgetWait: undefined };
 };
 
 const isOnItsNode = (tx: ReadTx, { volume, nodeId }: VolumeRestore): boolean =>
@@ -105,6 +109,7 @@ export const afterFailure = (
   return {
     ...restore,
     message: reason,
+    budgetWait: undefined,
     failure: { ...failure, retryAt: Math.min(failure.retryAt, now + LONGEST_RETRY_MS) },
   };
 };
@@ -138,6 +143,7 @@ export const waitingAgain = (restore: VolumeRestore): VolumeRestore => ({
   phase: RestorePhase.RESTORE_WAITING,
   nodeId: "",
   failure: undefined,
+  budgetWait: undefined,
 });
 
 const advanced = (tx: ReadTx, restore: VolumeRestore): VolumeRestore => {

@@ -56,14 +56,14 @@ const CONTROL_PLANE = [
   area(
     `control-plane/volumes/* control-plane/volumes/move/** control-plane/scheduler/{moving-volumes,anti-affinity,rivals}.ts node-agent/volumes/{moves,rsync,direct-link}.ts
      node-agent/streams/volume-move.ts tsctl/volume/{move,follow-move}.ts tsctl/node/move-volumes.ts`,
-    "e2e/{volume-moves,databases}.long operators",
+    "e2e/{volume-moves,databases,held-tasks}.long operators",
   ),
   area(
     `base/linux/restic.ts base/restic-repository.ts control-plane/volumes/* control-plane/volumes/{backup,restore}/**
      control-plane/scheduler/saved-volumes.ts control-plane/manager/recovery/repository.ts
      node-agent/volumes/backup/** node-agent/streams/backups.ts node-agent/runtime/hold.ts node-agent/reconcile/hold-writers.ts
      tsctl/backup/** tsctl/volume/restore-snapshot.ts tsctl/cluster/restore-volumes.ts`,
-    "e2e/{backups,disaster}.long",
+    "e2e/{backups,disaster,held-tasks}.long",
   ),
   area(
     `control-plane/api/access/** control-plane/manager/own-agent.ts control-plane/operations/user*.ts specs/grants.ts tsctl/user/**

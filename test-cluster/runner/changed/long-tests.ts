@@ -67,6 +67,7 @@ const MINUTES: Readonly<Record<string, number>> = {
   "e2e/dns-in-containers.long": 2,
   "e2e/etcd-failures.long": 2,
   "e2e/example-stacks.long": 3,
+  "e2e/held-tasks.long": 1,
   "e2e/backups.long": 8,
   "e2e/databases.long": 5,
   "e2e/disaster.long": 7,
