@@ -1,5 +1,6 @@
 // Runs the health checks of all containers on this node.
 
+import { crc32 } from "node:zlib";
 import { TswarmError } from "#base/errors.ts";
 import { createFairLimiter } from "#base/flow-control/fair-limiter.ts";
 import { createRarerReports, type RarerReports } from "#base/flow-control/rarer-reports.ts";
@@ -138,7 +139,7 @@ export const createHealthChecks = (options: StatusContext) => {
       entry.healthLog &&= { ...entry.healthLog, failures: 0 };
       if (!isAdopted) statuses.setResults(entry, { health: checked.progress.health });
       // A restarted agent adopts all containers at once, and spreads their checks over the interval.
-      schedule(checked, isAdopted ? Math.random() : 1);
+      schedule(checked, isAdopted ? crc32(task.id) / 2 ** 32 : 1);
     },
     stop,
     close(): void {
