@@ -1,17 +1,12 @@
 // Collects the reasons for which the cluster may end a working container. They come from what users have committed and
-// from the simulated links, and never from the decisions of the code under test.
-import { isDeepStrictEqual } from "node:util";
-import type { State, StateEvent } from "#control-plane/state/types.ts";
-import {
-  MovePhase,
-  type Node,
-  NodeAvailability,
-  NodeState,
-  type Service,
-  type Task,
-  type TaskSpec,
-  TaskState,
-} from "#proto/gen/types.ts";
+// from the simulated links, and never from the decisions of the code under test. How many replicas may stop together is
+// for budget/rule.ts to judge.
+
+import type { State } from "#control-plane/state/types.ts";
+import { type Node, NodeAvailability, NodeState, type Service, type Task, TaskState } from "#proto/gen/types.ts";
+import { isWanted } from "#proto/model/task.ts";
+import { type Causes, isSameVersion } from "#test-cluster/control-sim/budget/causes.ts";
+import type { Decision } from "#test-cluster/control-sim/budget/decisions.ts";
 import type { SimHost } from "#test-cluster/control-sim/host.ts";
 import type { World } from "#test-cluster/control-sim/world.ts";
 
@@ -23,21 +18,12 @@ const BRIEF_RETURN_MS = 20_000;
 
 const isAbsent = (node: Node | undefined): boolean => node?.status?.state !== NodeState.NODE_READY;
 
-/** The settings by which the versions of simulated users and operators differ. */
-const versionOf = (spec: TaskSpec | undefined): unknown => [
-  spec?.container?.env,
-  spec?.container?.secrets,
-  spec?.placement?.constraints,
-  spec?.placement?.avoid,
-  spec?.reservations?.nanoCpus,
-  spec?.forceUpdate,
-];
-
 export class Excuses {
   /** The names of the standalone containers that users have tried to stop, restart, remove or disconnect. */
   readonly touchedContainers = new Set<string>();
   readonly #world: World;
   readonly #state: State;
+  readonly #causes: Causes;
   readonly #hosts: readonly SimHost[];
   /** Tasks that a user's change, or a move after the return of a node, may end. */
   readonly #asked = new Set<string>();
@@ -48,7 +34,8 @@ export class Excuses {
   readonly #wereAbsent = new Set<string>();
   readonly #unreachableAt = new Map<SimHost, number>();
 
-  constructor(world: World, state: State, hosts: readonly SimHost[]) {
+  constructor(world: World, state: State, hosts: readonly SimHost[], causes: Causes) {
+    this.#causes = causes;
     this.#world = world;
     this.#state = state;
     this.#hosts = hosts;
@@ -82,12 +69,11 @@ export class Excuses {
     }
   }
 
-  committed(events: readonly StateEvent[]): void {
-    for (const event of events) {
+  committed(decision: Decision): void {
+    for (const event of decision.events) {
       if (event.table === "service") this.#service(event.object, event.previous);
       if (event.table === "task" && event.action !== "remove") this.#task(event.object, event.previous);
-      if (event.table === "move")
-        for (const task of this.#state.tasksOfNode(event.object.fromNodeId)) this.#checkWishes(task);
+      if (event.table === "task") this.#checkStop(event.object, event.previous, decision);
       if (event.table !== "node") continue;
       if (isAbsent(event.object) && !isAbsent(event.previous)) this.#left(event.object, event.previous!.status!.since);
       this.lookAtLinks();
@@ -131,24 +117,20 @@ export class Excuses {
     for (const { id } of tasks) this.#asked.add(id);
   }
 
-  /** A task may move to a node that was absent when it was placed, while another replica serves. */
-  #mayMove({ id, serviceId, moveTo }: Task): boolean {
-    const serves = (other: Task): boolean => other.id !== id && other.status?.state === TaskState.TASK_RUNNING;
-    return this.#placements.get(id)!.absent.includes(moveTo) && this.#state.tasksOfService(serviceId).some(serves);
+  /** A task may move to a node that was absent when it was placed. */
+  #mayMove({ id, moveTo }: Task): boolean {
+    return this.#placements.get(id)!.absent.includes(moveTo);
+  }
+
+  #checkStop(task: Task, previous: Task | undefined, decision: Decision): void {
+    if (task.serviceId === "" || previous === undefined || !isWanted(previous) || isWanted(task)) return;
+    if (!this.#causes.of(task, decision).includes("unasked change")) this.#asked.add(task.id);
   }
 
   #checkWishes(task: Task): void {
-    const mounts = (task.expanded ?? task.spec?.container)?.mounts ?? [];
-    for (const { phase, fromNodeId, volumes } of this.#state.all("move"))
-      if (
-        phase === MovePhase.MOVE_COPYING &&
-        fromNodeId === task.nodeId &&
-        mounts.some(({ source }) => volumes.includes(source))
-      )
-        this.#asked.add(task.id);
     if (task.serviceId === "") return;
     const service = this.#state.get("service", task.serviceId);
-    const isOutdated = !isDeepStrictEqual(versionOf(service?.spec?.task), versionOf(task.spec));
+    const isOutdated = !isSameVersion(service?.spec?.task, task.spec);
     const isDrained = this.#state.get("node", task.nodeId)?.spec?.availability === NodeAvailability.DRAIN;
     if (service?.pendingDelete || isOutdated || isDrained || task.isCanary) this.#asked.add(task.id);
   }

@@ -67,6 +67,8 @@ export type FaultMix = {
   /** The share of containers that exit by themselves, and after how long on average. */
   readonly failRate: number;
   readonly failAfterMs: number;
+  /** How long the replicas of users take to become healthy, in ms. With 0 they have no health check. */
+  readonly startMs: number;
   readonly createFails: number;
   readonly connectionsRate: number;
 };
@@ -124,4 +126,5 @@ export const drawFaultMix = (random: Random): FaultMix => ({
   freezeEvery: sometimes(random, 0.4, 10_000, 40_000),
   hangingDiskEvery: sometimes(random, 0.25, 10_000, 40_000),
   controlFaultPeriods: pick(random, [5, 8, 12]),
+  startMs: pick(random, [0, 0, 2_000, 6_000]),
 });

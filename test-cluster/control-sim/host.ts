@@ -20,6 +20,7 @@ import { type Session, startSession } from "#node-agent/session/session.ts";
 import { emptyView, type View } from "#node-agent/session/view.ts";
 import { openViewStore, type ViewStore } from "#node-agent/session/view-store.ts";
 import { Witness } from "#node-agent/session/witness.ts";
+import { requestMoves } from "#node-agent/shutdown/host-shutdown.ts";
 import { serveStream } from "#node-agent/streams/serve-stream.ts";
 import type { StreamContext } from "#node-agent/streams/stream-context.ts";
 import type { StreamRequest } from "#proto/gen/dispatcher.ts";
@@ -30,6 +31,7 @@ import { simulatedProbes } from "#test-cluster/control-sim/host-probes.ts";
 import { type LoadOf, reportLoad } from "#test-cluster/control-sim/load-reports.ts";
 import { CLUSTER, managerAddress } from "#test-cluster/control-sim/manager.ts";
 import { simulatedProber } from "#test-cluster/control-sim/probe-answers.ts";
+import { slowProbe } from "#test-cluster/control-sim/slow-start.ts";
 import { clockOf, EPOCH, loggerOf, newActor, type World } from "#test-cluster/control-sim/world.ts";
 import { between, chance, exponential, fork, pick } from "#test-cluster/sim-kit/draw.ts";
 import type { Actor } from "#test-cluster/sim-kit/event-heap.ts";
@@ -61,6 +63,8 @@ export type Container = {
   readonly id: string;
   readonly pid: number;
   state: ContainerState;
+  /** When its program begins to start up, in simulated time. */
+  startedAt?: number;
   exit: ExitStatus | undefined;
   /** Callbacks of the agent that waits for the container to exit. */
   waiters: (() => void)[];
@@ -126,11 +130,15 @@ export class SimHost {
   loadOf: LoadOf = () => undefined;
   workload: Workload | undefined;
   poweredOff = false;
+  /** The agent has asked the managers to move its tasks, and has not started again since. */
+  isShuttingDown = false;
   /** The agent knows that its node was removed, and is cleaning up. */
   leaving = false;
   /** The host has left the cluster and not joined again. */
   hasLeft = false;
   clockMs = 0;
+  /** The programs of new containers wait until this simulated time, as for a database. */
+  stalledUntil = 0;
   readonly #world: World;
   readonly #net: SimNet;
   readonly #watch: HostWatch;
@@ -215,6 +223,7 @@ export class SimHost {
       kept: openViewStore(join(this.#dir, "view.bin"), clock),
     };
     this.instance = instance;
+    this.isShuttingDown = false;
     world.time.after(0, actor, () => {
       this.#run(instance).catch((error) => {
         if (!actor.dead) world.violate("an agent starts", `${actor.name}: ${(error as Error).stack ?? error}`);
@@ -473,6 +482,7 @@ export class SimHost {
           const container = find(id);
           if (container.state !== "created") throw new TswarmError("conflict", `the container is ${container.state}`);
           container.state = "running";
+          container.startedAt = Math.max(time.now, this.stalledUntil);
           world.note(`${this.name}: ${id} runs`);
           this.#watch.starting(this, id);
           this.workload?.run(this.attachedTasks.get(id)!, (code) => this.#exit(container, code));
@@ -490,6 +500,7 @@ export class SimHost {
         return wait(id);
       },
       wait,
+      probe: (id, args) => slowProbe(args, () => time.now - (this.containers.get(id)?.startedAt ?? time.now)),
       remove: (id) =>
         step(() => {
           const container = this.containers.get(id);
@@ -529,6 +540,13 @@ export class SimHost {
     const { actor } = this.instance!;
     actor.pausedUntil = Math.max(actor.pausedUntil, this.#world.time.now + ms);
     this.#world.note(`${actor.name} pauses for ${ms.toFixed(0)} ms`);
+  }
+
+  /** The first step of node-agent/shutdown/host-shutdown.ts. If the request fails, the tasks end with the host. */
+  beginShutdown(): void {
+    const { actor, session } = this.instance!;
+    this.isShuttingDown = true;
+    this.#world.time.after(0, actor, () => void requestMoves(session, new AbortController().signal).catch(() => {}));
   }
 
   /** Ends the agent and all containers. Files remain. */

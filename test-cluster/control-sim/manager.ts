@@ -5,6 +5,7 @@ import { newId } from "#base/ids.ts";
 import type { Random } from "#base/random.ts";
 import { createControlService } from "#control-plane/api/control/control-service.ts";
 import { managersOnly, nodesOnly } from "#control-plane/api/control/guards.ts";
+import { createStateAccess } from "#control-plane/api/control/handlers/state-access.ts";
 import { createQuorumService } from "#control-plane/api/quorum/quorum-service.ts";
 import { createLeaderLoop } from "#control-plane/controllers/leader-loop.ts";
 import { followTraffic } from "#control-plane/controllers/traffic/follow-traffic.ts";
@@ -22,12 +23,15 @@ import type { InitialMembers } from "#control-plane/store/log/raft/member-files.
 import { openRaftLog, type RaftLog } from "#control-plane/store/log/raft/raft-log.ts";
 import { testKeys } from "#control-plane/store/log/raft/testing/keys.ts";
 import { createReplicatedState, type ReplicatedState } from "#control-plane/store/replicated-state.ts";
+import { followBackups } from "#control-plane/volumes/backup/runner.ts";
 import { followVolumeMoves } from "#control-plane/volumes/move/mover.ts";
+import { beginRestore } from "#control-plane/volumes/restore/begin.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { DispatcherDefinition } from "#proto/gen/dispatcher.ts";
 import { QuorumDefinition } from "#proto/gen/quorum.ts";
 import { ClusterSpec } from "#proto/gen/types.ts";
-import { addService, type Peer } from "#proto/rpc/server.ts";
+import { addService, type Handlers, type Peer } from "#proto/rpc/server.ts";
+import type { Decisions } from "#test-cluster/control-sim/budget/decisions.ts";
 import { type Caller, collectMethods, type Listener, type SimNet } from "#test-cluster/control-sim/grpc.ts";
 import { type RaftEnd, raftTransport } from "#test-cluster/control-sim/raft-transport.ts";
 import { clockOf, loggerOf, newActor, type World } from "#test-cluster/control-sim/world.ts";
@@ -52,6 +56,7 @@ export type ManagerInstance = {
 export type ManagerEnvironment = {
   readonly world: World;
   readonly net: SimNet;
+  readonly decisions: Decisions;
   readonly ends: Map<number, RaftEnd>;
   /** The nodes to register when the cluster is created. */
   readonly firstNodes: readonly Parameters<typeof registerNode>[2][];
@@ -120,7 +125,7 @@ export class SimManager {
   }
 
   async #open(instance: ManagerInstance, stateMachine: StateMachine, random: Random): Promise<void> {
-    const { world, net, ends } = this.#environment;
+    const { world, net, ends, decisions } = this.#environment;
     const { time, mix } = world;
     const { actor, replicated } = instance;
     const clock = clockOf(world, actor, () => this.#skewMs);
@@ -176,12 +181,13 @@ export class SimManager {
       log,
       [
         { start: () => this.#bootstrap(replicated), stop: () => {} },
-        createLeaderLoop({ replicated, clock, logger }),
+        createLeaderLoop({ replicated: decisions.observe(replicated), clock, logger }),
         dispatcher,
         managerMembership({ log, state: replicated.state, dispatcher, clock, logger }),
         expireRegistrations({ log, replicated, clock, logger }),
         followTraffic({ replicated, broker: dispatcher.broker, clock, logger }),
         followVolumeMoves({ replicated, dispatcher, clock, logger }),
+        followBackups({ replicated, broker: dispatcher.broker, log, clock, logger }),
       ],
       clock,
       logger,
@@ -197,7 +203,13 @@ export class SimManager {
         connected: (channel, ms) => net.connected(caller, channel, ms),
         clock,
       });
-    const control = createControlService({ replicated, log, dispatcher, clock, random });
+    const { writeAlone } = createStateAccess(replicated, log);
+    const control: Handlers<ControlDefinition> = {
+      ...createControlService({ replicated, log, dispatcher, clock, random }),
+      // The real handler asks restic for the snapshots.
+      restoreVolume: (request, call) =>
+        writeAlone(call, (tx, ctx) => ({ restores: [beginRestore(tx, ctx, request, world.snapshots)] })),
+    };
     const listen = (address: string): Listener["methods"] => {
       const methods: Listener["methods"] = new Map();
       net.listeners.set(address, { host: this.host, actor, methods });

@@ -49,9 +49,9 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: "an assigned task is moved to another node",
-    file: "control-plane/orchestrator/promote.ts",
-    from: 'tx.put("task", { ...task, desiredState: TaskState.TASK_RUNNING });',
-    to: `tx.put("task", { ...task, nodeId: [...tx.all("node")][0]!.id, desiredState: TaskState.TASK_RUNNING });`,
+    file: "control-plane/orchestrator/upkeep.ts",
+    from: "amend(task, { desiredState: TaskState.TASK_RUNNING })",
+    to: 'amend(task, { nodeId: [...tx.all("node")][0]!.id, desiredState: TaskState.TASK_RUNNING })',
   },
   {
     name: "a watcher misses a change",
@@ -96,9 +96,9 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: "a replacement task does not wait for the old one to stop",
-    file: "control-plane/orchestrator/promote.ts",
-    from: "if (isLeaving(task) && !isGivenUp(tx, task)) blocked.add(task.slot);",
-    to: "void [isLeaving, isGivenUp];",
+    file: "control-plane/orchestrator/upkeep.ts",
+    from: "|| slot.leaving.length > 0",
+    to: "",
   },
   {
     name: "a node view keeps items that the node no longer needs",
@@ -158,16 +158,16 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: "a replica on a silent node stops before its replacement runs",
-    file: "control-plane/orchestrator/replace-held.ts",
-    from: "if (live.some((task) => task !== held && isRunning(task)))",
-    to: "if (live.length > 1)",
+    file: "control-plane/orchestrator/plan-slot.ts",
+    from: "isWorking(task) && !held.includes(task)",
+    to: "!held.includes(task)",
     faults: SILENCES,
   },
   {
     name: "a task with data on a silent node gets a replacement",
-    file: "control-plane/orchestrator/needs-patience.ts",
-    from: "isHeld(state, task) && !isExclusive(state, task);",
-    to: "isHeld(state, task);",
+    file: "control-plane/orchestrator/classify.ts",
+    from: 'isExclusive(tx, task) ? "stuck" : "held"',
+    to: '"held"',
     faults: SILENCES,
   },
 ];

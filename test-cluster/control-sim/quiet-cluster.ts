@@ -66,21 +66,21 @@ export class QuietCluster extends Simulation {
   }
 
   /** A write that fails, as with a leader whose disk hangs, is not repeated. */
-  #write(change: Parameters<ReplicatedState["write"]>[0]): void {
+  write(change: Parameters<ReplicatedState["write"]>[0]): void {
     const { actor, replicated } = this.leader.instance!;
     this.time.after(0, actor, () => void replicated.write(change).catch((error) => this.world.note(String(error))));
   }
 
   async createOverlay(name: string): Promise<void> {
     const spec = NetworkSpec.fromPartial({ annotations: { name }, driver: "overlay" });
-    this.#write((tx, ctx) => createNetwork(tx, ctx, { spec }));
+    this.write((tx, ctx) => createNetwork(tx, ctx, { spec }));
     await this.pass(500);
   }
 
   async createServices(services: Record<string, DeepPartial<ServiceSpec>>): Promise<void> {
     for (const [name, fields] of Object.entries(services)) {
       const spec = ServiceSpec.fromPartial({ annotations: { name }, ...fields });
-      this.#write((tx, ctx) => createService(tx, ctx, { spec }));
+      this.write((tx, ctx) => createService(tx, ctx, { spec }));
     }
     await this.pass(4_000);
   }

@@ -1,5 +1,6 @@
 // One run of the simulator: a whole cluster with the faults that its seed draws, followed by a phase without faults.
 // All randomness comes from the seed, so the same seed produces the same trace, byte for byte.
+
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -9,6 +10,9 @@ import type { StateMachine } from "#control-plane/store/log/log.ts";
 import type { Peer } from "#control-plane/store/log/raft/peers.ts";
 import { Assignments_Kind, ManagerMessage } from "#proto/gen/dispatcher.ts";
 import { NodeRole } from "#proto/gen/types.ts";
+import { Causes } from "#test-cluster/control-sim/budget/causes.ts";
+import { Decisions } from "#test-cluster/control-sim/budget/decisions.ts";
+import { BudgetRule } from "#test-cluster/control-sim/budget/rule.ts";
 import { desiredStateDifferences } from "#test-cluster/control-sim/desired-state.ts";
 import { Excuses } from "#test-cluster/control-sim/excuses.ts";
 import { FailureDetectionCheck } from "#test-cluster/control-sim/failure-detection.ts";
@@ -107,12 +111,26 @@ export class Simulation {
     const mix = { ...drawFaultMix(fork(random)), ...faults };
     const note = (text: string): void => trace.note(time.now, text);
     const links = new Links(time, fork(random), mix);
-    this.world = { time, trace, random: fork(random), mix, links, healed: false, note, violate: this.violate };
+    this.world = {
+      time,
+      trace,
+      random: fork(random),
+      mix,
+      links,
+      snapshots: [],
+      healed: false,
+      note,
+      violate: this.violate,
+    };
     this.rules = undefined as unknown as StateRules;
+    const decisions = new Decisions();
     this.reference = new Reference((commit) => {
       this.commits++;
       this.rules.committed(commit);
-      this.excuses.committed(commit.batch.events);
+      const decision = decisions.committed(commit);
+      causes.committed(commit);
+      budget.committed(commit, decision);
+      this.excuses.committed(decision);
       this.working.committed(commit.batch.events);
       note(`${commit.batch.index}: ${this.reference.history.get(commit.batch.index)!.join(", ")}`);
     }, this.violate);
@@ -171,7 +189,9 @@ export class Simulation {
         ),
     );
     this.hostRules.hosts.push(...this.hosts);
-    this.excuses = new Excuses(this.world, this.reference.state, this.hosts);
+    const causes = new Causes(this.hosts);
+    const budget = new BudgetRule(this.reference.state, causes, this.violate);
+    this.excuses = new Excuses(this.world, this.reference.state, this.hosts, causes);
     this.working = new WorkingContainers(this.world, this.reference.state, this.excuses);
     const ends = new Map<number, RaftEnd>();
     const firstNodes = this.hosts.map(({ name, nodeId, address }) => ({
@@ -184,6 +204,7 @@ export class Simulation {
       world: this.world,
       net: this.net,
       ends,
+      decisions,
       firstNodes,
       watch: (instance, machine) => this.#observe(instance, machine),
     };

@@ -26,6 +26,7 @@ import type { SimNet } from "#test-cluster/control-sim/grpc.ts";
 import { IMAGE } from "#test-cluster/control-sim/host.ts";
 import { localAddress, type SimManager } from "#test-cluster/control-sim/manager.ts";
 import type { Reference } from "#test-cluster/control-sim/reference.ts";
+import { healthyAfter } from "#test-cluster/control-sim/slow-start.ts";
 import type { StateRules } from "#test-cluster/control-sim/state-rules.ts";
 import { newActor, type World } from "#test-cluster/control-sim/world.ts";
 import { chance, pick } from "#test-cluster/sim-kit/draw.ts";
@@ -115,6 +116,7 @@ export class Users {
     else if (dice < 86) this.#run("connect", async (c) => void (await this.#connect(c)));
     else if (dice < 94) this.#run("change node", this.#changeNode());
     else if (dice < 96) this.#run("remove node", this.#removeNode());
+    else if (dice < 97) this.#run("rebalance", async (c) => void (await c.rebalanceCluster({ plan: false })));
     else this.#run("read", this.#read());
   }
 
@@ -250,6 +252,8 @@ export class Users {
   #spec(name: string, mark: string): ServiceSpec {
     if (name === JOB) return this.#jobSpec(mark);
     const { random } = this.#options;
+    const { startMs } = this.#options.world.mix;
+    const health = startMs > 0 ? healthyAfter(startMs) : undefined;
     const mounts = MOUNTS.get(name) ?? [];
     const order = pick(random, [
       UpdateOrder.STOP_FIRST,
@@ -284,7 +288,7 @@ export class Users {
       update: { ...config, failureAction },
       rollback: { ...config, failureAction: FailureAction.FAILURE_CONTINUE },
       task: {
-        container: { image: IMAGE, env: { op: mark }, stopGraceMs: 1_000, mounts },
+        container: { image: IMAGE, env: { op: mark }, stopGraceMs: 1_000, mounts, health },
         networks: this.#attachments(pins),
         drainMs: pick(random, [0, 500, 3_000]),
         restart: {

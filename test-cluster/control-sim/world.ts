@@ -1,7 +1,9 @@
 // Shared by all parts of a simulated run.
+
 import type { Clock } from "#base/clock.ts";
 import { type Logger, silentLogger } from "#base/log.ts";
 import type { Random } from "#base/random.ts";
+import type { BackupSnapshot } from "#proto/gen/types.ts";
 import type { FaultMix } from "#test-cluster/control-sim/fault-mix.ts";
 import type { Links } from "#test-cluster/control-sim/links.ts";
 import type { Actor } from "#test-cluster/sim-kit/event-heap.ts";
@@ -15,6 +17,8 @@ export type World = {
   readonly random: Random;
   readonly mix: FaultMix;
   readonly links: Links;
+  /** The contents of the repository for backups, oldest first. */
+  readonly snapshots: BackupSnapshot[];
   /** Set when the phase with faults has ended. */
   healed: boolean;
   violate(property: string, detail: string): void;

@@ -1,5 +1,6 @@
 import { expect } from "chai";
 import { MUTANTS, type OperatorMutant } from "#test-cluster/control-sim/operators/mutants.ts";
+import { RULES } from "#test-cluster/control-sim/operators/rules.ts";
 import { detectBySeeds, seedsUpTo } from "#test-cluster/sim-kit/detect-by-seeds.ts";
 import { runGate } from "#test-cluster/sim-kit/gate.ts";
 
@@ -14,6 +15,8 @@ const detect = async (mutant: OperatorMutant): Promise<string | null> => {
   const verdict = `seed ${found.seed} violates "${found.property}"`;
   const [guarantee] = mutant.name.split(":");
   if (!found.property.startsWith(`${guarantee}:`)) throw new Error(`${verdict}, which is no rule of ${guarantee}`);
+  if (mutant.rule && found.property !== RULES[mutant.rule])
+    throw new Error(`${verdict}, and not the rule ${mutant.rule}`);
   return verdict;
 };
 

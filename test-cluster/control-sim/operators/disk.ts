@@ -13,6 +13,8 @@ export type DiskVolume = {
   readonly writers: readonly string[];
   /** Of the move that has brought it, until a task uses it. */
   readonly moveId?: string;
+  /** Of the restore that has created it. */
+  readonly restoreId?: string;
 };
 
 export class Disk {

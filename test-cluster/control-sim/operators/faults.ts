@@ -1,9 +1,11 @@
-// The faults that simulated operators meet. All but the loss of a host spare the data path.
+// The faults that simulated operators meet. All but crashes and the loss of a host spare the data path.
+
 import type { Random } from "#base/random.ts";
 import { closePort, freeze, hangDisk, type Repair } from "#test-cluster/control-sim/control-faults.ts";
 import type { SimHost } from "#test-cluster/control-sim/host.ts";
 import type { SimManager } from "#test-cluster/control-sim/manager.ts";
 import type { Action } from "#test-cluster/control-sim/operators/actions.ts";
+import type { Shop } from "#test-cluster/control-sim/operators/shop.ts";
 import type { QuietCluster } from "#test-cluster/control-sim/quiet-cluster.ts";
 import { between, pick } from "#test-cluster/sim-kit/draw.ts";
 
@@ -16,6 +18,44 @@ export type Fault = {
 };
 
 const NO_REPAIR: Repair = () => {};
+
+export const powerLoss = (cluster: QuietCluster, worker: SimHost, ms: number): Fault => ({
+  text: `${worker.name} has no power`,
+  ms,
+  begin: () => (worker.alive ? cluster.powerOff(worker.name) : NO_REPAIR),
+});
+
+/** The tasks have `ms` to move. The host is then off for as long. */
+export const shutdown = (cluster: QuietCluster, worker: SimHost, ms: number): Fault => ({
+  text: `${worker.name} shuts down`,
+  ms: 2 * ms,
+  begin: () => {
+    let powerOn = NO_REPAIR;
+    worker.beginShutdown();
+    cluster.time.after(ms, cluster.time.world, () => {
+      powerOn = powerLoss(cluster, worker, ms).begin();
+    });
+    return () => powerOn();
+  },
+});
+
+export const stallStarts = ({ hosts, time }: QuietCluster, ms: number): Fault => ({
+  text: "new containers don't become healthy",
+  ms,
+  begin: () => {
+    for (const host of hosts) host.stalledUntil = time.now + ms;
+    return NO_REPAIR;
+  },
+});
+
+export const crash = (shop: Shop, service: string, slot: number): Fault => ({
+  text: `${service}.${slot} crashes`,
+  ms: 0,
+  begin: () => {
+    for (const { task, exit } of shop.running(service)) if (task.slot === slot) exit(1);
+    return NO_REPAIR;
+  },
+});
 
 export const drawFault = (random: Random, cluster: QuietCluster): Fault => {
   const { world, net, hosts, managers, nemesis } = cluster;
@@ -31,7 +71,8 @@ export const drawFault = (random: Random, cluster: QuietCluster): Fault => {
     target.crash("crashes");
     return () => nemesis.startLater(target, 0);
   };
-  const powerOff = (): Repair => (worker.alive ? cluster.powerOff(worker.name) : NO_REPAIR);
+  const outage = powerLoss(cluster, worker, ms);
+  const powerOff = outage.begin;
   const reaction = { line: `node rm --force ${worker.name}`, removes: worker };
   const rejoin = {
     text: `${worker.name} has no power, and joins again after its removal`,
@@ -61,7 +102,7 @@ export const drawFault = (random: Random, cluster: QuietCluster): Fault => {
     { text: "the leader is killed", ms, begin: () => kill(leader()) },
     { text: "the leader's disk hangs", ms, begin: () => hangDisk(world, leader()) },
     { text: "the connections of tsctl are reset", ms: 0, begin: resetCommands },
-    { text: `${worker.name} has no power`, ms, begin: powerOff },
+    outage,
     rejoin,
     mayStayOff ? { text: `${worker.name} is lost for good`, ms, begin: loseForGood, reaction } : rejoin,
   ] satisfies Fault[]);

@@ -1,4 +1,5 @@
 // Deliberate bugs that each break a guarantee. The rules of the simulated operators must detect them.
+import type { Rule } from "#test-cluster/control-sim/operators/rules.ts";
 import type { Edit } from "#test-cluster/sim-kit/mutation.ts";
 
 export type OperatorMutant = Edit & {
@@ -6,16 +7,37 @@ export type OperatorMutant = Edit & {
   readonly name: string;
   /** A seed that detects it. `main.ts --mutant NAME` finds others. */
   readonly seed: number;
+  /** The rule that must detect it. Default: any rule of its guarantee. */
+  readonly rule?: Rule;
 };
+
+/** @param terms the text in which the file of the reason says what the change waits for */
+const skipsBudget = (change: string, reason: string, terms: string, seed: number): OperatorMutant => ({
+  name: `G1: ${change} skips the budget`,
+  file: `control-plane/orchestrator/reasons/${reason}.ts`,
+  from: terms,
+  to: terms.replace(/waitsFor[^}]*/, 'waitsFor: "none"'),
+  seed,
+  rule: "budget",
+});
 
 export const MUTANTS: readonly OperatorMutant[] = [
   {
     name: "G1: an update stops a task without a node for its replacement",
-    file: "control-plane/orchestrator/update-step.ts",
+    file: "control-plane/orchestrator/rollout/batch.ts",
     from: "if (found === undefined ||",
     to: "if (true ||",
     seed: 2,
   },
+  skipsBudget("an update", "update", '{ waitsFor: "unbroken"', 3),
+  skipsBudget("a drain", "drain", '{ waitsFor: "unbroken"', 3),
+  skipsBudget("rebalancing", "rebalance", '{ waitsFor: "unbroken"', 3),
+  skipsBudget("respreading", "rebalance", '{ waitsFor: "all", sparesLast: true', 3),
+  skipsBudget("a shutdown", "rebalance", '{ waitsFor: "replaced"', 3),
+  skipsBudget("a changed label", "reasons", '{ waitsFor: "replaced"', 3),
+  skipsBudget("a volume move", "volume", '{ waitsFor: "all" }', 3),
+  skipsBudget("a backup", "volume", '{ waitsFor: "all", limit: 1', 3),
+  skipsBudget("a restore", "volume", '{ waitsFor: "replaced"', 3),
   {
     name: "G2: a task starts before its new volume is reported",
     file: "node-agent/description/reported-volumes.ts",

@@ -23,6 +23,12 @@ describe("simulated operators", function () {
       expect(stories).to.contain(text);
   });
 
+  it("back up and restore volumes, and rebalance", async () => {
+    const stories = [...runs, await operate(27)].flatMap(({ story }) => story).join("\n");
+    for (const command of ["backup now", "volume restore", "cluster rebalance"])
+      expect(stories).to.contain(`exit code 0 of ${command}`);
+  });
+
   it("do not call a node empty whose agent hangs before it has reported a volume", async () =>
     expect([...(await operate(191)).violations]).to.deep.equal([]));
 

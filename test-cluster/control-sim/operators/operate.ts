@@ -1,7 +1,9 @@
 // One run in which two operators look after an application with tsctl, while faults come and go. In the end they follow the
 // remedies of `status`, undo what keeps the application from running, and deploy it again. The run goes on after a violation
 // of the operators' rules, so that one broken guarantee does not hide the others.
+
 import { type Random, seededRandom } from "#base/random.ts";
+import { WITHIN_BUDGET } from "#test-cluster/control-sim/budget/rule.ts";
 import {
   type Action,
   activate,
@@ -14,7 +16,9 @@ import {
 import { describeChange } from "#test-cluster/control-sim/operators/describe-change.ts";
 import { Disk } from "#test-cluster/control-sim/operators/disk.ts";
 import { drawFault, type Fault } from "#test-cluster/control-sim/operators/faults.ts";
+import { drawOverlap, reopen } from "#test-cluster/control-sim/operators/overlaps.ts";
 import { FOLLOW_REMEDY, remedyIn, STATUS } from "#test-cluster/control-sim/operators/remedies.ts";
+import { setRepository } from "#test-cluster/control-sim/operators/repository.ts";
 import { OperatorRules, type Rule } from "#test-cluster/control-sim/operators/rules.ts";
 import { drawLayout, SECRET, Shop } from "#test-cluster/control-sim/operators/shop.ts";
 import { type Outcome, typeCommand } from "#test-cluster/control-sim/operators/terminal.ts";
@@ -61,7 +65,7 @@ class Operation implements Operated {
     const random = seededRandom(seed);
     const managers = pick(random, [1, 1, 3]);
     const reportMs = pick(random, [0, 0, 6_000]);
-    const layout = { ...drawLayout(random), ...(seed % 4 === 2 && { followsTraffic: true, hasHostPort: false }) };
+    const layout = drawLayout(random, seed);
     const cluster = new QuietCluster({ managers, workers: managers === 1 ? 2 : 1 }, seed);
     const { world, hosts, reference } = cluster;
     const shop = new Shop(world, reference.state, cluster.dir, layout);
@@ -96,6 +100,7 @@ class Operation implements Operated {
       if (cluster.violation === null) throw error;
       const { property, detail } = cluster.violation;
       if (property === KEEP_WORKING) this.#violate("working", detail);
+      else if (property === WITHIN_BUDGET) this.#violate("budget", detail);
       else this.#violate("simulator", `${property}: ${detail}`);
     } finally {
       process.off("unhandledRejection", unhandled);
@@ -105,6 +110,7 @@ class Operation implements Operated {
 
   async #install(): Promise<void> {
     await this.#cluster.pass(START_MS);
+    if (this.#shop.layout.hasOverlaps) this.#cluster.write(setRepository);
     const external = this.#shop.layout.hasSecretFile ? [] : [createSecret(SECRET, "p0")];
     for (const action of [...external, this.#lastDeployment]) {
       const { code, err } = await this.#complete(action);
@@ -119,7 +125,8 @@ class Operation implements Operated {
     for (let number = 1; number <= STEPS; number++) {
       const random = fork(this.#random);
       if (this.#options.skipped?.has(number)) continue;
-      if (chance(random, faultRate)) this.#inject(drawFault(random, cluster));
+      if (this.#shop.layout.hasOverlaps && chance(random, 0.6)) await this.#playOverlap(random, number);
+      else if (chance(random, faultRate)) this.#inject(drawFault(random, cluster));
       else {
         await this.#until(() => this.#commands < OPERATORS);
         if (this.#movesData && chance(random, 0.4)) this.#begin(drawDataAction(random, this.#shop, cluster.hosts));
@@ -130,6 +137,15 @@ class Operation implements Operated {
       await cluster.pass(100 + between(random, 0, pick(random, [0, 1_000, 8_000, 8_000])));
     }
     await this.#until(() => this.#commands + this.#faults === 0);
+  }
+
+  async #playOverlap(random: Random, number: number): Promise<void> {
+    await this.#until(() => this.#commands < OPERATORS);
+    for (const part of drawOverlap({ random, cluster: this.#cluster, shop: this.#shop }, number === 1)) {
+      if (typeof part === "number") await this.#cluster.pass(part);
+      else if ("line" in part) this.#begin(part);
+      else this.#inject(part);
+    }
   }
 
   async #followRemedy(): Promise<void> {
@@ -159,12 +175,15 @@ class Operation implements Operated {
 
   async #deployAgain(): Promise<void> {
     const repairs = [...this.#cluster.hosts.map(activate), { line: "service rm large" }];
+    if (this.#shop.layout.hasOverlaps) repairs.push(...this.#cluster.hosts.map(reopen));
     for (const action of repairs) await this.#complete(action);
     // Later commands mostly replace a failed migration, so some runs end with one.
     if (chance(this.#random, 0.25))
       await this.#complete({ ...deploy(this.#shop, "last", "p0"), breaksMigration: true });
     const { line, stdin, remark, isTrue } = this.#lastDeployment;
-    const { code, err } = await this.#complete({ line, stdin, remark, isTrue } as Action);
+    // Up to six slow replicas are replaced one after the other.
+    const patience = this.#shop.layout.startMs > 0 ? " --timeout 90s" : "";
+    const { code, err } = await this.#complete({ line: line + patience, stdin, remark, isTrue } as Action);
     if (code !== 0) this.#violate("repeated", err.trim().split("\n").at(-1)!);
   }
 

@@ -1,17 +1,20 @@
 // One rule for each guarantee that operators depend on. They judge by the simulated containers and disks, by what commands
 // print, and by plain fields of the state. They call no code of the control plane.
+
 import type { State, StateEvent } from "#control-plane/state/types.ts";
 import { NodeAvailability, NodeState, type Service, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
+import { WITHIN_BUDGET } from "#test-cluster/control-sim/budget/rule.ts";
 import type { SimHost } from "#test-cluster/control-sim/host.ts";
 import type { Action } from "#test-cluster/control-sim/operators/actions.ts";
 import { mountsOf } from "#test-cluster/control-sim/operators/disk.ts";
-import { type Instance, releaseOf, type Shop } from "#test-cluster/control-sim/operators/shop.ts";
+import { CLOSED_LABEL, type Instance, releaseOf, type Shop } from "#test-cluster/control-sim/operators/shop.ts";
 import type { Outcome } from "#test-cluster/control-sim/operators/terminal.ts";
 import type { World } from "#test-cluster/control-sim/world.ts";
 
 export const RULES = {
   working: "G1: working containers keep working",
   replaced: "G1: an update stops no task whose replacement can't run",
+  budget: `G1: ${WITHIN_BUDGET}`,
   data: "G2: no task starts without its data while a node has that",
   named: "G2: the removal of a node names the volumes that it gives up",
   done: "G3: exit code 0 means that the containers are as the command has asked",
@@ -83,6 +86,7 @@ export class OperatorRules {
     const { now } = this.#world.time;
     for (const { table, action, object, previous } of events) {
       if (table === "node" && (action === "remove" || !this.#takesTasks(object.id))) this.#nodeLeftAt = now;
+      if (table === "node" && object.spec?.annotations?.labels[CLOSED_LABEL] === "yes") this.#nodeLeftAt = now;
       if (table === "file") this.#secretChanged(object.spec!.data.toString());
       if (action === "remove") continue;
       if (table === "service" && previous !== undefined) this.#serviceChanged(object, previous);

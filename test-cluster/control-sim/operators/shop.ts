@@ -7,13 +7,17 @@ import type { State } from "#control-plane/state/types.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { IMAGE, type SimHost, type Workload } from "#test-cluster/control-sim/host.ts";
 import type { Disk } from "#test-cluster/control-sim/operators/disk.ts";
+import { createRepository } from "#test-cluster/control-sim/operators/repository.ts";
 import { serveVolumes } from "#test-cluster/control-sim/operators/volume-streams.ts";
+import { healthyAfter } from "#test-cluster/control-sim/slow-start.ts";
 import type { World } from "#test-cluster/control-sim/world.ts";
 import { chance, pick } from "#test-cluster/sim-kit/draw.ts";
 
 export const SECRET = "password";
 /** The values of rotations begin with this. */
 export const ROTATED = "rotated";
+/** In runs with overlaps, `web` must leave the nodes on which this label is "yes". */
+export const CLOSED_LABEL = "closed";
 const CRASH_MS = 300;
 const WORK_MS = 400;
 
@@ -30,15 +34,37 @@ export type Layout = {
   readonly hasSlotNames: boolean;
   /** `web` has a canary, and is autoscaled. */
   readonly followsTraffic?: boolean;
+  /** How long `web` and `queue` take to become healthy. With 0 they have no health check. */
+  readonly startMs: number;
+  /** Of their updates. */
+  readonly parallelism: number;
+  /** They have three replicas, `queue` has backups, and operators play the scenes of overlaps.ts. */
+  readonly hasOverlaps?: boolean;
 };
 
-export const drawLayout = (random: Random): Layout => ({
+const drawPlainLayout = (random: Random): Layout => ({
   order: pick(random, ["stop-first", "start-first"] as const),
   failureAction: pick(random, ["rollback", "pause"] as const),
   hasHostPort: chance(random, 0.6),
   hasSecretFile: chance(random, 0.5),
   hasSlotNames: chance(random, 0.5),
+  startMs: 0,
+  parallelism: 1,
 });
+
+/** The number of the seed selects the kind of run, so that any few seeds in a row have each kind. */
+export const drawLayout = (random: Random, seed: number): Layout => {
+  const layout = { ...drawPlainLayout(random), ...(seed % 4 === 2 && { followsTraffic: true, hasHostPort: false }) };
+  if (seed % 3 !== 0) return seed % 5 === 0 ? { ...layout, startMs: 3_000 } : layout;
+  return {
+    ...layout,
+    hasOverlaps: true,
+    hasHostPort: false,
+    order: pick(random, [layout.order, "stop-first"] as const),
+    startMs: pick(random, [2_000, 4_000]),
+    parallelism: pick(random, [1, 1, 1, 1, 2, 0]),
+  };
+};
 
 export const releaseOf = (task: Task): string | undefined => task.spec?.container?.env.RELEASE;
 
@@ -47,6 +73,11 @@ const stackFile = (layout: Layout, release: string, secretFile: string): string 
   const update_config = { monitor: "1s", failure_action: layout.failureAction };
   const plain = { image: IMAGE, stop_grace_period: "1s" };
   const released = { ...plain, secrets: [SECRET], environment: { RELEASE: release } };
+  const { startMs, parallelism, hasOverlaps } = layout;
+  const { test, startIntervalMs } = healthyAfter(startMs);
+  const healthcheck = startMs > 0 ? { test, start_interval: `${startIntervalMs}ms` } : undefined;
+  const replicated = { replicas: hasOverlaps ? 3 : 2, update_config: { ...update_config, parallelism } };
+  const placement = hasOverlaps && { constraints: [`node.labels.${CLOSED_LABEL}!=yes`] };
   const services = {
     db: { ...plain, secrets: [SECRET], volumes: ["data:/data"], deploy: { update_config } },
     migrate: { ...released, restart: "no", depends_on: { db: { condition: "service_healthy" } } },
@@ -60,12 +91,17 @@ const stackFile = (layout: Layout, release: string, secretFile: string): string 
       ...released,
       ...(layout.followsTraffic && { "x-canary": { for: "2s" }, "x-autoscale": { max: 4, cpu: "50%" } }),
       ports: layout.hasHostPort && layout.order === "stop-first" ? [{ target: 80, published: 8080, mode: "host" }] : [],
-      deploy: { replicas: 2, update_config: { ...update_config, order: layout.order } },
+      healthcheck,
+      deploy: { ...replicated, placement, update_config: { ...replicated.update_config, order: layout.order } },
     },
-    queue: { ...plain, volumes: ["queue:/queue"], deploy: { replicas: 2, update_config } },
+    queue: { ...plain, volumes: ["queue:/queue"], healthcheck, deploy: replicated },
     monitor: { ...plain, deploy: { mode: "global", update_config } },
   };
-  const volumes = { data: {}, uploads: {}, queue: layout.hasSlotNames ? { name: "shop_queue-{{.Task.Slot}}" } : {} };
+  const queue = {
+    ...(layout.hasSlotNames && { name: "shop_queue-{{.Task.Slot}}" }),
+    ...(hasOverlaps && { "x-backup": { consistent: "stop" } }),
+  };
+  const volumes = { data: {}, uploads: {}, queue };
   const secret = layout.hasSecretFile ? { name: SECRET, file: secretFile } : { external: true };
   return JSON.stringify({ services, volumes, secrets: { [SECRET]: secret } });
 };
@@ -78,6 +114,7 @@ export type Instance = {
   readonly secrets: readonly string[];
   /** The first of them. */
   readonly password: string | undefined;
+  exit(code: number): void;
 };
 
 export class Shop {
@@ -142,6 +179,7 @@ export class Shop {
 
   workloadOn(host: SimHost, disk: Disk): Workload {
     const written = new Map<string, string[]>();
+    const repository = createRepository(this.#world, () => [...this.#instances.values()].map(({ task }) => task));
     this.disks.set(host, disk);
     host.loadOf = (task) => ({
       total: 150,
@@ -150,7 +188,7 @@ export class Shop {
       nanoCpus: ((this.#world.time.now / 30_000) * 1e9) / Math.max(this.running(task.serviceName).length, 1),
     });
     return {
-      serve: (...call) => void serveVolumes(disk, ...call),
+      serve: (...call) => void serveVolumes({ disk, repository }, ...call),
       volumes: disk.describe,
       useVolumes: disk.use,
       reportMs: disk.reportMs,
@@ -160,16 +198,16 @@ export class Shop {
       },
       run: (task, exit) => {
         const secrets = written.get(task.id) ?? [];
-        const instance = { host, task, secrets, password: secrets[0] };
+        const instance = { host, task, secrets, password: secrets[0], exit };
         this.#instances.set(task.id, instance);
         this.onStart(instance);
         disk.write(task);
-        this.#runProgram(instance, exit);
+        this.#runProgram(instance);
       },
     };
   }
 
-  #runProgram({ task, password }: Instance, exit: (code: number) => void): void {
+  #runProgram({ task, password, exit }: Instance): void {
     const { time } = this.#world;
     if (task.serviceName === "shop_migrate") {
       const hasDatabase = this.running("shop_db").some((db) => db.password === password);

@@ -1,12 +1,19 @@
-// What the agent of a simulated host answers when the leader lists, removes or moves its volumes.
+// What the agent of a simulated host answers when the leader lists, removes, moves, saves or restores its volumes.
 
 import type { Client } from "@grpc/grpc-js";
 import { TswarmError } from "#base/errors.ts";
 import { Volume } from "#proto/gen/control.ts";
-import { type AgentMoveRequest, MoveOffer, type StreamRequest } from "#proto/gen/dispatcher.ts";
+import {
+  type AgentBackupRequest,
+  type AgentMoveRequest,
+  type AgentRestoreRequest,
+  MoveOffer,
+  type StreamRequest,
+} from "#proto/gen/dispatcher.ts";
 import { answerStream, type Send } from "#test-cluster/control-sim/answer-stream.ts";
 import type { Agent } from "#test-cluster/control-sim/host.ts";
 import { type Disk, type DiskVolume, mountsOf } from "#test-cluster/control-sim/operators/disk.ts";
+import type { Repository } from "#test-cluster/control-sim/operators/repository.ts";
 
 /** A pass is long enough for faults and other commands to meet it. */
 const PASS_MS = 1_500;
@@ -42,7 +49,53 @@ const moveStep = async (disk: Disk, agent: Agent, { moveId, volume, step }: Agen
   if (step?.$case !== "send") void agent.describe();
 };
 
-const answer = async (disk: Disk, agent: Agent, request: StreamRequest["request"], send: Send): Promise<void> => {
+type Storage = { readonly disk: Disk; readonly repository: Repository };
+type Call = Storage & { readonly agent: Agent; readonly send: Send; readonly mayProceed: Promise<boolean> };
+
+/** Asks the leader to stop the tasks. */
+const untilAllowed = async ({ send, mayProceed }: Call): Promise<void> => {
+  send({ $case: "backup", value: { frame: { $case: "ready", value: true } } });
+  if (!(await mayProceed)) throw new TswarmError("cancelled", "the leader has disconnected");
+};
+
+const save = async (call: Call, { snapshot, consistent }: AgentBackupRequest): Promise<void> => {
+  const { agent, repository, send } = call;
+  await agent.wait(PASS_MS);
+  if (consistent === "stop") await untilAllowed(call);
+  await agent.wait(PASS_MS);
+  send({ $case: "backup", value: { frame: { $case: "released", value: true } } });
+  send({ $case: "backup", value: { frame: { $case: "saved", value: repository.save(snapshot!) } } });
+};
+
+const setAside = async ({ disk, agent }: Call, { volume, keptAs }: AgentRestoreRequest): Promise<void> => {
+  await untilUnused(agent, volume);
+  const present = disk.volumes.get(volume);
+  if (present === undefined) return;
+  if (keptAs === "") throw new TswarmError("name_conflict", `the node has a volume ${volume} already`);
+  disk.volumes.set(keptAs, present);
+  disk.volumes.delete(volume);
+};
+
+const restore = async (call: Call, request: AgentRestoreRequest): Promise<void> => {
+  const { disk, agent, repository, send } = call;
+  const { volume, restoreId, snapshot } = request;
+  if (request.repository === undefined) await setAside(call, request);
+  else if (disk.volumes.get(volume)?.restoreId === restoreId) await untilAllowed(call);
+  else {
+    await agent.wait(PASS_MS);
+    await untilAllowed(call);
+    await setAside(call, request);
+    const owners = request.owners.map(({ service, slot }) => ({ service, slot }));
+    disk.volumes.set(volume, { owners, restoreId, usedAt: 0, writers: repository.writersOf(snapshot) });
+  }
+  await agent.describe();
+  send({ $case: "done", value: true });
+};
+
+const answer = async (call: Call, request: StreamRequest["request"]): Promise<void> => {
+  const { disk, agent, send } = call;
+  if (request?.$case === "backup") return save(call, request.value);
+  if (request?.$case === "restore") return restore(call, request.value);
   if (request?.$case === "move") return moveStep(disk, agent, request.value, send);
   if (request?.$case !== "volumes") return agent.describe();
   if (request.value.request?.$case === "remove") {
@@ -55,7 +108,14 @@ const answer = async (disk: Disk, agent: Agent, request: StreamRequest["request"
   send({ $case: "volumes", value: { volumes } });
 };
 
-export const serveVolumes = async (disk: Disk, agent: Agent, stream: StreamRequest, channel: Client): Promise<void> => {
-  if (!["move", "volumes", "describe"].includes(stream.request?.$case ?? "")) return;
-  await answerStream(stream, channel, (send) => answer(disk, agent, stream.request, send));
+export const serveVolumes = async (
+  storage: Storage,
+  agent: Agent,
+  stream: StreamRequest,
+  channel: Client,
+): Promise<void> => {
+  if (!["move", "backup", "restore", "volumes", "describe"].includes(stream.request?.$case ?? "")) return;
+  await answerStream(stream, channel, (send, _, mayProceed) =>
+    answer({ ...storage, agent, send, mayProceed }, stream.request),
+  );
 };
