@@ -120,10 +120,11 @@ const refusalOf = (
   terms: Terms,
 ): Refusal | undefined => {
   const { now } = scope.ctx;
+  const tolerated = Math.max(0, (terms.limit ?? limitOf(scope.service)) - stopping.length);
+  if (count.absences.size <= tolerated && !terms.sparesLast) return undefined;
   const isOther = ({ slot }: Absence): boolean => !stopping.some(({ number }) => number === slot.number);
   const others = [...count.absences.values()].filter(isOther);
   const awaited = others.filter((absence) => awaitedUntil(absence, terms) > now);
-  const tolerated = Math.max(0, (terms.limit ?? limitOf(scope.service)) - stopping.length);
   const reliable = count.serving - stopping.length - others.filter(({ kind }) => kind === "probation").length;
   const isLast = terms.sparesLast === true && reliable === 0;
   if (awaited.length <= tolerated && !isLast) return undefined;

@@ -196,4 +196,4 @@ export const createRoom = (tx: ReadTx, trial?: Plan): Room => {
 
 /** Whether the node that rebalancing has chosen for the task has room for its replacement now. */
 export const canMove = (tx: ReadTx, service: Service, task: Task): boolean =>
-  createRoom(tx).take(service, task, { keepsOld: true, to: task.moveTo }) === undefined;
+  createRoom(tx).take(service, task, { keepsOld: true, keepsSpec: true, to: task.moveTo }) === undefined;

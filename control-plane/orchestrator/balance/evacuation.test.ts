@@ -37,6 +37,36 @@ describe("moving the tasks off a node that shuts down", () => {
       expect(cluster.state.tasksOfNode("n1").every(hasEnded)).to.equal(true);
     });
 
+  for (const [order, fewest] of [
+    [UpdateOrder.STOP_FIRST, 1],
+    [UpdateOrder.START_FIRST, 2],
+  ])
+    for (const slot of [1, 2])
+      it(`keeps ${fewest} of 2 replicas running during an update, if the node has slot ${slot}`, () => {
+        const cluster = createFakeCluster(1, 3);
+        const { state } = cluster;
+        const update = { order, parallelism: 1 };
+        deploy(cluster, "web", 2, {}, { update });
+        const node = state.get("node", cluster.tasks().find((task) => task.slot === slot).nodeId);
+        const description = { ...node.description, componentErrors: ["host: it is shutting down"] };
+        cluster.commit((tx) => tx.put("node", { ...node, description }));
+        cluster.fate = () => "hang";
+        deploy(cluster, "web", 2, { forceUpdate: 1 }, { update });
+        cluster.commit((tx) => beginEvacuation(tx, node.id, cluster.now));
+        const expectEnough = () => {
+          // The agent stops its containers as soon as it is told that the moves have ended.
+          const stays = ({ nodeId }) => nodeId !== node.id || isEvacuating(state, node.id);
+          expect(cluster.tasks().filter(isRunning).filter(stays).length).to.be.at.least(fewest);
+        };
+        cluster.settle(10_000);
+        cluster.fate = () => "run";
+        do {
+          cluster.control();
+          expectEnough();
+        } while (cluster.agentStep());
+        expect(isEvacuating(state, node.id)).to.equal(false);
+      });
+
   it("leaves the tasks that no other node can take", () => {
     const cluster = createFakeCluster(1, 2);
     deploy(cluster, "bound", 1, { placement: { constraints: ["node.hostname==n1"] } });

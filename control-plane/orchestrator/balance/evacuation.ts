@@ -23,7 +23,10 @@ export const isEvacuating = (tx: ReadTx, nodeId: string): boolean => {
   const awaitsReplacement = ({ serviceId, slot, moveTo }: Task): boolean =>
     tx
       .tasksOfService(serviceId)
-      .some((next) => next.slot === slot && next.moveTo === moveTo && isLive(next) && !isRunning(next));
+      .some(
+        (next) =>
+          next.slot === slot && (next.moveTo === moveTo || next.holdsBudget) && isLive(next) && !isRunning(next),
+      );
   const moving = tx.tasksOfNode(nodeId).filter(isRebalanced);
   return !moving.every(hasEnded) || moving.some(awaitsReplacement);
 };

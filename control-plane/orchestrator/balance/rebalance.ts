@@ -67,7 +67,9 @@ export const planRebalance = (tx: ReadTx, now: number): Plan => {
   const targets = [...nodes.values()].filter(({ node }) => isOpen(node));
   // The tasks of drained nodes move anyway.
   const sources = [...nodes.values()].filter(({ node }) => !isDrained(node));
-  const groups = [...tx.all("service")].flatMap((service) => groupOf(tx, service, now) ?? []);
+  const groups = [...tx.all("service")]
+    .filter((service) => !isUpdating(service))
+    .flatMap((service) => groupOf(tx, service, now) ?? []);
   const present = new Map([...nodes.keys()].map((id) => [id, new Set<Group>()]));
   for (const group of groups) for (const id of group.movable.keys()) present.get(id)?.add(group);
   const planned = new Map<Task, Candidate>();
@@ -145,7 +147,7 @@ export const planRespread = (tx: ReadTx, returned: readonly Node[], now: number)
   };
   for (const id of serviceIds) {
     const service = tx.get("service", id);
-    const group = service && groupOf(tx, service, now, mayMove);
+    const group = service && !isUpdating(service) ? groupOf(tx, service, now, mayMove) : undefined;
     // The nodes take turns, the emptiest first.
     let open = targets.toSorted((a, b) => a.tasks - b.tasks);
     while (group !== undefined && open.length > 0) open = open.filter((to) => moveOne(group, to));
@@ -161,9 +163,11 @@ const whyFixed = (tx: ReadTx, service: Service): string | undefined => {
   if (isGlobal(service.spec)) return "global services have a task on each node";
   if (isJob(service.spec)) return "the tasks of jobs do not move";
   const tied = nodeGroupOf(tx, service.id);
-  if (tied !== undefined) return `the services of network ${tied.networks} must share a node`;
-  return isUpdating(service) ? "the update of the service has not been completed" : undefined;
+  return tied && `the services of network ${tied.networks} must share a node`;
 };
+
+/** An update gives all tasks new nodes anyway. Only a node that shuts down can't wait for that. */
+const UPDATING = "the update of the service has not been completed";
 
 /** Why this task does not move, although others of its service may. */
 const whyTaskStays = (task: Task): string | undefined => {
@@ -281,7 +285,7 @@ const staysOn = (
     const service = tx.get("service", task.serviceId);
     if (!isLive(task)) continue;
     const reason = service === undefined ? "standalone containers do not move" : whyFixed(tx, service);
-    const why = reason ?? whyTaskStays(task);
+    const why = reason ?? (isUpdating(service!) ? UPDATING : whyTaskStays(task));
     if (why !== undefined) note(service, why, 1);
   }
   for (const group of groups) {

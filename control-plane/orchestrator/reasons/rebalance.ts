@@ -34,13 +34,14 @@ const isUnderWay = ({ service, ctx, wake }: View, { starting, working }: Classif
   return settlesAt > ctx.now;
 };
 
-/** An update gives all tasks new nodes anyway. A replacement without `moveTo` is the restart of one that has failed. */
 const isPointless = ({ service, imageWaits }: View, slot: ClassifiedSlot, task: Task): boolean => {
-  if (isUpdating(service) || !slot.current.includes(task) || slot.tasks.some(isFinal)) return true;
-  if (imageWaits?.get(task.id)?.error !== undefined) return true;
+  // An update gives all tasks new nodes anyway.
+  if (termsOf(task) !== URGENT && (isUpdating(service) || !slot.current.includes(task))) return true;
+  if (slot.tasks.some(isFinal) || imageWaits?.get(task.id)?.error !== undefined) return true;
   const replacement = slot.live.find((other) => !isRebalanced(other));
   if (replacement === undefined || isWorking(replacement)) return false;
-  return replacement.moveTo === "" || findsNoNode(replacement);
+  const isRestart = replacement.moveTo === "" && replacement.specVersion === task.specVersion;
+  return isRestart || findsNoNode(replacement);
 };
 
 /** If the slot has a replacement already, its plan ends one of the two tasks. */

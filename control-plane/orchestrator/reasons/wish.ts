@@ -2,7 +2,7 @@
 
 import type { Task, TaskReason } from "#proto/gen/types.ts";
 import type { Terms } from "../budget.ts";
-import type { ClassifiedSlot } from "../classify.ts";
+import { type ClassifiedSlot, serves } from "../classify.ts";
 import type { View } from "../pass.ts";
 import { runsOnce } from "../slot.ts";
 import type { NewTask, TaskChange } from "../steps.ts";
@@ -33,7 +33,8 @@ export type Reason = (view: View) => Iterable<Wish | TaskChange>;
 /** The successor of tasks that must leave their node. None if they can run nowhere else, or only once. */
 export const successorElsewhere = (slot: ClassifiedSlot, tasks: readonly Task[]): NewTask | undefined => {
   const from = tasks.find((task) => slot.current.includes(task)) ?? tasks[0]!;
-  return from.fixedNodeId !== "" || runsOnce(from.spec) ? undefined : { from, downSince: from.downSince };
+  if (from.fixedNodeId !== "" || runsOnce(from.spec)) return undefined;
+  return { from, downSince: serves(slot) ? undefined : from.downSince };
 };
 
 /** The live tasks that can be stopped, because they are not on a silent or lost node. */
