@@ -4,6 +4,7 @@ import { TswarmError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { sleepWith } from "#base/sleep.ts";
 import type { StateEvent } from "#control-plane/state/types.ts";
+import { budgetWaitText } from "#proto/model/budget-wait.ts";
 import { type Delay, withWait } from "./hold.ts";
 import type { JobContext } from "./job.ts";
 
@@ -24,6 +25,8 @@ type Turn = {
   readonly nodeIds?: readonly string[];
   /** What is left of `LONGEST_DELAY_MS`. Without it, the wait has no limit. */
   readonly limitMs?: number;
+  /** It resolves before the leader's next pass, which would give the turn to an update. The caller must clear the record. */
+  readonly isUrgent?: boolean;
 };
 
 const mayEnd = (
@@ -42,7 +45,7 @@ const mayEnd = (
 };
 
 const saysTheSame = (before: Delay | undefined, next: Delay): boolean =>
-  before?.text === next.text && sameData(withWait({ budgetWait: before.wait }, next).budgetWait, before.wait);
+  before !== undefined && sameData(withWait({ budgetWait: before.wait }, next).budgetWait, before.wait);
 
 /** Resolves when the delay is over. Throws `conflict` if the time is up, and the reason of an aborted signal. */
 export const awaitTurn = async (context: Context, turn: Turn): Promise<void> => {
@@ -55,7 +58,10 @@ export const awaitTurn = async (context: Context, turn: Turn): Promise<void> => 
     const delay = turn.delay();
     if (delay === undefined) break;
     if (clock.monotonic() >= endsAt)
-      throw new TswarmError("conflict", `after ${LONGEST_DELAY_MS / 60_000} minutes, it still ${delay.text}`);
+      throw new TswarmError(
+        "conflict",
+        `after ${LONGEST_DELAY_MS / 60_000} minutes, it still ${budgetWaitText(delay.wait)}`,
+      );
     const changed = new AbortController();
     const unwatch = replicated.state.watch(({ events }) => {
       if (events.some((event) => mayEnd(context, turn, delay, event))) changed.abort();
@@ -71,7 +77,7 @@ export const awaitTurn = async (context: Context, turn: Turn): Promise<void> => 
     } finally {
       unwatch();
     }
-    await sleep(GATHER_MS, signal);
+    if (!turn.isUrgent) await sleep(GATHER_MS, signal);
   }
-  await turn.record(undefined);
+  if (!turn.isUrgent) await turn.record(undefined);
 };

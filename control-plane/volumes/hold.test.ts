@@ -195,7 +195,9 @@ describe("a backup that stops its tasks", () => {
   it("fails if an update takes too long", async () => {
     await updateUpTo(undefined, { update: { parallelism: 1, delayMs: 3_600_000 } });
     backUp("data-1");
-    await leader.pass(1_810);
+    await leader.pass(10);
+    expect(record("backup").budgetWait).to.deep.include({ service: "db", replicas: [] });
+    await leader.pass(1_800);
     expectFailure("after 30 minutes, it still waits for the update of db");
   });
 
@@ -245,6 +247,13 @@ describe("a restore", () => {
       await recover();
       expectPhase(RestorePhase.RESTORE_DONE);
       expect([leader.agents.requests, c.running("db").length]).to.deep.equal([["restore"], 3]);
+    });
+
+    it("gets its turn before the update takes the next replica", async () => {
+      stall(undefined);
+      c.cluster.agentStep();
+      await new Promise(setImmediate);
+      expect(c.live("db").find(({ slot }) => slot === 1).createReason.code).to.equal("restore");
     });
 
     it("goes on when that counts as broken", async () => {

@@ -11,7 +11,6 @@ import {
 import { updateStateOf } from "#control-plane/orchestrator/rollout/status.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { BudgetWait, Service, Task } from "#proto/gen/types.ts";
-import { budgetWaitText } from "#proto/model/budget-wait.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { isInProgress } from "#proto/model/service.ts";
 import { isLive, isWorking } from "#proto/model/task.ts";
@@ -21,10 +20,7 @@ export type Hold = VolumeWork & { readonly tasks: readonly Task[] };
 
 /** Why the tasks can't stop yet. */
 export type Delay = {
-  /** Such as "waits for db.2, which does not serve". */
-  readonly text: string;
-  /** Undefined if it waits for an update in which all replicas serve. */
-  readonly wait: BudgetWait | undefined;
+  readonly wait: BudgetWait;
   /** Only the repair of a broken replica ends it. */
   readonly isLasting: boolean;
   /** When time alone may end it (ms), or Infinity. */
@@ -38,15 +34,15 @@ const serviceIdsOf = ({ tasks }: Hold): string[] => [...new Set(tasks.map(({ ser
 /** Lasts until this task serves. */
 export const delayUntilServing = (task: Task, change: Hold["code"], now: number): Delay => {
   const wait = { change, service: task.serviceName, replicas: [task.name], since: now, until: 0 };
-  return { text: budgetWaitText(wait), wait, isLasting: false, retryAt: Infinity, serviceIds: [task.serviceId] };
+  return { wait, isLasting: false, retryAt: Infinity, serviceIds: [task.serviceId] };
 };
 
 const updateDelay = (tx: ReadTx, now: number, hold: Hold, service: Service): Delay => {
   const serviceIds = serviceIdsOf(hold);
   const awaited = tx.tasksOfService(service.id).find((task) => isLive(task) && !isWorking(task));
   if (awaited !== undefined) return { ...delayUntilServing(awaited, hold.code, now), serviceIds };
-  const text = `waits for the update of ${objectName(service)}`;
-  return { text, wait: undefined, isLasting: false, retryAt: Infinity, serviceIds };
+  const wait = { change: hold.code, service: objectName(service), replicas: [], since: now, until: 0 };
+  return { wait, isLasting: false, retryAt: Infinity, serviceIds };
 };
 
 /** Undefined if the tasks may stop now. */
@@ -59,7 +55,7 @@ export const delayOf = (tx: ReadTx, now: number, hold: Hold): Delay | undefined 
   const refusal = refusalToStop(tx, now, hold.tasks, hold);
   if (refusal === undefined) return undefined;
   const { wait, isLasting, retryAt } = refusal;
-  return { text: budgetWaitText(wait), wait, isLasting, retryAt, serviceIds };
+  return { wait, isLasting, retryAt, serviceIds };
 };
 
 /** Must run alone, in the transaction that fences the scheduler. During a delay, it writes nothing and returns undefined. */
@@ -75,5 +71,5 @@ export const withWait = <T extends { readonly budgetWait?: BudgetWait | undefine
   delay: Delay | undefined,
 ): T => ({
   ...record,
-  budgetWait: delay?.wait && continuedWait(record.budgetWait, delay.wait),
+  budgetWait: delay && continuedWait(record.budgetWait, delay.wait),
 });

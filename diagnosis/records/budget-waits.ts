@@ -16,10 +16,6 @@ const NOUNS: Readonly<Record<string, string>> = {
 /** Most codes are nouns already, such as "drain". */
 export const changeNoun = (code: string): string => ownValue(NOUNS, code) ?? code.replaceAll("_", " ");
 
-/** A user gets no names of replicas in the stacks of others. */
-export const awaitedText = (wait: Pick<BudgetWait, "replicas">): string =>
-  wait.replicas.length === 0 ? "waits for replicas that do not serve" : budgetWaitText(wait);
-
 /** @param deadline that of the task's node (ms), or 0. It overrides the budget of a drain */
 export const withDeadline = (wait: BudgetWait, deadline = 0): BudgetWait =>
   wait.change === "drain" && deadline > 0 ? { ...wait, until: Math.min(wait.until || deadline, deadline) } : wait;
@@ -28,9 +24,17 @@ export const withDeadline = (wait: BudgetWait, deadline = 0): BudgetWait =>
 export const remainingMs = ({ until }: BudgetWait, now: number): number =>
   until === 0 ? 0 : Math.max(1_000, until - now);
 
-export const limitText = (leftMs: number): string =>
-  leftMs === 0 ? "The wait has no time limit" : `It goes on anyway in ${duration(leftMs)}`;
+/** These changes never go on without the replicas, but don't wait forever either. */
+const GIVING_UP: Readonly<Record<string, string>> = {
+  backup: "It fails after 30 min, or if a replica stays broken",
+  respread: "It is cancelled if a replica stays broken",
+};
+
+export const limitText = (change: string, leftMs: number): string =>
+  leftMs > 0
+    ? `It goes on anyway in ${duration(leftMs)}`
+    : (ownValue(GIVING_UP, change) ?? "The wait has no time limit");
 
 /** Such as "the drain waits for web.1, which does not serve. It goes on anyway in 4 min". */
 export const waitSentence = (wait: BudgetWait, now: number): string =>
-  `the ${changeNoun(wait.change)} ${awaitedText(wait)}. ${limitText(remainingMs(wait, now))}`;
+  `the ${changeNoun(wait.change)} ${budgetWaitText(wait)}. ${limitText(wait.change, remainingMs(wait, now))}`;

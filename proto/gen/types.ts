@@ -1699,7 +1699,7 @@ export interface BudgetWait {
   change: string;
   /** its name */
   service: string;
-  /** the first few of those that it waits for, such as "web.1" */
+  /** the first few of those that it waits for, such as "web.1"; none: it waits for an update to end */
   replicas: string[];
   /** ms; since when it waits for these */
   since: number;

@@ -1,5 +1,9 @@
 import type { BudgetWait } from "#proto/gen/types.ts";
 
 /** Such as "waits for web.1, which does not serve". */
-export const budgetWaitText = ({ replicas }: Pick<BudgetWait, "replicas">): string =>
-  `waits for ${replicas.join(", ")}, which ${replicas.length === 1 ? "does" : "do"} not serve`;
+export const budgetWaitText = ({ service, replicas }: Pick<BudgetWait, "service" | "replicas">): string => {
+  // A user gets no names from the stacks of others.
+  if (service === "") return "waits for a service of another stack";
+  if (replicas.length === 0) return `waits for the update of ${service}`;
+  return `waits for ${replicas.join(", ")}, which ${replicas.length === 1 ? "does" : "do"} not serve`;
+};

@@ -83,7 +83,7 @@ describe("findings about changes that wait for a replica", () => {
 
   it("advise no parallelism for a backup", () =>
     expect(ofWait(found(60, [stranded, kept({ change: "backup" })])).text).to.equal(
-      "The wait has no time limit, so repair web.1",
+      "It fails after 30 min, or if a replica stays broken, so repair web.1",
     ));
 
   it("end when the task is stopped", () =>

@@ -34,7 +34,8 @@ export const followMove = async (
   let move: VolumeMove | undefined = begun;
   let shown = { text: "", at: 0 };
   const show = (now: VolumeMove): void => {
-    const text = [volumesText(now), phaseText(now, nameOf(now.fromNodeId), nameOf(now.toNodeId)), now.message]
+    const message = now.budgetWait === undefined ? now.message : "";
+    const text = [volumesText(now), phaseText(now, nameOf(now.fromNodeId), nameOf(now.toNodeId)), message]
       .filter(Boolean)
       .join(": ");
     const isCopying = now.phase <= MovePhase.MOVE_STOPPING && now.sentBytes > 0;

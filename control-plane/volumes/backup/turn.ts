@@ -43,7 +43,7 @@ export const awaitBackupTurn = async (context: JobContext, series: BackupSeries,
     delay() {
       const delay = backupDelay(state, clock.now(), series, policyOf(state, policiesIn(state), series));
       if (!delay?.isLasting) return delay;
-      const { service, replicas } = delay.wait!;
+      const { service, replicas } = delay.wait;
       const { name } = backupHold(state, series).tasks.find(({ serviceName }) => serviceName === service)!;
       const verb = replicas.length === 1 ? "does" : "do";
       throw new TswarmError("conflict", `${name} can't be stopped: ${replicas.join(", ")} ${verb} not run either`);

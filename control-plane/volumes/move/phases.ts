@@ -6,6 +6,7 @@ import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type Delay, delayOf, type Hold, holdTasks, withWait } from "#control-plane/volumes/hold.ts";
 import { followersOf, obstacleOf, usersOf } from "#control-plane/volumes/users.ts";
 import { MovePhase, TaskState, type VolumeMove } from "#proto/gen/types.ts";
+import { budgetWaitText } from "#proto/model/budget-wait.ts";
 import { isReady } from "#proto/model/node.ts";
 import { isJob } from "#proto/model/service.ts";
 import { changedAt, isAssigned, isWorking } from "#proto/model/task.ts";
@@ -71,7 +72,7 @@ export const moveDelay = (tx: ReadTx, now: number, move: VolumeMove): Delay | un
 /** A delay is no interruption: the move stays in its phase, and only says what it waits for. */
 export const delayed = (move: VolumeMove, delay: Delay | undefined): VolumeMove => ({
   ...withWait(move, delay),
-  message: delay?.text ?? "",
+  message: delay === undefined ? "" : budgetWaitText(delay.wait),
 });
 
 /** Must run alone, so that no other task is assigned to the source meanwhile. The replacements wait for the next phase. */

@@ -37,6 +37,7 @@ const stopInTurn = async (context: JobContext, restore: VolumeRestore): Promise<
   };
   while (!(await write(context, tryToStop)))
     await awaitTurn(context, {
+      isUrgent: true,
       limitMs: endsAt - clock.monotonic(),
       delay: () => delayOf(replicated.state, clock.now(), restoreHold(replicated.state, restore)),
       record: (delay) => write(context, (tx) => change(tx, restore, (now) => withWait(now, delay))),

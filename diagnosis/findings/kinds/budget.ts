@@ -1,7 +1,8 @@
 // Planned changes that may not stop a replica yet, because others of its service don't serve.
-import { awaitedText, changeNoun, limitText, remainingMs, withDeadline } from "#diagnosis/records/budget-waits.ts";
+import { changeNoun, limitText, remainingMs, withDeadline } from "#diagnosis/records/budget-waits.ts";
 import type { Cluster } from "#diagnosis/records/cluster.ts";
 import type { BudgetWait } from "#proto/gen/types.ts";
+import { budgetWaitText } from "#proto/model/budget-wait.ts";
 import { commandLine } from "../command-line.ts";
 import { declareKind, type Fault, type Kind } from "../kind.ts";
 import { PATIENCE_MS } from "./waits.ts";
@@ -56,8 +57,8 @@ const isBlocked = ({ services, now }: Cluster, { args, since }: Fault<WaitArgs>)
 const WITH_OWN_LIMIT: readonly string[] = ["backup", "respread", "rollback"];
 
 /** How to go on without the replicas, and at what cost. */
-const shortcuts = ({ change, service, nodeRef }: WaitArgs): string[] => {
-  if (service === "" || WITH_OWN_LIMIT.includes(change)) return [];
+const shortcuts = ({ change, service, replicas, nodeRef }: WaitArgs): string[] => {
+  if (replicas.length === 0 || WITH_OWN_LIMIT.includes(change)) return [];
   const raise = `A higher --update-parallelism lets it go on, but then fewer replicas of ${service} serve, or none`;
   if (change !== "drain") return [raise];
   const force = commandLine`tsctl node update --availability drain --deadline 0s ${nodeRef}`;
@@ -68,8 +69,8 @@ const changeWaiting = declareKind({
   code: "change_waiting",
   severity: "change",
   example: EXAMPLE,
-  title: (args) => `The ${changeNoun(args.change)} of ${args.subject} ${awaitedText(args)}`,
-  text: (args) => [limitText(args.leftMs), ...shortcuts(args)].join(". "),
+  title: (args) => `The ${changeNoun(args.change)} of ${args.subject} ${budgetWaitText(args)}`,
+  text: (args) => [limitText(args.change, args.leftMs), ...shortcuts(args)].join(". "),
   remedy: ({ service }) => (service === "" ? "tsctl volume ls" : commandLine`tsctl service ps --no-trunc ${service}`),
   find: (cluster) => waitsIn(cluster).filter((fault) => !isBlocked(cluster, fault)),
 });
@@ -79,7 +80,8 @@ const changeBlocked = declareKind({
   code: "change_blocked",
   severity: "wrong",
   example: { ...EXAMPLE, change: "volume_move", subject: "volume data", task: "", nodeRef: "", until: 0, leftMs: 0 },
-  text: (args) => [`${limitText(0)}, so repair ${args.replicas.join(", ")}`, ...shortcuts(args)].join(". "),
+  text: (args) =>
+    [`${limitText(args.change, 0)}, so repair ${args.replicas.join(", ")}`, ...shortcuts(args)].join(". "),
   find: (cluster) => waitsIn(cluster).filter((fault) => isBlocked(cluster, fault)),
 });
 
