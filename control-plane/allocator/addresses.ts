@@ -4,8 +4,9 @@
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { capacity, insideOf, nextFree } from "#net/ipam/addresses.ts";
 import { type Family, familyOf, parseAddress } from "#net/model/cidr.ts";
-import type { Network, Subnet, Task } from "#proto/gen/types.ts";
+import type { Lease, Network, Subnet, Task } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
+import { heirOf } from "./heirs.ts";
 import { pinnedAddresses } from "./pins.ts";
 
 export type Pair = { readonly ipv4: string; readonly ipv6: string };
@@ -13,8 +14,8 @@ export type Pair = { readonly ipv4: string; readonly ipv6: string };
 export type Lookups = {
   /** Subnet → last allocated address. */
   readonly last: Map<string, string>;
-  /** Subnets without a free address. */
-  readonly full: Set<string>;
+  /** Subnet → whether it was found to have no free address. */
+  readonly full: Map<string, boolean>;
   /** Network and family → the reason why tasks must wait. */
   readonly texts: Map<string, string>;
   /** Network id → pinned addresses. */
@@ -24,7 +25,7 @@ export type Lookups = {
 /** @param last the last allocated addresses of earlier passes; where one is missing it is derived from the tasks */
 export const newLookups = (last: Map<string, string> = new Map()): Lookups => ({
   last,
-  full: new Set(),
+  full: new Map(),
   texts: new Map(),
   pinned: new Map(),
 });
@@ -71,6 +72,30 @@ const union = (
   },
 });
 
+export const pinnedOn = (tx: ReadTx, networkId: string, { pinned }: Lookups): ReadonlySet<string> => {
+  if (!pinned.has(networkId)) pinned.set(networkId, pinnedAddresses(tx, networkId, []));
+  return pinned.get(networkId)!;
+};
+
+/** Whether these subnets of a network have at least `count` free addresses. It does not search them. */
+export const hasFree = (
+  tx: ReadTx,
+  networkId: string,
+  subnets: readonly Subnet[],
+  count: number,
+  lookups: Lookups,
+): boolean => {
+  const [held, pinned] = [tx.heldAddresses(networkId), pinnedOn(tx, networkId, lookups)];
+  let free = subnets.reduce((sum, subnet) => sum + capacity(subnet), 0);
+  if (free - held.size - pinned.size >= count) return true;
+  const onlyPinned = [...pinned].filter((address) => !held.has(address));
+  for (const subnet of subnets) {
+    const range = { key: `${subnet.subnet} ${subnet.range}`, isInside: insideOf(subnet) };
+    free -= tx.countHeld(networkId, range) + onlyPinned.filter(range.isInside).length;
+  }
+  return free >= count;
+};
+
 /**
  * A free address of one family, from the first subnet that has one. Pinned addresses are not free. Returns "" if the
  * network does not have this family, and undefined if all its subnets are full.
@@ -78,16 +103,15 @@ const union = (
 export const freeAddress = (tx: ReadTx, network: Network, family: Family, lookups: Lookups): string | undefined => {
   const subnets = subnetsOf(network, family);
   if (subnets.length === 0) return "";
-  const pinned = lookups.pinned.get(network.id) ?? pinnedAddresses(tx, network.id, []);
-  lookups.pinned.set(network.id, pinned);
-  const held = union(tx.heldAddresses(network.id), pinned);
+  const held = union(tx.heldAddresses(network.id), pinnedOn(tx, network.id, lookups));
   for (const subnet of subnets) {
     const key = `${network.id} ${subnet.subnet}`;
-    if (lookups.full.has(key)) continue;
+    if (!lookups.full.has(key)) lookups.full.set(key, !hasFree(tx, network.id, [subnet], 1, lookups));
+    if (lookups.full.get(key)) continue;
     const last = lookups.last.get(key) ?? lastAllocated(tx, network, subnet);
     const address = nextFree(subnet, held, last);
     if (address === undefined) {
-      lookups.full.add(key);
+      lookups.full.set(key, true);
       continue;
     }
     lookups.last.set(key, address);
@@ -137,6 +161,9 @@ export const subnetUsage = (tx: ReadTx, network: Network, subnet: Subnet): Usage
   return { subnet: subnet.subnet, used, size: capacity(subnet), quarantined };
 };
 
+export const fullRemedy = (network: Network): string =>
+  `Add a subnet (tsctl network update --subnet-add SUBNET ${objectName(network)}), or scale services down`;
+
 /**
  * Explains why a network has no free address, and what to do. The text must not change from pass to pass, because every
  * change is written to all waiting tasks.
@@ -144,14 +171,18 @@ export const subnetUsage = (tx: ReadTx, network: Network, subnet: Subnet): Usage
 export const fullText = (tx: ReadTx, network: Network, family: Family): { reason: string; remedy: string } => {
   const name = objectName(network);
   const parts = subnetsOf(network, family).map((subnet) => {
-    const { used, size, quarantined } = subnetUsage(tx, network, subnet);
+    const [size, isInside] = [capacity(subnet), insideOf(subnet)];
+    const becomesFree = (lease: Lease): boolean =>
+      lease.networkId === network.id && isInside(lease.address) && heirOf(tx, lease) === undefined;
     const range = subnet.range === "" ? "" : ` (range ${subnet.range})`;
-    const quarantine = quarantined === 0 ? "" : " or quarantined for a few seconds after their release";
-    return `${subnet.subnet}${range}: ${used + quarantined} of ${size} are used${quarantine}`;
+    const quarantine = Iterator.from(tx.all("lease")).some(becomesFree)
+      ? " or quarantined for a few seconds after their release"
+      : "";
+    return `${subnet.subnet}${range}: ${size} of ${size} are used${quarantine}`;
   });
   return {
     reason: `network ${name}: no IPv${family} address is free in ${parts.join("; ")}`,
-    remedy: `Add a subnet (tsctl network update --subnet-add SUBNET ${name}), or scale services down`,
+    remedy: fullRemedy(network),
   };
 };
 

@@ -26,6 +26,7 @@ const fresh = (id: string, networks: string[]): Task =>
   Task.fromPartial({
     id,
     serviceId: "s",
+    slot: ++ids,
     desiredState: TaskState.TASK_RUNNING,
     spec: { networks: networks.map((target) => ({ target })) },
   });
@@ -37,7 +38,6 @@ const net = (id: string, subnets: object[], driver = "overlay"): Network =>
     subnets,
   });
 const small = { subnet: "10.0.0.0/28", gateway: "10.0.0.1" };
-const withState = (task: Task, state: TaskState): Task => ({ ...task, status: { ...task.status!, state } });
 
 describe("allocator", () => {
   it("gives tasks addresses of both families, a MAC, and no address on host networks", () => {
@@ -82,7 +82,7 @@ describe("allocator", () => {
     );
     pass(state, 2);
     expect(state.get("task", "t3")!.meta!.version).to.equal(waiting.meta!.version);
-    commit(state, 100, (tx) => tx.put("task", withState(tx.get("task", "t1")!, TaskState.TASK_FAILED)));
+    commit(state, 100, (tx) => tx.delete("task", "t1"));
     expect(pass(state, 101).wakeAt).to.equal(100 + ADDRESS_QUARANTINE_MS);
     expect(state.get("task", "t3")!.status!.state).to.equal(TaskState.TASK_NEW);
     expect(pass(state, 100 + ADDRESS_QUARANTINE_MS).wakeAt).to.equal(undefined);

@@ -22,11 +22,13 @@ import { nodeName, objectName, specName } from "#proto/model/object-names.ts";
 import { isWanted } from "#proto/model/task.ts";
 import { errorFields, taskError } from "#proto/model/task-error.ts";
 import { versionOfField } from "#proto/versions.ts";
-import { addressPair, type Lookups, newLookups, type Pair, waitText } from "./addresses.ts";
+import { type Lookups, newLookups, type Pair, pinnedOn, waitText } from "./addresses.ts";
 import { attach, leavingClient, nameInterfaces } from "./attach.ts";
+import { heirOf } from "./heirs.ts";
 import { completeNodes } from "./node-addresses.ts";
 import { formerAddresses, holderText, pinHolder, pinOf } from "./pins.ts";
 import { allocateServicePorts, lacksPorts, networksOfTask, portsOfTask } from "./ports.ts";
+import { leavingHolder, pairForSlot, setAside } from "./slot-addresses.ts";
 import { allocateSubnets, allocateVni, needsSubnet, needsVni } from "./subnets.ts";
 import { allocateVips, lacksVips } from "./vips.ts";
 
@@ -63,6 +65,9 @@ const whyNoSubnet = (tx: Tx, spec: NetworkSpec): string => {
   }
 };
 
+const handoverText = (network: Network, leaving: Task): string =>
+  `network ${objectName(network)}: task ${leaving.name} still has the address for this task`;
+
 /** All attachments of a task, or the reason why it must wait. A task never gets only some of its attachments. */
 const attachmentsOf = (tx: Tx, ctx: WriteContext, task: Task, lookups: Lookups): NetworkAttachment[] | string => {
   const attachments: NetworkAttachment[] = [];
@@ -77,7 +82,7 @@ const attachmentsOf = (tx: Tx, ctx: WriteContext, task: Task, lookups: Lookups):
     if (needsSubnet(network.spec) && network.subnets.length === 0)
       return `network ${name} has no subnet yet: ${whyNoSubnet(tx, network.spec)}`;
     const leaving = leavingClient(tx, network, task, config);
-    if (leaving !== undefined) return `network ${name}: task ${leaving.name} still has the address for this task`;
+    if (leaving !== undefined) return handoverText(network, leaving);
     const pin = pinOf(config, task.slot);
     const isInside = (address: string): boolean => network.subnets.some(({ subnet }) => contains(subnet, address));
     const outside = [pin.ipv4, pin.ipv6].find((address) => address !== "" && !isInside(address));
@@ -86,8 +91,11 @@ const attachmentsOf = (tx: Tx, ctx: WriteContext, task: Task, lookups: Lookups):
     if (held !== undefined) return held;
     const former = formerAddresses(tx, network, heir);
     const wanted = { ipv4: pin.ipv4 || former.ipv4, ipv6: pin.ipv6 || former.ipv6 };
-    const result = addressPair(tx, network, lookups, wanted);
-    if ("full" in result) return waitText(tx, network, result.full, lookups);
+    const result = pairForSlot(tx, network, task, wanted, lookups);
+    if ("full" in result) {
+      const holder = leavingHolder(tx, task, { network, family: result.full }, lookups);
+      return holder === undefined ? waitText(tx, network, result.full, lookups) : handoverText(network, holder);
+    }
     attachments.push(attach(tx, network, result.pair, task, config));
   }
   return nameInterfaces(tx, attachments);
@@ -112,14 +120,15 @@ const allocateTask = (tx: Tx, ctx: WriteContext, task: Task, lookups: Lookups): 
   } else if (task.status?.error !== attachments) tx.put("task", { ...task, status });
 };
 
-/** Frees addresses whose quarantine is over. Returns when the next quarantine ends. */
-const endQuarantines = (tx: Tx, now: number): number | undefined => {
+/** Frees addresses whose quarantine is over, unless they are kept for a slot. Returns when the next quarantine ends. */
+const endQuarantines = (tx: Tx, now: number, lookups: Lookups): number | undefined => {
   let next: number | undefined;
   for (const lease of [...tx.all("lease")]) {
     // 0 if the address was released in this transaction; `apply` sets the time.
     const freeAfter = lease.freeAfter || now + ADDRESS_QUARANTINE_MS;
-    if (freeAfter <= now) tx.delete("lease", lease.id);
-    else if (next === undefined || freeAfter < next) next = freeAfter;
+    if (freeAfter > now) next = Math.min(next ?? freeAfter, freeAfter);
+    else if (heirOf(tx, lease) === undefined || pinnedOn(tx, lease.networkId, lookups).has(lease.address))
+      tx.delete("lease", lease.id);
   }
   return next;
 };
@@ -197,20 +206,21 @@ export const allocate = (
   scope?: Scope,
   last?: Map<string, string>,
 ): { readonly wakeAt?: number } => {
-  const wakeAt = scope?.isConcurrent ? undefined : endQuarantines(tx, ctx.now);
+  const lookups = newLookups(last);
+  const wakeAt = scope?.isConcurrent ? undefined : endQuarantines(tx, ctx.now, lookups);
+  if (!scope?.isConcurrent) for (const task of tx.newReplacements().filter(isWanted)) setAside(tx, task, lookups);
   if (scope?.services === undefined) {
     completeNetworks(tx);
     completeNodes(tx, last);
     for (const service of [...tx.all("service")]) completeService(tx, service);
   } else {
-    // Nodes and proxies that wait for an address come before tasks.
+    // Nodes and proxies that wait for an address come before other tasks.
     if (freesIngressAddress(tx)) completeNodes(tx, last);
     for (const id of scope.services) {
       const service = tx.get("service", id);
       if (service !== undefined) completeService(tx, service);
     }
   }
-  const lookups = newLookups(last);
   for (const id of scope?.tasks ?? tx.newTasks().map((t) => t.id)) {
     const task = tx.get("task", id);
     if (task === undefined || (task.status?.state ?? 0) !== TaskState.TASK_NEW) continue;

@@ -6,6 +6,7 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Network, NetworkAttachmentConfig, Service, ServiceSpec, Task } from "#proto/gen/types.ts";
 import { nodeNameOr, objectName, specName } from "#proto/model/object-names.ts";
 import { hasEnded, isStandalone } from "#proto/model/task.ts";
+import { heirOf } from "./heirs.ts";
 
 export type Pin = { readonly ipv4: string; readonly ipv6: string };
 
@@ -80,8 +81,8 @@ const macHolder = (tx: ReadTx, networkId: string, mac: string, serviceId: string
 
 /**
  * Refuses pinned addresses and MACs that are already in use, and names the holder. Addresses that will become available
- * are accepted, and the task waits for them: quarantined ones, and those of an earlier task of the slot or of a service
- * that is being removed. Throws TswarmError `conflict`.
+ * are accepted, and the task waits for them: quarantined ones that no other slot waits for, and those of an earlier task of
+ * the slot or of a service that is being removed. Throws TswarmError `conflict`.
  * @param serviceId empty for new services and standalone containers
  */
 export const checkPins = (tx: ReadTx, spec: Pick<ServiceSpec, "task">, serviceId: string): void => {
@@ -96,7 +97,9 @@ export const checkPins = (tx: ReadTx, spec: Pick<ServiceSpec, "task">, serviceId
         const other = otherServiceWithPin(tx, network, address, serviceId);
         if (other !== undefined)
           throw fieldError("conflict", at, `service ${objectName(other)} pins ${address} on network ${name}`, remedy);
-        const holder = tx.addressHolder(network.id, address);
+        const lease = tx.get("lease", `${network.id}/${address}`);
+        const heir = lease && heirOf(tx, lease);
+        const holder = heir === undefined ? tx.addressHolder(network.id, address) : `task/${heir.id}`;
         if (holder === undefined || holder.startsWith("lease/") || isPredecessor(tx, holder, serviceId, n + 1))
           continue;
         throw fieldError("conflict", at, `${address} on network ${name} is held by ${holderText(tx, holder)}`, remedy);

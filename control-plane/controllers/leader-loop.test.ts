@@ -514,7 +514,7 @@ describe("leader loop", () => {
     put("net2", "10.79.0.0/29");
     loop.start();
     write((tx) => setSpec(tx, "other", makeSpec("other", 1, { networks: [{ target: "net2" }] })));
-    deploy(9, { networks: [{ target: "net1" }] });
+    deploy(9, { networks: [{ target: "net1" }], restart: { condition: RestartCondition.RESTART_NONE } });
     await clock.pass(200);
     expect(waiting()).to.equal(4);
 

@@ -35,6 +35,17 @@ const changesFence = ({ table, object, previous }: StateEvent): boolean => {
   return table === "backup" ? object.holdsTasks !== (previous?.holdsTasks ?? false) : table === "restore";
 };
 
+const pinsOf = (service: Service | undefined): string[] =>
+  (service?.pendingDelete ? [] : (service?.spec?.task?.networks ?? [])).flatMap(({ target, ipv4, ipv6 }) =>
+    [...ipv4, ...ipv6].map((address) => `${target}/${address}`),
+  );
+
+/** Whether waiting tasks may get an address now, although no quarantine has ended: it is set aside for one, or no longer pinned. */
+const offersAddress = ({ table, object, previous }: StateEvent): boolean => {
+  if (table === "lease") return object.formerHolder === "";
+  return table === "service" && previous !== undefined && !sameData(pinsOf(object), pinsOf(previous));
+};
+
 /** Checks whether a change of a task can affect the orchestrator. Most status reports don't. */
 const isRelevant = (before: Task, after: Task): boolean =>
   observed(before) !== observed(after) ||
@@ -83,6 +94,7 @@ export class WorkQueue {
   /** Must be called for every batch of changes. */
   stateChanged(batch: StateBatch): void {
     if (batch.restored) this.reset();
+    if (batch.events.some(offersAddress)) this.#retryAll();
     for (const event of batch.events) {
       // Waiting tasks may need less of a node now.
       if (event.table === "service" && !sameData(liveSettings(event.object), liveSettings(event.previous)))

@@ -1,6 +1,7 @@
 // Answers whether a node could run the replacement of a task, before that task is stopped. It asks what the scheduler asks, so
 // updates, drains, rebalancing and plans agree with the placement that follows.
 
+import { createAddressRoom } from "#control-plane/allocator/address-room.ts";
 import { isOnMesh } from "#control-plane/state/keys.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Node, Service, Task, TaskSpec } from "#proto/gen/types.ts";
@@ -22,7 +23,7 @@ import { hasVolumes, MOVE_VOLUME } from "./volumes.ts";
 /**
  * From the mildest to the worst:
  *   passing  ends by itself: a node reconnects, recovers or is paused, or a task there is about to be stopped
- *   room     other tasks have the resources or ports
+ *   room     other tasks have the resources, ports or addresses
  *   lasting  the settings of the service or of the nodes must change
  */
 const KINDS = ["passing", "room", "lasting"] as const;
@@ -40,7 +41,7 @@ type How = {
 };
 
 export type Room = {
-  /** Finds a node for the replacement of `old`, which later calls take into account. Returns the obstacle if there is none. */
+  /** Finds a node and addresses for the replacement of `old`, which later calls take into account. Otherwise returns the obstacle. */
   take(service: Service, old: Task, how?: How): Obstacle | undefined;
 };
 
@@ -88,6 +89,7 @@ export const createRoom = (tx: ReadTx, trial?: Plan): Room => {
   /** By id, for nodes other than that of the old task. */
   const candidates = new Map<string, Candidate>();
   const inMesh = (...port: Parameters<ReadTx["serviceByPort"]>): boolean => tx.serviceByPort(...port) !== undefined;
+  const addressesFor = createAddressRoom(tx);
   let hasEarlier = trial !== undefined;
 
   /** Updates have stopped tasks already whose replacements have no node yet. */
@@ -164,12 +166,18 @@ export const createRoom = (tx: ReadTx, trial?: Plan): Room => {
       return refusing.length === 0 && outdated.length > 0 && canExchange(node, outdated) ? undefined : "room";
     };
 
+    const { shortage, promise } = addressesFor(old, spec, keepsOld);
+    const settleOn = (node: Node): Obstacle | undefined => {
+      if (shortage !== undefined) return shortage;
+      promise();
+      return addTo({ released, planned }, node);
+    };
+
     const group = to === "" ? nodeGroupOf(tx, service.id) : undefined;
     const isFree = to === "" && group === undefined && !hasVolumes(task);
     // This runs for each step of an update. Usually the first node is the answer, however many there are.
     const first = tx.get("node", to || old.nodeId);
-    if (first !== undefined && (isFree || to !== "") && kindOn(first) === undefined)
-      return addTo({ released, planned }, first);
+    if (first !== undefined && (isFree || to !== "") && kindOn(first) === undefined) return settleOn(first);
     const all = (to === "" ? [...tx.all("node")] : first ? [first] : []).map((node) => ({ node }));
     const fits = ({ node }: { node: Node }): boolean => kindOn(node) === undefined;
     const allowed: Allowed<{ node: Node }> =
@@ -177,7 +185,7 @@ export const createRoom = (tx: ReadTx, trial?: Plan): Room => {
     let kind: Kind = "lasting";
     for (const { node } of allowed.nodes) {
       const found = kindOn(node);
-      if (found === undefined) return addTo({ released, planned }, node);
+      if (found === undefined) return settleOn(node);
       if (KINDS.indexOf(found) < KINDS.indexOf(kind)) kind = found;
     }
     const reason = (): string => {

@@ -16,7 +16,7 @@ import {
 } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { isRouted, routeKey, routesOf, secretIdsOf } from "#proto/model/route.ts";
-import { avoidedBy, hasEnded, isStandalone, isUnplaced, needsDrain, observed } from "#proto/model/task.ts";
+import { avoidedBy, hasEnded, isLeaving, isStandalone, isUnplaced, needsDrain, observed } from "#proto/model/task.ts";
 import type { FileKind, TableName, Tables } from "./types.ts";
 
 /**
@@ -27,6 +27,8 @@ import type { FileKind, TableName, Tables } from "./types.ts";
 export type Claim = { readonly space: string; readonly key: string; readonly holder: string };
 
 export const addressSpace = (networkId: string): string => `address/${networkId}`;
+/** Identifies the slot of a service's task, as in `Lease.slot`. */
+export const slotKey = ({ serviceId, slot }: Pick<Task, "serviceId" | "slot">): string => `${serviceId}/${slot}`;
 /** The keys of groups. Each prefix belongs to one table, see `tableOfGroup` in transaction.ts. */
 export const groupKey = {
   serviceTasks: (serviceId: string): string => `service/${serviceId}`,
@@ -53,6 +55,9 @@ export const groupKey = {
   servicesWithLocalIssuer: (host: string): string => `services//local-issuer/${host}`,
   tasksByPort: (protocol: PortProtocol, port: number): string => `port/${portKey(protocol, port)}`,
   newTasks: "new",
+  newReplacements: "new/replacements",
+  changingTasks: (slot: string): string => `changing/${slot}`,
+  leasesOfSlot: (slot: string): string => `leases/${slot}`,
   unplacedTasks: "unplaced",
   drainingTasks: "draining",
   nodesByAddress: (address: string): string => `nodes/address/${address}`,
@@ -211,7 +216,10 @@ const taskGroups = (task: Task): string[] => {
   if (task.nodeId !== "") keys.push(groupKey.nodeTasks(task.nodeId));
   for (const { networkId } of task.attachments) keys.push(groupKey.networkTasks(networkId));
   for (const { target } of task.spec?.networks ?? []) keys.push(groupKey.networkTasks(target));
-  if (observed(task) === TaskState.TASK_NEW) keys.push(groupKey.newTasks);
+  const isNew = observed(task) === TaskState.TASK_NEW;
+  if (isNew) keys.push(groupKey.newTasks);
+  if (isNew && task.replacesRunning) keys.push(groupKey.newReplacements);
+  if ((isNew || isLeaving(task)) && !isStandalone(task)) keys.push(groupKey.changingTasks(slotKey(task)));
   if (isUnplaced(task)) keys.push(groupKey.unplacedTasks);
   if (needsDrain(task)) keys.push(groupKey.drainingTasks);
   if (isStandalone(task) && task.name !== "") keys.push(groupKey.containersByName(task.name));
@@ -259,12 +267,15 @@ const fileGroups = ({ spec, retired }: SharedFile): string[] => [
   retired ? groupKey.retiredFiles : groupKey.filesByName(kindOfFile(spec), specName(spec)),
 ];
 
+const leaseGroups = ({ slot }: Tables["lease"]): string[] => (slot === undefined ? [] : [groupKey.leasesOfSlot(slot)]);
+
 /** The groups that list this object, see `groupKey`. The same group may be in the result several times. */
 const groupsOf = <T extends TableName>(table: T, object: Tables[T]): string[] => {
   if (table === "task") return taskGroups(object as Task);
   if (table === "service") return serviceGroups(object as Service);
   if (table === "network") return networkGroups(object as Network);
   if (table === "node") return nodeGroups(object as Node);
+  if (table === "lease") return leaseGroups(object as Tables["lease"]);
   if (table === "backup") return (object as Tables["backup"]).holdsTasks ? [groupKey.holdingBackups] : [];
   return table === "file" ? fileGroups(object as SharedFile) : [];
 };

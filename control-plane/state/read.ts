@@ -2,7 +2,7 @@ import type { Cluster, Network, Node, PortProtocol, Service, SharedFile, Task } 
 import { AddressView } from "./address-view.ts";
 import { addressSpace, groupKey, nameOnNode, portKey } from "./keys.ts";
 import type { TableSet } from "./tables.ts";
-import type { FileKind, ReadTx, TableName, Tables } from "./types.ts";
+import type { AddressRange, FileKind, ReadTx, TableName, Tables } from "./types.ts";
 
 /** Reads committed objects. `Transaction` overrides some methods to include its own writes. */
 export class TableReader implements ReadTx {
@@ -140,6 +140,18 @@ export class TableReader implements ReadTx {
     return this.group<Task>(groupKey.newTasks);
   }
 
+  newReplacements(): readonly Task[] {
+    return this.group<Task>(groupKey.newReplacements);
+  }
+
+  changingTasks(slot: string): readonly Task[] {
+    return this.group<Task>(groupKey.changingTasks(slot));
+  }
+
+  leasesOfSlot(slot: string): readonly Tables["lease"][] {
+    return this.group<Tables["lease"]>(groupKey.leasesOfSlot(slot));
+  }
+
   unplacedTasks(): readonly Task[] {
     return this.group<Task>(groupKey.unplacedTasks);
   }
@@ -186,6 +198,12 @@ export class TableReader implements ReadTx {
 
   addressHolder(networkId: string, address: string): string | undefined {
     return this.holder(addressSpace(networkId), address);
+  }
+
+  countHeld(networkId: string, range: AddressRange): number {
+    const space = addressSpace(networkId);
+    const held = this.tables.claims.get(space);
+    return held === undefined ? 0 : this.tables.addressCounts.get(space, range, held.keys());
   }
 
   heldAddresses(networkId: string): ReadonlySet<string> {

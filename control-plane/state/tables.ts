@@ -1,4 +1,5 @@
 import type { StoreObject } from "#proto/gen/types.ts";
+import { AddressCounts } from "./address-counts.ts";
 import type { Keys } from "./keys.ts";
 import type { TableName, Tables } from "./types.ts";
 
@@ -30,6 +31,7 @@ export class TableSet {
   readonly claims = new Map<string, Map<string, string>>();
   /** group → id → object */
   readonly groups = new Map<string, Map<string, Tables[TableName]>>();
+  readonly addressCounts = new AddressCounts();
 
   get<T extends TableName>(table: T, id: string): Tables[T] | undefined {
     return this.objects.get(table)!.get(id) as Tables[T] | undefined;
@@ -40,12 +42,19 @@ export class TableSet {
    * ones, because objects can exchange unique keys within one command.
    */
   unindex(id: string, { claims, groups }: Keys): void {
-    for (const { space, key } of claims) removeFrom(this.claims, space, key);
+    for (const { space, key } of claims) {
+      removeFrom(this.claims, space, key);
+      if (this.claims.has(space)) this.addressCounts.change(space, key, -1);
+      else this.addressCounts.forget(space);
+    }
     for (const group of groups) removeFrom(this.groups, group, id);
   }
 
   index(object: Tables[TableName], { claims, groups }: Keys): void {
-    for (const { space, key, holder } of claims) addTo(this.claims, space, key, holder);
+    for (const { space, key, holder } of claims) {
+      addTo(this.claims, space, key, holder);
+      this.addressCounts.change(space, key, 1);
+    }
     for (const group of groups) addTo(this.groups, group, object.id, object);
   }
 }

@@ -3,14 +3,15 @@
 import { type Change, Change_Kind } from "#proto/gen/store.ts";
 import { type Lease, Lease as LeaseType, type Task } from "#proto/gen/types.ts";
 import { AddressView } from "./address-view.ts";
-import { addressSpace, type Claim, groupKey, type Keys, keysOf } from "./keys.ts";
+import { addressSpace, type Claim, groupKey, type Keys, keysOf, slotKey } from "./keys.ts";
 import { TableReader } from "./read.ts";
 import { toStoreObject } from "./tables.ts";
-import type { TableName, Tables, Tx } from "./types.ts";
+import type { AddressRange, TableName, Tables, Tx } from "./types.ts";
 
 const tableOfGroup = (key: string): TableName => {
   if (key.startsWith("services/")) return "service";
   if (key.startsWith("networks/")) return "network";
+  if (key.startsWith("leases/")) return "lease";
   if (key.startsWith("files/")) return "file";
   return key.startsWith("nodes/") ? "node" : "task";
 };
@@ -68,6 +69,15 @@ export class Transaction extends TableReader implements Tx {
   override heldAddresses(networkId: string): ReadonlySet<string> {
     const space = addressSpace(networkId);
     return new AddressView(this.tables.claims.get(space), this.#claims.get(space));
+  }
+
+  override countHeld(networkId: string, range: AddressRange): number {
+    const space = addressSpace(networkId);
+    let count = super.countHeld(networkId, range);
+    for (const [address, holders] of this.#claims.get(space) ?? [])
+      if (range.isInside(address))
+        count += Number(holders.length > 0) - Number(super.holder(space, address) !== undefined);
+    return count;
   }
 
   put<T extends TableName>(table: T, object: Tables[T]): void {
@@ -152,9 +162,18 @@ export class Transaction extends TableReader implements Tx {
       if (networkId === "" || this.holder(space, key) !== undefined) continue;
       if (this.get("network", networkId) === undefined) continue;
       const id = `${networkId}/${key}`;
-      const lease: Lease = LeaseType.fromPartial({ id, networkId, address: key, formerHolder: holder });
+      const slot = this.#slotOf(holder);
+      const lease: Lease = LeaseType.fromPartial({ id, networkId, address: key, formerHolder: holder, slot });
       this.put("lease", lease);
     }
+  }
+
+  /** The slot of a holder that is a service's task, even if this transaction has deleted it. */
+  #slotOf(holder: string): string | undefined {
+    if (!holder.startsWith("task/")) return undefined;
+    const id = holder.slice("task/".length);
+    const task = this.get("task", id) ?? super.get("task", id);
+    return task?.serviceId ? slotKey(task) : undefined;
   }
 
   #writtenIn(group: string): Map<string, Tables[TableName]> {

@@ -42,6 +42,9 @@ export type Tables = {
 export type TableName = keyof Tables;
 export type FileKind = "secret" | "config";
 
+/** Some addresses of a network. Ranges with the same key must have the same addresses. */
+export type AddressRange = { readonly key: string; readonly isInside: (address: string) => boolean };
+
 export interface ReadTx {
   get<T extends TableName>(table: T, id: string): Tables[T] | undefined;
   all<T extends TableName>(table: T): IterableIterator<Tables[T]>;
@@ -95,6 +98,12 @@ export interface ReadTx {
   managers(): readonly Node[];
   /** Tasks whose status.state is NEW. The allocator processes these. */
   newTasks(): readonly Task[];
+  /** The new tasks for which running ones were stopped. */
+  newReplacements(): readonly Task[];
+  /** The tasks of a slot (see `slotKey`) that are new or being stopped. */
+  changingTasks(slot: string): readonly Task[];
+  /** The quarantined addresses that the next task of a slot may take. */
+  leasesOfSlot(slot: string): readonly Lease[];
   /** Tasks that wait for addresses or a node. */
   unplacedTasks(): readonly Task[];
   /** Tasks that are being stopped, and must get no new connections. */
@@ -122,6 +131,8 @@ export interface ReadTx {
   addressHolder(networkId: string, address: string): string | undefined;
   /** All held addresses of this network, in no particular order. */
   heldAddresses(networkId: string): ReadonlySet<string>;
+  /** How many of them lie in this range. Only the first call for a range reads them all. */
+  countHeld(networkId: string, range: AddressRange): number;
 }
 
 /**

@@ -2,7 +2,7 @@
 // quarantined, or handed over to its next holder, in the same command. Otherwise a new leader could take over in
 // between and never finish the other half. The tasks of a slot change together too: if only the command that ends a task had a
 // conflict, its successor would run beside it.
-import { claimsOf } from "#control-plane/state/keys.ts";
+import { claimsOf, slotKey } from "#control-plane/state/keys.ts";
 import { isTableName } from "#control-plane/state/tables.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Change } from "#proto/gen/store.ts";
@@ -49,9 +49,12 @@ export const bundlesOf = (changes: readonly Change[], state: Pick<ReadTx, "addre
       if (holder !== undefined) join(own, objectOf(holder, networkId));
     }
   for (const { table, id, object } of changes) {
+    // A task is stopped only if its replacement gets the addresses that are set aside for it.
+    const lease = object?.object?.$case === "lease" ? object.object.value : undefined;
+    if (lease?.slot !== undefined) join(`lease/${id}`, `slot/${lease.slot}`);
     if (table !== "task") continue;
     const task = object?.object?.$case === "task" ? object.object.value : state.get("task", id);
-    if (task?.serviceId) join(`task/${id}`, `slot/${task.serviceId}/${task.slot}`);
+    if (task?.serviceId) join(`task/${id}`, `slot/${slotKey(task)}`);
   }
   return [...Map.groupBy(changes, ({ table, id }) => rootOf(`${table}/${id}`)).values()];
 };

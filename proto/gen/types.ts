@@ -2025,8 +2025,10 @@ export interface Lease {
   address: string;
   /** ms */
   freeAfter: number;
-  /** what had the address: "task/ID" */
+  /** what had the address: "task/ID". Empty if it was free, and is set aside for `slot` */
   formerHolder: string;
+  /** "SERVICE_ID/NUMBER". The lease stays while the next task of this slot waits for it */
+  slot?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -17765,6 +17767,9 @@ export const Lease: MessageFns<Lease> = {
     if (message.formerHolder !== "") {
       writer.uint32(50).string(message.formerHolder);
     }
+    if (message.slot !== undefined) {
+      writer.uint32(58).string(message.slot);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -17837,6 +17842,14 @@ export const Lease: MessageFns<Lease> = {
             message.formerHolder = reader.string();
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.slot = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -17872,6 +17885,7 @@ export const Lease: MessageFns<Lease> = {
     message.address = object.address ?? "";
     message.freeAfter = object.freeAfter ?? 0;
     message.formerHolder = object.formerHolder ?? "";
+    message.slot = object.slot ?? undefined;
     return message;
   },
 };

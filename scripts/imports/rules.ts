@@ -65,7 +65,7 @@ export const ALLOWED: Readonly<Record<string, readonly string[]>> = {
   "control-plane/state/reports": ["net/model", "net/ipam", "specs"],
   "control-plane/state": ["proto/versions.ts"],
   "control-plane/allocator": ["proto/versions.ts", "net/model", "net/ipam", "specs", "control-plane/state"],
-  "control-plane/scheduler": ["net/model", "specs", "control-plane/state"],
+  "control-plane/scheduler": ["net/model", "specs", "control-plane/state", "control-plane/allocator/address-room.ts"],
   "control-plane": ["proto", "net/model", "net/ipam", "specs", "client", "diagnosis"],
   "engine-api/translate": ["net/model", "specs", "engine-api/http/query.ts"],
   "engine-api": ["proto", "net/model", "specs", "client"],

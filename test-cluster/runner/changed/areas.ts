@@ -51,7 +51,7 @@ const CONTROL_PLANE = [
   area("control-plane/orchestrator/**", "control e2e/{rebalance,silent-nodes,example-stacks}.long upgrade:latest"),
   area(
     "control-plane/{scheduler,allocator}/** net/ipam/**",
-    "control properties scale/turns hosts/address-ranges upgrade:latest",
+    "control properties scale/turns hosts/address-ranges e2e/full-subnet.long upgrade:latest",
   ),
   area(
     `control-plane/volumes/* control-plane/volumes/move/** control-plane/scheduler/{moving-volumes,anti-affinity,rivals}.ts node-agent/volumes/{moves,rsync,direct-link}.ts
