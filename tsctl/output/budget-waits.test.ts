@@ -81,7 +81,7 @@ describe("commands whose change waits for a replica", () => {
       { ...series, answered: 1 },
     ]);
     expect(await waitsIn("backup now data", { startBackups: list, listBackups: list, watch })).to.eql([
-      `volume data of db.2: the backup ${ENDLESS}`,
+      "volume data of db.2: the backup waits for db.1, which does not serve. It fails after 30 min, or if a replica stays broken. See: tsctl status",
     ]);
   });
 
