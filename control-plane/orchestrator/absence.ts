@@ -47,9 +47,19 @@ export const plannedReplacement = ({ starting }: ClassifiedSlot): Task | undefin
 const hasRun = (task: Task): boolean =>
   observed(task) >= TaskState.TASK_RUNNING || Boolean(task.status?.nodeRestarted || task.status?.restarts);
 
+/** Since when no node takes the slot's replica (ms). Undefined if one does, or if it has never had one and so was never lost. */
+export const unplacedSince = ({ live, tasks }: ClassifiedSlot): number | undefined => {
+  const [task] = live;
+  if (task === undefined || !live.every(findsNoNode)) return undefined;
+  const hadNode = task.holdsBudget || task.createReason?.code === "node_lost" || tasks.some(isAssigned);
+  return task.downSince ?? (hadNode ? createdAt(task) : undefined);
+};
+
 /** Since when the task should serve and does not (ms). */
 const dueSince = ({ tx, ctx }: Moment, task: Task): number => {
-  if (task.downSince !== undefined) return task.downSince;
+  // A task that has found a node at last gets the whole time to start.
+  const isFirstStart = isAssigned(task) && !hasRun(task) && task.createReason?.code !== "restart";
+  if (task.downSince !== undefined && !isFirstStart) return task.downSince;
   if (task.meta === undefined) return ctx.now;
   if (!isAssigned(task)) return createdAt(task);
   const silence = tx.get("node", task.nodeId)?.status?.silence;
@@ -89,12 +99,8 @@ const unplannedAbsence = (moment: Moment, slot: ClassifiedSlot): Absence | undef
     const hasSucceeded = slot.tasks.some((each) => isFinal(each) && observed(each) === TaskState.TASK_COMPLETE);
     return slot.finished && !hasSucceeded ? { slot, kind: "down", brokenAt: 0 } : undefined;
   }
-  if (!findsNoNode(task) || task.downSince !== undefined)
-    return { slot, kind: "down", brokenAt: dueSince(moment, task) + patienceFor(task) };
-  // Each update gives the slot another task that waits. If none has ever had a node, the service has lost nothing.
-  const former = slot.tasks.filter(isAssigned);
-  if (former.length === 0) return undefined;
-  return { slot, kind: "down", brokenAt: Math.max(...former.map(changedAt)) + patienceFor(task) };
+  if (findsNoNode(task) && unplacedSince(slot) === undefined) return undefined;
+  return { slot, kind: "down", brokenAt: dueSince(moment, task) + patienceFor(task) };
 };
 
 /** Undefined if the slot serves, or is not expected to. */

@@ -1,8 +1,10 @@
 // Overlapping changes over time. plan-slot.test.ts has the single decisions.
 import { expect } from "chai";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
-import { FailureAction, NodeAvailability, ServiceMode, UpdateState } from "#proto/gen/types.ts";
+import { FailureAction, NodeAvailability, NodeState, ServiceMode, UpdateOrder, UpdateState } from "#proto/gen/types.ts";
+import { budgetWaitText } from "#proto/model/budget-wait.ts";
 import { BROKEN_AFTER_MS } from "./absence.ts";
+import { refusalToStop } from "./reasons/volume.ts";
 import { rolloutOf } from "./rollout/progress.ts";
 
 const HOUR_MS = 3_600_000;
@@ -106,12 +108,79 @@ describe("the disruption budget", () => {
     const drained = drain(3);
     settle();
     release();
-    settle(HOUR_MS);
+    settle();
     const { reasons } = rolloutOf({ tx: state, service: world.service("web") }, world.tasks("web"), cluster.now);
     expect(reasons.map(({ error }) => error)).to.include("web.1 waits for web.3, which does not serve");
     setNode(drained, NodeAvailability.ACTIVE);
     settle();
     expect([serving.least, status().state]).to.deep.equal([2, UpdateState.UPDATE_COMPLETED]);
+  });
+
+  it("says for which replacement a drain with start-first waits", () => {
+    const update = { parallelism: 1, order: UpdateOrder.START_FIRST };
+    const { cluster, settle, drain, replica } = setup(3, { replicas: 2, update });
+    cluster.fate = () => "hang";
+    [1, 2].forEach(drain);
+    settle();
+    expect(budgetWaitText(replica(2).budgetWait)).to.equal("waits for the replacement of web.1 to serve");
+  });
+
+  const ONE_PER_NODE = { placement: { maxReplicasPerNode: 1 } };
+  const versionsOf = (tasks) => tasks.map(({ specVersion }) => specVersion);
+
+  it("lets updates and rollbacks, but no other drain, go on while a node stays drained", () => {
+    const { settle, drain, release, rollBack, running } = setup(3, { replicas: 3, task: ONE_PER_NODE });
+    drain(3);
+    settle(BROKEN_AFTER_MS);
+    release();
+    settle();
+    expect(versionsOf(running("web"))).to.deep.equal([2, 2]);
+    rollBack("web");
+    settle();
+    drain(2);
+    settle(HOUR_MS);
+    expect(versionsOf(running("web"))).to.deep.equal([3, 3]);
+  });
+
+  it("lets no update go on without a drained replica that has a volume", () => {
+    const container = { mounts: [{ type: "volume", source: "data", target: "/data" }] };
+    const { settle, drain, release, serving } = setup(3, { replicas: 3, task: { ...ONE_PER_NODE, container } });
+    drain(3);
+    settle(HOUR_MS);
+    release();
+    settle(HOUR_MS);
+    expect(serving.least).to.equal(2);
+  });
+
+  it("keeps a version that does not start away from the replicas that a drain moves", () => {
+    const { cluster, settle, drain, release, running } = setup(4, { replicas: 3 });
+    cluster.fate = ({ specVersion }) => (specVersion === 2 ? "hang" : "run");
+    release();
+    settle();
+    const drained = [drain(2), drain(3)];
+    settle(HOUR_MS);
+    expect(versionsOf(running("web").filter(({ nodeId }) => !drained.includes(nodeId)))).to.deep.equal([1, 1]);
+  });
+
+  for (const slots of [[1], [1, 2]])
+    it(`pauses an update that fits on no node, while a drain moves ${slots.length} of 2 replicas`, () => {
+      const { settle, drain, release, running, status } = setup(3, { replicas: 2 });
+      const drained = slots.map(drain);
+      release({ reservations: { nanoCpus: 60e9 } });
+      settle();
+      expect(status().state).to.equal(UpdateState.UPDATE_PAUSED);
+      expect(versionsOf(running("web").filter(({ nodeId }) => !drained.includes(nodeId)))).to.deep.equal([1, 1]);
+    });
+
+  it("misses the replica of a lost node without a history of tasks, also after an update", () => {
+    const { state, ctx, run, settle, replica, changeNode, release } = setup(3, { replicas: 3, task: ONE_PER_NODE });
+    run((tx) => tx.put("cluster", { ...tx.cluster(), spec: { ...tx.cluster().spec, taskHistory: 0 } }));
+    changeNode(replica(3).nodeId, (node) => ({ ...node, status: { ...node.status, state: NodeState.NODE_DOWN } }));
+    settle(25 * HOUR_MS);
+    release();
+    settle();
+    const refusal = refusalToStop(state, ctx.now, [replica(1)], { code: "backup", volume: "data" });
+    expect(refusal?.wait.replicas).to.deep.equal(["web.3"]);
   });
 
   it("does not delay the update that repairs a service", () => {

@@ -3,6 +3,7 @@
 // change has stopped is missing for all others until it serves again (docs/design/orchestrator.md).
 
 import { sameData } from "#base/same-data.ts";
+import { hasVolumes } from "#control-plane/scheduler/volumes.ts";
 import { type BudgetWait, type Service, UpdateState } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { type Absence, absenceOf } from "./absence.ts";
@@ -22,6 +23,8 @@ export type Terms = {
   readonly waitsFor: "all" | "unbroken" | "replaced" | "none";
   /** Nobody has asked for the change, so it never stops the last serving replica. */
   readonly sparesLast?: boolean;
+  /** A node may stay drained for weeks. A replica without data that has no other node then counts as broken. */
+  readonly outlastsDrains?: boolean;
   /** Replaces the number of replicas that may be missing. */
   readonly limit?: number;
   readonly ignores?: (absence: Absence) => boolean;
@@ -62,10 +65,12 @@ export const limitOf = (service: Service): number => {
 };
 
 /** Until when a change waits for this replica (ms). */
-const awaitedUntil = (absence: Absence, { waitsFor, ignores }: Terms): number => {
+const awaitedUntil = (absence: Absence, { waitsFor, ignores, outlastsDrains }: Terms): number => {
   const { kind, brokenAt, provenAt = Infinity, isHeldBack } = absence;
   if (waitsFor === "none" || ignores?.(absence)) return 0;
   if (waitsFor === "replaced") return kind === "replaced" ? brokenAt : 0;
+  // A replica with data may be the member of a quorum.
+  if (outlastsDrains && kind === "stranded" && !absence.slot.live.some(hasVolumes)) return brokenAt;
   return waitsFor === "all" || isHeldBack ? provenAt : Math.min(brokenAt, provenAt);
 };
 
@@ -89,6 +94,7 @@ export const waitFor = (
 /** `next`, or `before` if it says the same. `since` stays while the change waits for the same replicas. */
 export const continuedWait = (before: BudgetWait | undefined, next: BudgetWait): BudgetWait => {
   if (before?.change !== next.change || !sameData(before.replicas, next.replicas)) return next;
+  if (before.forSuccessors !== next.forSuccessors) return next;
   return Math.abs(before.until - next.until) <= TOLERANCE_MS ? before : { ...next, since: before.since };
 };
 

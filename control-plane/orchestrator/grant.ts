@@ -18,7 +18,7 @@ export type Verdict = {
   readonly notes: readonly Step[];
 };
 
-/** Why a wish is postponed. Without `wait`, it waits for no missing replica. */
+/** Why a wish is postponed. Without `wait`, it waits for no other replica. */
 type Delay = { readonly wait?: BudgetWait; readonly isLasting?: boolean };
 
 /** The wish stops a serving task, and nothing says that another one of the slot will stay. */
@@ -50,14 +50,18 @@ export const createGrantor = (
   const surging = new Set(wishes.filter((wish) => surges(wish) && hasBegun(wish)).map(({ slot }) => slot));
   const recorded = new Set<string>();
 
+  const behind = (wish: Wish, slots: readonly ClassifiedSlot[]): Delay => {
+    const missing = slots.filter((slot) => !serves(slot));
+    const awaited = missing.length > 0 ? missing : slots.filter(({ starting }) => starting.length > 0);
+    if (awaited.length === 0 || isRoutine(wish, awaited)) return {};
+    return { wait: { ...waitFor(view, wish.reason.code, awaited), forSuccessors: missing.length === 0 || undefined } };
+  };
+
   const delayOf = (wish: Wish, own: readonly Wish[]): Delay | undefined => {
     const { slot, reason, terms, after } = wish;
-    if (after !== undefined) {
-      const missing = after.filter((other) => !serves(other));
-      return missing.length === 0 || isRoutine(wish, missing) ? {} : { wait: waitFor(view, reason.code, missing) };
-    }
+    if (after !== undefined) return behind(wish, after);
     if (surges(wish) && slot.live.length === 1 && !surging.has(slot)) {
-      if (surging.size >= limitOf(view.service)) return {};
+      if (surging.size >= limitOf(view.service)) return behind(wish, [...surging]);
       surging.add(slot);
     }
     const refusal = disrupts(wish, own) ? budget.refusal([slot], reason.code, terms) : undefined;

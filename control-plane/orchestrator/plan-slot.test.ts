@@ -124,7 +124,7 @@ const WORDS: Words = {
     abandoned: () => ({ revocable: true, desiredState: TaskState.TASK_SHUTDOWN }),
     "just-started": (now) => ({ status: RUNNING, runningSince: now }),
     "just-restarted": (now) => ({ status: RUNNING, runningSince: now, downSince: now }),
-    broken: (now) => ({ status: STARTING, downSince: now - LONG_MS }),
+    broken: (now) => ({ status: STARTING, downSince: now - LONG_MS, createReason: { code: "restart" } }),
     "never-placed": () => UNPLACED,
     // A planned change has stopped the former task for these two.
     replacing: () => ({ status: STARTING, holdsBudget: true }),

@@ -5,7 +5,7 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Task, TaskReason } from "#proto/gen/types.ts";
 import { isDrained } from "#proto/model/node.ts";
 import { byAge, createdAt, hasExited, isLive, isRunning, isWorking } from "#proto/model/task.ts";
-import { plannedReplacement } from "./absence.ts";
+import { plannedReplacement, unplacedSince } from "./absence.ts";
 import { type ClassifiedSlot, serves } from "./classify.ts";
 import { silenceReason } from "./reasons/silence.ts";
 import type { Wish } from "./reasons/wish.ts";
@@ -91,7 +91,8 @@ export const planSlot = (
   const isDisrupted = serves(slot) ? !staying.some(isServing) : plannedReplacement(slot) !== undefined;
   const holdsBudget = isDisrupted || undefined;
   const creator = heirs.length === 0 ? newestOf(tx, slot, granted) : undefined;
-  if (creator !== undefined) steps.push(create(creator.reason, { ...creator.successor, holdsBudget }));
+  if (creator !== undefined)
+    steps.push(create(creator.reason, { downSince: unplacedSince(slot), ...creator.successor, holdsBudget }));
   for (const heir of heirs) if (isDisrupted && !heir.holdsBudget) steps.push(amend(heir, { holdsBudget }));
   return steps;
 };

@@ -1705,6 +1705,8 @@ export interface BudgetWait {
   since: number;
   /** ms; when the change goes on without them; 0: it does not */
   until: number;
+  /** with start-first: these replicas serve, and it waits for their new tasks */
+  forSuccessors?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -14783,6 +14785,9 @@ export const BudgetWait: MessageFns<BudgetWait> = {
     if (message.until !== 0) {
       writer.uint32(40).uint64(message.until);
     }
+    if (message.forSuccessors !== undefined) {
+      writer.uint32(48).bool(message.forSuccessors);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -14847,6 +14852,14 @@ export const BudgetWait: MessageFns<BudgetWait> = {
             message.until = longToNumber(reader.uint64());
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.forSuccessors = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -14881,6 +14894,7 @@ export const BudgetWait: MessageFns<BudgetWait> = {
     message.replicas = object.replicas?.map((e) => e) || [];
     message.since = object.since ?? 0;
     message.until = object.until ?? 0;
+    message.forSuccessors = object.forSuccessors ?? undefined;
     return message;
   },
 };

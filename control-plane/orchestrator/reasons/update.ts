@@ -21,6 +21,7 @@ const termsOf = ({ service }: View, batch: Batch, evicted: ReadonlySet<Classifie
   const isAlone = evicted.values().every(isOutdated);
   return {
     waitsFor: "unbroken",
+    outlastsDrains: true,
     limit: batchSize(updateConfigOf(service)),
     ignores: ({ kind, slot }) => (kind === "probation" ? isAlone : kind === "down" && batch.failed.has(slot.number)),
   };

@@ -4,10 +4,11 @@ import { createRoom, type Obstacle, type Room } from "#control-plane/scheduler/r
 import { hasVolumes } from "#control-plane/scheduler/volumes.ts";
 import { type Task, UpdateOrder } from "#proto/gen/types.ts";
 import { isAssigned, isRecovering, isRunning, isWorking } from "#proto/model/task.ts";
+import { absenceOf, plannedReplacement } from "../absence.ts";
 import type { ClassifiedSlot } from "../classify.ts";
 import type { ImageWait, View } from "../pass.ts";
 import { isOutdated, type Slot, settledSince } from "../slot.ts";
-import { batchSize, updateConfigOf } from "./status.ts";
+import { batchSize, isUpdateReason, updateConfigOf } from "./status.ts";
 
 /** Other services of a deployment may release what this one needs. A lack of room halts an update only after this time. */
 const ROOM_MS = 5_000;
@@ -101,12 +102,22 @@ const paceOf = (
   return { turns: Math.max(0, Math.min(size - inProgress.length, trials)), inProgress };
 };
 
+/** Another change is bringing the replica back with a version that has worked. If so, schedules a run for when that has failed. */
+const isComingBack = (view: View, slot: ClassifiedSlot): boolean => {
+  const reason = plannedReplacement(slot)?.createReason;
+  if (reason === undefined || isUpdateReason(reason)) return false;
+  const absence = absenceOf(view, slot);
+  if (absence?.kind !== "replaced" || absence.brokenAt <= view.ctx.now) return false;
+  view.wake(absence.brokenAt);
+  return true;
+};
+
 type Condition = "down" | "withoutImage" | "unhealthy" | "running";
 
 /** A task that has become unhealthy during the update may be so because of it, and counts as running. */
-const conditionOf = (view: View, { startedAt }: Progress, slot: Slot): Condition => {
+const conditionOf = (view: View, { startedAt }: Progress, slot: ClassifiedSlot): Condition => {
   const task = processIn(slot);
-  if (task === undefined) return "down";
+  if (task === undefined) return isComingBack(view, slot) ? "running" : "down";
   if (imageWaitOf(view, slot)?.error !== undefined) return "withoutImage";
   return isRecovering(task) && (task.status?.health?.failingSince ?? 0) < startedAt ? "unhealthy" : "running";
 };
@@ -128,17 +139,18 @@ const chooseRunning = (
   most: number,
 ): ClassifiedSlot[] => {
   const chosen: ClassifiedSlot[] = [];
-  for (const slot of slots.slice(0, most + MOST_CHECKED)) {
-    if (chosen.length >= most) break;
-    const old = processIn(slot)!;
+  for (const slot of slots) {
+    if (chosen.length >= most || obstacles.length >= MOST_CHECKED) break;
+    const old = processIn(slot) ?? slot.live[0]!;
+    // The obstacle of a slot that another change is moving may be that change, so only the other slots can halt the update.
+    const isMoving = evicted.has(slot) || processIn(slot) === undefined;
+    if (isMoving && obstacles.length > 0) continue;
     const found = reserveFor(view, room, slot);
     // Beside a task that is kept, the new one can wait, unless it would hold up those of other nodes.
     const canWait = keepsOld(view, slot) && found?.kind !== "lasting" && old.fixedNodeId === "";
     if (found === undefined || canWait) chosen.push(slot);
-    // Another change will stop it, and a slot that is down is updated at once.
-    else if (evicted.has(slot)) obstacles.push({ ...found, kind: "passing" });
-    else obstacles.push(found);
-    if (obstacles.length > 0 && !isTied(old)) break;
+    else obstacles.push(isMoving ? { ...found, kind: "passing" } : found);
+    if (obstacles.length > 0 && !isTied(old) && !isMoving) break;
   }
   return chosen;
 };

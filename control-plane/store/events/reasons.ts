@@ -95,10 +95,15 @@ export const stopReason = (state: ReadTx, task: Task): string => {
   if (service === undefined || service.pendingDelete) return "its service was removed";
   const eviction = evictionReason(state, task);
   if (eviction !== undefined) return eviction;
-  if (task.desiredState === TaskState.TASK_REMOVE) return "its service has fewer replicas";
-  if (task.isCanary) return "its canary has ended";
-  if (task.specVersion !== service.specVersion) return "its service was updated";
-  const next = isRebalanced(task) ? state.get("node", task.moveTo) : undefined;
+  // Tasks of earlier versions have no recorded reason.
+  const mayBeFor = (...codes: string[]): boolean => !task.stopReason || codes.includes(task.stopReason.code);
+  if (task.desiredState === TaskState.TASK_REMOVE && mayBeFor("scale", "constraint"))
+    return "its service has fewer replicas";
+  if (task.isCanary && mayBeFor("canary")) return "its canary has ended";
+  if (task.specVersion !== service.specVersion && mayBeFor("update", "rollback", "job_run"))
+    return "its service was updated";
+  const next =
+    isRebalanced(task) && mayBeFor("rebalance", "respread", "shutdown") ? state.get("node", task.moveTo) : undefined;
   if (next !== undefined) return `it moves to ${nodeName(next)}`;
   const isReplaced = state
     .tasksOfService(task.serviceId)

@@ -13,6 +13,7 @@ const EXAMPLE = {
   subject: "node2",
   service: "web",
   replicas: ["web.1"],
+  forSuccessors: false as boolean,
   task: "web.2",
   nodeRef: "node2",
   until: 1_779_807_840_000,
@@ -23,8 +24,8 @@ type WaitArgs = typeof EXAMPLE;
 type Waiter = Pick<WaitArgs, "subject" | "task" | "nodeRef">;
 
 const faultOf = (wait: BudgetWait, now: number, waiter: Waiter, concerns: readonly string[]): Fault<WaitArgs> => {
-  const { change, service, replicas, since, until } = wait;
-  const args = { change, ...waiter, service, replicas, until, leftMs: remainingMs(wait, now) };
+  const { change, service, replicas, since, until, forSuccessors = false } = wait;
+  const args = { change, ...waiter, service, replicas, forSuccessors, until, leftMs: remainingMs(wait, now) };
   return { args, since, about: service === "" ? ["events"] : ["services", service], concerns };
 };
 
