@@ -2,7 +2,7 @@
 
 import { expect } from "chai";
 import { folderStorage } from "#test-cluster/e2e/backup-storage.ts";
-import { exec, list, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
+import { eventually, exec, list, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 
 describe("commands that stop the tasks of a volume", function () {
@@ -20,6 +20,23 @@ describe("commands that stop the tasks of a volume", function () {
   });
 
   after(() => cluster?.down());
+
+  it("first move the volume of the replica that waits for the node", async () => {
+    const mount = "--mount source=shard-{{.Task.Slot}},target=/data";
+    const create = `service create --name pair --replicas 2 --constraint node.hostname==node2 ${mount} localhost/tools:1`;
+    tsctl(cluster.node("node1"), ...create.split(" "), "sh", "-c", "until [ -e /crash ]; do sleep 1; done; sleep 1");
+    at("service update --constraint-rm node.hostname==node2 pair");
+    at("node update --availability pause node2");
+    exec(cluster, "pair.2", "touch", "/crash");
+    await eventually("pair.2 has ended", 10_000, () => running("pair").length === 1);
+    at("node update --availability drain --move-volumes --wait --timeout 60s node2");
+    expect(running("pair").map(({ Node }) => Node))
+      .to.have.length(2)
+      .and.not.include("node2");
+    at("node update --availability active node2");
+    at("service rm pair");
+    await eventually("its tasks have ended", 10_000, () => at("volume rm --force shard-1 shard-2") !== undefined);
+  });
 
   it("drain a node with a deadline, although the move of its volume waits for another replica", () => {
     at("service create --name kv --replicas 2 --mount source=part,target=/data localhost/tools:1 sleep 1000");

@@ -1,11 +1,11 @@
 // `node update --move-volumes`: moves the volumes of a node one after the other, so that only one database is down at a time.
 
 import { fieldError, TswarmError } from "#base/errors.ts";
-import type { VolumeMove } from "#proto/gen/types.ts";
+import type { Task, VolumeMove } from "#proto/gen/types.ts";
 import { isAutoRemoved } from "#proto/model/container.ts";
 import { isReady } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
-import { isLive, isStandalone } from "#proto/model/task.ts";
+import { isLive, isRunning, isStandalone } from "#proto/model/task.ts";
 import { volumesText } from "#proto/model/volume-move.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { readNode } from "#tsctl/node/self.ts";
@@ -27,10 +27,11 @@ const movableVolumes = async (cli: Cli, nodeId: string): Promise<{ names: string
       "Wait until it is, or leave out the flag",
     );
   const { tasks } = await control.listTasks({ filters: [{ key: "node", values: [nodeId] }] });
+  const usersOf = (name: string): Task[] =>
+    tasks.filter(({ expanded, spec }) => (expanded ?? spec?.container)?.mounts.some(({ source }) => source === name));
+  const isServed = (name: string): boolean => usersOf(name).some(isRunning);
   const stays = (name: string): boolean => {
-    const users = tasks.filter(({ expanded, spec }) =>
-      (expanded ?? spec?.container)?.mounts.some(({ source }) => source === name),
-    );
+    const users = usersOf(name);
     // The drain would leave such a task without its data.
     if (users.some((task) => !isStandalone(task) && task.fixedNodeId === "")) return false;
     return users.some((task) => (isStandalone(task) ? !isAutoRemoved(task) : isLive(task)));
@@ -38,7 +39,10 @@ const movableVolumes = async (cli: Cli, nodeId: string): Promise<{ names: string
   const own = volumes
     .filter((volume) => volume.nodeId === nodeId && Object.keys(volume.driverOpts).length === 0)
     .map(({ name }) => name);
-  return { names: own.filter((name) => !stays(name)), staying: own.filter(stays) };
+  // The move of a serving replica would wait forever for another one that waits for its own volume.
+  const movable = own.filter((name) => !stays(name));
+  const names = [...movable.filter((name) => !isServed(name)), ...movable.filter(isServed)];
+  return { names, staying: own.filter(stays) };
 };
 
 /** Like `followMove`, but also returns undefined if the move waits for a replica after `deadline` has resolved. */

@@ -201,7 +201,11 @@ const taskPending = declareKind({
   explainedBy: [nodeDown, updatePaused],
   title: (args) => tasksTitle(args, "finds no node", "find no node"),
   text: (args) => `${failureText(args)}${args.canRollBack ? "" : placementCaution(args)}`,
-  remedy: (args) => (args.canRollBack ? commandLine`tsctl service rollback ${args.service}` : placementRemedy(args)),
+  // The former version would not find a drained or lost node either.
+  remedy: (args) =>
+    args.canRollBack && args.filter !== "available"
+      ? commandLine`tsctl service rollback ${args.service}`
+      : placementRemedy(args),
   find: (cluster) => failedTasks(cluster, isWithoutNode, (slot) => obstacleOf(cluster, slot)),
   join: byService,
 });

@@ -48,6 +48,12 @@ const isBroken = (replica: Replica, time: number): boolean => {
   return isOverdue(replica, time) && !isStranded;
 };
 
+/** An update does not wait for the end of a node's maintenance, unless the replica has data. */
+const staysDrained = (replica: Replica, time: number): boolean =>
+  isOverdue(replica, time) &&
+  replica.stoppedBy?.some((cause) => cause !== "update") === true &&
+  replica.tasks.every(({ spec }) => spec!.container!.mounts.length === 0);
+
 /** Updates and work on volumes make sure of a node before they stop a task. Other replacements may never get one. */
 const isOnItsWayBack = (replica: Replica, time: number): boolean => {
   const { stoppedBy, hasSetback, tasks } = replica;
@@ -68,7 +74,9 @@ const awaitedBy = (cause: Cause, situation: Situation): readonly Replica[] => {
   switch (cause) {
     case "update": {
       const tolerated = toleratedFailures(situation);
-      return missing.filter((replica) => !isBroken(replica, time) && !tolerated.includes(replica));
+      return missing.filter(
+        (replica) => !isBroken(replica, time) && !staysDrained(replica, time) && !tolerated.includes(replica),
+      );
     }
     case "drain":
     case "rebalance":
