@@ -63,11 +63,13 @@ const leavingNode = (stage: Stage): Scene => {
   const close: Action = { line: `node update --label-add ${CLOSED_LABEL}=yes ${host.name}` };
   const gap = between(random, 0, 2_000);
   const first = pick(random, [update(WEB), update(WEB), drawCrash(stage, WEB)]);
+  const reboot = shutdown(cluster, drawWorker(stage), CLOSED_MS);
   return pick<Scene>(random, [
     [first, gap, drain(host, pick(random, ["", "", "--deadline 2s"])), CLOSED_MS, activate(host)],
     [drain(host), gap, update(WEB), CLOSED_MS, activate(host)],
     [first, gap, close, CLOSED_MS, reopen(host)],
-    [drain(other), gap, shutdown(cluster, drawWorker(stage), CLOSED_MS), CLOSED_MS, activate(other)],
+    [drain(other), gap, reboot, CLOSED_MS, activate(other)],
+    [first, gap, reboot],
   ]);
 };
 
