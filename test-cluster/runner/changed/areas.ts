@@ -95,6 +95,12 @@ const CONTROL_PLANE = [
     "control-plane/nodes/identity/** control-plane/controllers/follow-ca-rotation.ts control-plane/operations/ca-rotation.ts base/unlock-key.ts",
     "e2e/ca-rotation.long e2e/expired-certificates.long e2e/autolock.long",
   ),
+  area("control-plane/orchestrator/**", "e2e/{overlapping-changes,overlapping-volumes,resumed-update}.long"),
+  area("control-plane/volumes/** deploy/stacks/etcd.yaml", "e2e/overlapping-volumes.long"),
+  area(
+    "diagnosis/findings/kinds/budget.ts tsctl/output/budget-waits.ts tsctl/node/drain.ts",
+    "e2e/overlapping-changes.long",
+  ),
   area("control-plane/operations/rebalance.ts control-plane/nodes/dispatcher/respread.ts", "e2e/rebalance.long"),
   area("control-plane/operations/{images,service-images}.ts", "e2e/image-versions.long"),
   area("control-plane/api/* control-plane/{api/control,operations}/**", "control e2e/example-stacks.long clients"),

@@ -78,6 +78,8 @@ const MINUTES: Readonly<Record<string, number>> = {
   "e2e/floating-address.long": 2,
   "e2e/haproxy.long": 3,
   "e2e/other-builders.long": 2,
+  "e2e/overlapping-changes.long": 3,
+  "e2e/overlapping-volumes.long": 3,
   "e2e/planted-faults-1.long": 9,
   "e2e/planted-faults-2.long": 9,
   "e2e/planted-faults-3.long": 9,
