@@ -1,6 +1,8 @@
 // Tells users at once which tasks their change can't replace, and which stay down because of it.
 
 import { naturalOrder } from "#base/text/natural-order.ts";
+import { limitOf } from "#control-plane/orchestrator/budget.ts";
+import { findsNoNode } from "#control-plane/orchestrator/classify.ts";
 import { nodesFor } from "#control-plane/orchestrator/modes.ts";
 import { isHeld } from "#control-plane/orchestrator/needs-patience.ts";
 import { isStartFirst, updateConfigOf } from "#control-plane/orchestrator/rollout/status.ts";
@@ -18,7 +20,7 @@ import { type Node, NodeAvailability, RestartCondition, type Service, Task, Upda
 import { isDrained } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";
-import { isLive, isRecovering, isRunning, isStarted, writtenVolumes } from "#proto/model/task.ts";
+import { isLive, isRecovering, isRunning, isStarted, isWorking, writtenVolumes } from "#proto/model/task.ts";
 import { matchesConstraints, matchesPlacement } from "#specs/constraint.ts";
 
 /** Only so many tasks of an update are examined, because the leader does nothing else meanwhile. */
@@ -90,6 +92,10 @@ const stoppedWarnings = (tx: ReadTx, node: Node): string[] => {
   return waiting.map(({ name, status }) => `${name} stays down: ${status!.error}`).sort(naturalOrder);
 };
 
+/** How many replicas a planned change has stopped, and no node can take. A drain waits for these without a time limit. */
+const strandedReplicas = (tx: ReadTx, service: Service): number =>
+  tx.tasksOfService(service.id).filter((task) => task.holdsBudget && isLive(task) && findsNoNode(task)).length;
+
 /** The tasks that must leave a node after its change, and that no other node can take. */
 export const evictionWarnings = (tx: ReadTx, node: Node): string[] => {
   if (node.spec?.availability === NodeAvailability.PAUSE) return [];
@@ -99,6 +105,18 @@ export const evictionWarnings = (tx: ReadTx, node: Node): string[] => {
   const tasks = tx.tasksOfNode(node.id).filter(leaves);
   /** The ids of the services for which the other nodes have no more room. Each search for it looks at all nodes. */
   const refused = new Set<string>();
+  /** By the id of the service: the replicas that stay down. */
+  const stranded = new Map<string, number>();
+  const outcomeOf = (service: Service, task: Task): string => {
+    const mayStay = isDrained(node) && isRunning(task) && node.drainDeadline === 0;
+    if (mayStay && isStartFirst(service)) return `keeps running on ${nodeName(node)}`;
+    const down = stranded.get(service.id) ?? strandedReplicas(tx, service);
+    const waits = mayStay && isWorking(task) && down >= limitOf(service);
+    stranded.set(service.id, waits ? down : down + 1);
+    return waits
+      ? `keeps running on ${nodeName(node)} while other replicas are down, unless you drain with --deadline`
+      : "is stopped, and stays down";
+  };
   const warnings = tasks
     .sort((a, b) => naturalOrder(a.name, b.name))
     .flatMap((task) => {
@@ -110,9 +128,7 @@ export const evictionWarnings = (tx: ReadTx, node: Node): string[] => {
       const obstacle = isKnown ? undefined : room.take(service, task, { keepsSpec: true });
       if (!isKnown && (obstacle === undefined || obstacle.kind === "passing")) return [];
       refused.add(service.id);
-      const isKept = isDrained(node) && isStartFirst(service) && isRunning(task) && node.drainDeadline === 0;
-      const outcome = isKept ? `keeps running on ${nodeName(node)}` : "is stopped, and stays down";
-      return `${task.name} ${outcome}${obstacle ? `: ${obstacle.reason()}` : ""}`;
+      return `${task.name} ${outcomeOf(service, task)}${obstacle ? `: ${obstacle.reason()}` : ""}`;
     });
   return [...warnings, ...(isDrained(node) ? stoppedWarnings(tx, node) : [])];
 };

@@ -232,6 +232,21 @@ describe("the check before a task is replaced", () => {
     expect([nodesOf("a"), nodesOf("large")]).to.deep.equal([["n1"], []]);
   });
 
+  for (const parallelism of [1, 2, 0])
+    it(`says which replicas without another node a drain keeps, with the parallelism ${parallelism}`, () => {
+      c.create("web", { replicas: 3, task: { placement: on("n1") }, update: { parallelism } });
+      c.settle();
+      setAvailability("n1", NodeAvailability.DRAIN);
+      const kept = () =>
+        evictionWarnings(c.state, c.state.get("node", "n1")).flatMap(
+          (text) => /^\S+(?= keeps running)/.exec(text) ?? [],
+        );
+      const announced = kept();
+      c.settle();
+      expect(announced).to.have.members(c.running("web").map(({ name }) => name));
+      expect(kept(), "when the drain is repeated").to.eql(announced);
+    });
+
   it("names the tasks that a drain leaves without a node", () => {
     c.create("db", using([mount("data")]));
     c.settle();
