@@ -24,8 +24,13 @@ export const withDeadline = (wait: BudgetWait, deadline = 0): BudgetWait =>
 export const remainingMs = ({ until }: BudgetWait, now: number): number =>
   until === 0 ? 0 : Math.max(1_000, until - now);
 
-/** These changes never go on without the replicas, but don't wait forever either. */
-const GIVING_UP: Readonly<Record<string, string>> = {
+/** The time of a replica does not run while its old task stops, or while its replacement has no node. */
+const NOT_YET_LIMITED = "The wait has no time limit until a replacement can start";
+
+/** What else ends the wait of a change that has no time at which it goes on. */
+const OTHER_ENDS: Readonly<Record<string, string>> = {
+  drain: NOT_YET_LIMITED,
+  rebalance: NOT_YET_LIMITED,
   backup: "It fails after 30 min, or if a replica stays broken",
   respread: "It is cancelled if a replica stays broken",
 };
@@ -33,7 +38,7 @@ const GIVING_UP: Readonly<Record<string, string>> = {
 export const limitText = (change: string, leftMs: number): string =>
   leftMs > 0
     ? `It goes on anyway in ${duration(leftMs)}`
-    : (ownValue(GIVING_UP, change) ?? "The wait has no time limit");
+    : (ownValue(OTHER_ENDS, change) ?? "The wait has no time limit");
 
 /** Such as "the drain waits for web.1, which does not serve. It goes on anyway in 4 min". */
 export const waitSentence = (wait: BudgetWait, now: number): string =>

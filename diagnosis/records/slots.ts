@@ -20,6 +20,9 @@ export type Slot = {
 /** After a failure, a task has to run for this long before its slot is shown as running. */
 const PROVEN_MS = 30_000;
 
+/** Work on a volume usually keeps its tasks down for less than this. */
+const USUAL_HOLD_MS = 60_000;
+
 /** No node can run it, so it has not failed itself. */
 export const isWithoutNode = ({ task, look }: Slot): boolean => look === "failed" && task.node === "";
 
@@ -43,6 +46,7 @@ const lookOf = (
 ): Look => {
   const isFlapping = task.failures > 0 && error !== "" && (!isUp(task) || now - task.since < PROVEN_MS);
   if (task.state === "failed" || task.state === "unhealthy" || isFlapping) return "failed";
+  if (task.isFenced && now - task.createdAt < USUAL_HOLD_MS) return "starting";
   if (!isUp(task)) return task.state === "waiting" && error !== "" ? "failed" : "starting";
   if (task.state === "completed") return "completed";
   if (service?.update?.endedAt !== 0) return "running";

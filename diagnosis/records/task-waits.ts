@@ -46,6 +46,12 @@ const stopsBy = (task: Task): number => {
   return changedAt(task) + (status?.error ? 0 : (spec?.drainMs ?? DEFAULT_STOP_MS) + graceMs);
 };
 
+/** Work on a volume closes all nodes to the replacements of its tasks, so no filter of the scheduler has rejected one. */
+const isFenced = ({ createReason, replacesRunning, holdsBudget, status }: Task): boolean => {
+  const isPlanned = createReason !== undefined && Boolean(replacesRunning || holdsBudget);
+  return isPlanned && status?.state === TaskState.TASK_PENDING && status.errorInfo?.args.filter === undefined;
+};
+
 export const waitsOf = (task: Task) => {
   const { status, spec, desiredState } = task;
   const failed = failedCheck(task);
@@ -58,6 +64,8 @@ export const waitsOf = (task: Task) => {
     ...(failed && { failingCheck: { output: checkText(failed), since: status!.health!.failingSince! } }),
     /** Its processes that the kernel has killed. `lastAt` is in ms. `memoryLimit` is in bytes, or 0. */
     ...(status?.oomKills && { oomKills: { ...status.oomKills, memoryLimit: spec?.limits?.memoryBytes ?? 0 } }),
+    /** Set while it has no node because its volume is being moved, saved or restored. */
+    ...(isFenced(task) && { isFenced: true }),
     /** Set while a planned change may not stop it yet. */
     ...(task.budgetWait && isLive(task) && { budgetWait: task.budgetWait }),
     /** ms; set while it is being stopped: when its time to drain and its grace period are over */

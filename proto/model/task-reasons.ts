@@ -13,9 +13,9 @@ export const reasonAttributes = ({ createReason, stopReason }: Event): Record<st
 /** These tasks replace no other one, so their start needs no explanation. */
 const FIRST_TASKS: readonly string[] = ["scale", "job_run"];
 
-/** The reason of an event for people. A start or stop without one gets that of its task. */
+/** The reason of an event for people. `reason` of a stop is only inferred from the state, so that of the task comes first. */
 export const shownReason = ({ action, reason, createReason, stopReason }: Event): string => {
+  if (action === "stop" && stopReason) return stopReason.text;
   if (reason !== "") return reason;
-  if (action === "stop") return stopReason?.text ?? "";
   return action === "start" && createReason && !FIRST_TASKS.includes(createReason.code) ? createReason.text : "";
 };

@@ -16,7 +16,7 @@ const INTRO = `# Events
 \`\`\`
 $ tsctl events --since 1h --filter service=web --filter type=task
 2026-05-26T15:00:12.480Z task replace web (12 tasks) on node3: node3 is down
-2026-05-26T15:00:13.022Z task start web (12 tasks) on 2 nodes
+2026-05-26T15:00:13.022Z task start web (12 tasks) on 2 nodes: node3 was lost
 \`\`\`
 
 - Without \`--since\` it shows the last 10 minutes. \`--follow\` also shows new events. \`docker events\` does that without a flag,
@@ -28,7 +28,8 @@ $ tsctl events --since 1h --filter service=web --filter type=task
 - \`--format json\` and templates have the fields of Docker: \`.Type\`, \`.Action\`, \`.Actor.ID\` and \`.time\`.
   \`.Actor.Attributes\` has \`name\`, \`reason\`, \`service\`, \`stack\`, \`node\`, \`image\`, \`exitCode\`, \`user\`, \`account\` and \`address\`.
 - The events of a task also have \`createReason\` and \`stopReason\`, and for programs \`createReasonCode\` and \`stopReasonCode\`
-  ([reasons of tasks](formatting.md#reasons-of-tasks)). Without \`--format\`, they explain the start of a replacement, and a stop that has no \`reason\`.
+  ([reasons of tasks](formatting.md#reasons-of-tasks)). Without \`--format\`, they explain the start of a replacement, and a stop.
+  For a stop, prefer them to \`reason\`, which is only inferred from the state of the service and node.
 - A change has the [user](users.md) who has made it in \`account\`, and the source of the call in \`address\`. On the socket of a node,
   the account is \`root\`. \`user\` then has what the user's computer says, such as \`eva@laptop\`, and nobody verifies that.
 - The managers keep 10,000 events or more, also over restarts. Starts, stops and repeated failures are forgotten first.

@@ -1,6 +1,7 @@
 import { expect } from "chai";
 import { Event, ServiceView } from "#proto/gen/control.ts";
 import { Task, TaskState } from "#proto/gen/types.ts";
+import { eventLines } from "#tsctl/output/event-lines.ts";
 import { taskRows } from "#tsctl/service/task-list.ts";
 import { FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";
 import { stateText } from "./description.ts";
@@ -36,6 +37,13 @@ describe("the reasons of tasks", () => {
       StopReason: stopReason.text,
       StopReasonCode: "backup",
     });
+  });
+
+  it("are shown instead of what the event of a stop has inferred", () => {
+    const event = Event.fromPartial({ action: "stop", reason: "its service was updated", stopReason });
+    expect(eventLines([event]))
+      .to.include(stopReason.text)
+      .and.not.include("updated");
   });
 
   it("explain events, and leave their attribute `reason` as it is", async () => {

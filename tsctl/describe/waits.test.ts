@@ -75,6 +75,17 @@ describe("findings about changes that wait for a replica", () => {
     it(`have the severity ${kind} if ${when}`, () =>
       expect(ofWait(found(seconds, [awaited, kept(more)])).kind).to.equal(kind));
 
+  it("don't take a replica for failed that a backup holds for a moment", () => {
+    const held = { ...stranded, replacesRunning: true, createReason: { code: "backup", text: "" } };
+    expect(wrong(59, [held, kept()])).to.eql([]);
+    expect(wrong(60, [held, kept()])).to.eql(["task_pending: no suitable node"]);
+    const errorInfo = { code: "no_node", args: { filter: "available" } };
+    expect(wrong(1, [{ ...held, status: { ...held.status!, errorInfo } }])).to.have.length(1);
+  });
+
+  it("say that a drain has no time limit only until the replacement can start", () =>
+    expect(ofWait(found(1, [stranded, kept()])).text).to.include("no time limit until a replacement can start"));
+
   it("know that a drain goes on at its deadline", () => {
     const drained = [NodeView.fromPartial({ node: { ...nodes[0]!.node, drainDeadline: START + 90_000 } })];
     const known = { nodes: drained, tasks: [stranded, kept()], services: [service("web")] };

@@ -66,7 +66,7 @@ describe("commands whose change waits for a replica", () => {
       moveVolume: async () => ({ move }),
       listVolumeMoves: async () => ({ moves: [move] }),
       watch: watchOf("move", [
-        { ...move, budgetWait: waitOf("volume_move") },
+        { ...move, message: "waits for db.1", budgetWait: waitOf("volume_move") },
         { ...move, phase: MovePhase.MOVE_DONE },
       ]),
     };

@@ -51,7 +51,8 @@ const waitsIn = (cluster: Cluster): Fault<WaitArgs>[] => [...waitsOfTasks(cluste
 const isBlocked = ({ services, now }: Cluster, { args, since }: Fault<WaitArgs>): boolean => {
   if (args.until !== 0 || args.change === "respread" || now - since < PATIENCE_MS) return false;
   const slots = services.find(({ name }) => name === args.service)?.tasks ?? [];
-  return slots.some(({ task, look }) => args.replicas.includes(task.name) && (look === "failed" || look === "unknown"));
+  const awaited = slots.filter(({ task }) => args.replicas.includes(task.name) && !task.isFenced);
+  return awaited.some(({ look }) => look === "failed" || look === "unknown");
 };
 
 /** A higher parallelism of updates does not help these, or not always. */
