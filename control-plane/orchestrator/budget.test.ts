@@ -1,7 +1,15 @@
 // Overlapping changes over time. plan-slot.test.ts has the single decisions.
 import { expect } from "chai";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
-import { FailureAction, NodeAvailability, NodeState, ServiceMode, UpdateOrder, UpdateState } from "#proto/gen/types.ts";
+import {
+  FailureAction,
+  NodeAvailability,
+  NodeState,
+  ServiceMode,
+  TaskState,
+  UpdateOrder,
+  UpdateState,
+} from "#proto/gen/types.ts";
 import { budgetWaitText } from "#proto/model/budget-wait.ts";
 import { BROKEN_AFTER_MS } from "./absence.ts";
 import { refusalToStop } from "./reasons/volume.ts";
@@ -189,6 +197,18 @@ describe("the disruption budget", () => {
     release({ container: {} });
     settle(0);
     expect(running("web")).to.have.length(3);
+  });
+});
+
+describe("the reason of a restart", () => {
+  it("names the node if that was restarted", () => {
+    const { run, settle, replica } = setup(1, {});
+    const task = replica(1);
+    run((tx) =>
+      tx.put("task", { ...task, status: { ...task.status, state: TaskState.TASK_FAILED, nodeRestarted: true } }),
+    );
+    settle();
+    expect(replica(1).createReason).to.deep.equal({ code: "restart", text: "n1 was restarted" });
   });
 });
 

@@ -47,12 +47,14 @@ const rejectionsBefore = (task: Task, members: readonly Task[]): number => {
 
 const afterEnd = (view: View, slot: ClassifiedSlot, task: Task): Step[] => {
   const { now } = view.ctx;
-  if (!isNeeded(view, slot, task)) return [stop(task, ENDED)];
   const attempts = countedAttempts(task, now);
   // Nobody knows how often nodes will be restarted, so that uses up no attempts.
   const isBlameless = task.status?.nodeRestarted === true;
+  const because = (usual: TaskReason): TaskReason =>
+    isBlameless ? nodeReason(view.tx, task.nodeId, usual.code, "was restarted") : usual;
+  if (!isNeeded(view, slot, task)) return [stop(task, because(ENDED))];
   if (!mayRestart(task, observed(task) === TaskState.TASK_COMPLETE, isBlameless ? 0 : attempts.count))
-    return [stop(task, ENDED, TaskState.TASK_COMPLETE)];
+    return [stop(task, because(ENDED), TaskState.TASK_COMPLETE)];
   const delayMs = task.spec?.restart?.delayMs ?? 0;
   const growing = backoffMs(rejectionsBefore(task, slot.tasks), { firstMs: delayMs, longestMs: MAX_BACKOFF_MS });
   // After a failed preparation the next one must wait for the delay too.
@@ -60,7 +62,10 @@ const afterEnd = (view: View, slot: ClassifiedSlot, task: Task): Step[] => {
   const counted = isBlameless ? attempts : withAnotherAttempt(attempts, now);
   const from = { ...task, attempts: counted.count, attemptsSince: counted.since };
   const downSince = isJob(view.service.spec) ? undefined : (task.downSince ?? now);
-  return [stop(task, ENDED), create(RESTART, { from, wait, downSince, fixedNodeId: task.fixedNodeId })];
+  return [
+    stop(task, because(ENDED)),
+    create(because(RESTART), { from, wait, downSince, fixedNodeId: task.fixedNodeId }),
+  ];
 };
 
 /** A task with the restart condition `none` is left alone until it is orphaned, because it may still do its work. */
