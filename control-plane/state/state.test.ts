@@ -2,7 +2,7 @@ import { expect } from "chai";
 import fc from "fast-check";
 import { repetitions } from "#base/testing/repetitions.ts";
 import { type Change, Change_Kind, Command } from "#proto/gen/store.ts";
-import { Network, Node, PortMode, PortProtocol, Service, Task, TaskState } from "#proto/gen/types.ts";
+import { BackupSeries, Network, Node, PortMode, PortProtocol, Service, Task, TaskState } from "#proto/gen/types.ts";
 import { ADDRESS_QUARANTINE_MS } from "./apply.ts";
 import { MAX_PIECE } from "./snapshot.ts";
 import { createState } from "./state.ts";
@@ -361,5 +361,15 @@ describe("state, random commands", () => {
       }),
       { numRuns: repetitions(150) },
     );
+  });
+});
+
+describe("the backups that hold tasks", () => {
+  it("follow the writes of a transaction", () => {
+    const state = createState();
+    commit(state, (tx) => tx.put("backup", BackupSeries.fromPartial({ id: "data", holdsTasks: true })));
+    const tx = state.begin();
+    tx.put("backup", { ...tx.get("backup", "data")!, holdsTasks: false });
+    expect(tx.holdingBackups()).to.deep.equal([]);
   });
 });
