@@ -69,6 +69,7 @@ export const pairForSlot = (
   pin: Pair,
   lookups: Lookups,
 ): ReturnType<typeof addressPair> => {
+  if (tx.leasesOfSlot(slotKey(task)).length === 0) return addressPair(tx, network, lookups, pin);
   const [v4, v6] = ([4, 6] as const).map((family) => leaseFor(tx, task, { network, family }, lookups));
   const pairWith = (ipv4 = "", ipv6 = "") =>
     addressPair(tx, network, lookups, { ipv4: pin.ipv4 || ipv4, ipv6: pin.ipv6 || ipv6 });

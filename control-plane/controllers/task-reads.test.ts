@@ -9,7 +9,7 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { WorkQueue } from "./work-queue.ts";
 
-/** Adds the ids of all tasks that the methods of `tx` return to `read`. */
+/** Adds the ids of all tasks that the methods of `tx` return to `read`, and of the cached ones that are checked for writes. */
 const recording = <T extends ReadTx>(tx: T, read: Set<string>): T =>
   new Proxy(tx, {
     get(target, name) {
@@ -17,6 +17,7 @@ const recording = <T extends ReadTx>(tx: T, read: Set<string>): T =>
       if (typeof member !== "function") return member;
       return (...args: unknown[]) => {
         const result = member.apply(target, args);
+        if (name === "isWritten" && args[0] === "task") read.add(args[1] as string);
         const objects = name === "all" ? [...result] : [result].flat();
         for (const object of objects) if (object?.desiredState !== undefined) read.add(object.id);
         return name === "all" ? objects.values() : result;

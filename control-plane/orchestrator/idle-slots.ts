@@ -44,15 +44,15 @@ export class ServiceSlots implements OmittedSlots {
   readonly settings: unknown;
   readonly counts = { current: 0, outdated: 0, new: 0 };
   readonly starting = new Set<string>();
-  /** The ids of the committed tasks of all slots that are not idle. */
-  readonly active: Set<string>;
+  /** The committed tasks of all slots that are not idle, by their id. */
+  readonly active = new Map<string, Task>();
   /** Both by the number of an idle slot. */
   readonly #kinds: (IdleKind | undefined)[] = [];
-  readonly #taskIds: (readonly string[] | undefined)[] = [];
+  readonly #tasks: (readonly Task[] | undefined)[] = [];
 
   constructor(settings: unknown, tasks: readonly Task[]) {
     this.settings = settings;
-    this.active = new Set(tasks.map(({ id }) => id));
+    for (const task of tasks) this.active.set(task.id, task);
   }
 
   get size(): number {
@@ -66,13 +66,13 @@ export class ServiceSlots implements OmittedSlots {
   activate(number: number): void {
     const kind = this.#kinds[number];
     if (kind === undefined) return;
-    for (const id of this.#taskIds[number]!) {
-      this.active.add(id);
-      this.starting.delete(id);
+    for (const task of this.#tasks[number]!) {
+      this.active.set(task.id, task);
+      this.starting.delete(task.id);
     }
     this.counts[kind]--;
     this.#kinds[number] = undefined;
-    this.#taskIds[number] = undefined;
+    this.#tasks[number] = undefined;
   }
 
   /** Activates the idle slots of this kind with the lowest numbers. */
@@ -91,7 +91,8 @@ export class ServiceSlots implements OmittedSlots {
   findIdle({ pass, busySlots }: Planned, before: readonly Task[]): void {
     const { tx, service } = pass;
     const busy = new Set(busySlots);
-    for (const { id, slot } of [...before, ...pass.tasks()]) if (tx.isWritten("task", id)) busy.add(slot);
+    for (const { id, slot } of before) if (tx.isWritten("task", id)) busy.add(slot);
+    for (const { slot } of tx.writtenTasksOf(service.id)) busy.add(slot);
     const slots = [...pass.slots().values()];
     const isUpToDate = !isUpdating(service) && !tx.isWritten("service", service.id) && !slots.some(isOutdated);
     for (const slot of slots) {
@@ -100,7 +101,7 @@ export class ServiceSlots implements OmittedSlots {
       this.counts[kind]++;
       for (const { id } of slot.starting) this.starting.add(id);
       this.#kinds[slot.number] = kind;
-      this.#taskIds[slot.number] = slot.tasks.map(({ id }) => id);
+      this.#tasks[slot.number] = slot.tasks;
       for (const { id } of slot.tasks) this.active.delete(id);
     }
   }
@@ -110,7 +111,8 @@ export class ServiceSlots implements OmittedSlots {
 const mayScaleDown = (tx: Tx, service: Service, { active, size }: ServiceSlots): boolean => {
   const room = (service.spec?.replicas ?? 0) - size;
   if (active.size <= room) return false;
-  const tasks = [...active].map((id) => tx.get("task", id)!).filter(({ isCanary }) => !isCanary);
+  const tasks = [...active.values()].filter(({ isCanary }) => !isCanary);
+  if (new Set(tasks.map(({ slot }) => slot)).size <= room) return false;
   const slots = [...slotsOf({ tx, service }, tasks).values()];
   return slots.filter((slot) => isOccupied(slot) || slot.tasks.some(isWanted)).length > room;
 };
@@ -119,12 +121,13 @@ export class IdleSlots {
   readonly #services = new Map<string, ServiceSlots>();
 
   /** Must be called for each committed change of a task. */
-  taskChanged({ id, serviceId, slot }: Task, isRemoved: boolean): void {
+  taskChanged(task: Task, isRemoved: boolean): void {
+    const { id, serviceId, slot } = task;
     const slots = this.#services.get(serviceId);
     slots?.activate(slot);
     // As in the state, the task that has changed last comes last.
     slots?.active.delete(id);
-    if (!isRemoved) slots?.active.add(id);
+    if (!isRemoved) slots?.active.set(id, task);
   }
 
   /** Must be called with the tasks of each node that has changed, before the next run. */

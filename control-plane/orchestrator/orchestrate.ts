@@ -87,9 +87,9 @@ export const orchestrate = (
 };
 
 /** These committed tasks of a service, and those that the run has written. As in `tasksOfService`, the latter come last. */
-const withWrites = (tx: Tx, serviceId: string, ids: Iterable<string>): Task[] => {
+const withWrites = (tx: Tx, serviceId: string, committed: ReadonlyMap<string, Task>): Task[] => {
   const tasks: Task[] = [];
-  for (const id of ids) if (!tx.isWritten("task", id)) tasks.push(tx.get("task", id)!);
+  for (const task of committed.values()) if (!tx.isWritten("task", task.id)) tasks.push(task);
   return tasks.concat(tx.writtenTasksOf(serviceId));
 };
 

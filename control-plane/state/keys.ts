@@ -1,5 +1,6 @@
 // The index entries of an object: the unique keys it claims, and the groups it belongs to.
 
+import { BoundedMap } from "#base/bounded-map.ts";
 import { nameKey } from "#base/text/same-name.ts";
 import {
   type Network,
@@ -26,14 +27,22 @@ import type { FileKind, TableName, Tables } from "./types.ts";
  */
 export type Claim = { readonly space: string; readonly key: string; readonly holder: string };
 
-export const addressSpace = (networkId: string): string => `address/${networkId}`;
+const MOST_INTERNED = 20_000;
+
+/** Each write of a task looks these keys up. An interned string is compared by its address, and hashed only once. */
+const interned = (prefix: string): ((id: string) => string) => {
+  const keys = new BoundedMap<string, string>(MOST_INTERNED);
+  return (id) => keys.get(id) ?? keys.set(id, `${prefix}/${id}`).get(id)!;
+};
+
+export const addressSpace: (networkId: string) => string = interned("address");
 /** Identifies the slot of a service's task, as in `Lease.slot`. */
 export const slotKey = ({ serviceId, slot }: Pick<Task, "serviceId" | "slot">): string => `${serviceId}/${slot}`;
 /** The keys of groups. Each prefix belongs to one table, see `tableOfGroup` in transaction.ts. */
 export const groupKey = {
-  serviceTasks: (serviceId: string): string => `service/${serviceId}`,
-  nodeTasks: (nodeId: string): string => `node/${nodeId}`,
-  networkTasks: (networkId: string): string => `network/${networkId}`,
+  serviceTasks: interned("service"),
+  nodeTasks: interned("node"),
+  networkTasks: interned("network"),
   networkServices: (networkId: string): string => `services/${networkId}`,
   /** The services that pin addresses or a MAC on a network. */
   pinningServices: (networkId: string): string => `services/pins/${networkId}`,

@@ -34,6 +34,14 @@ export const insideOf = (space: AddressSpace): ((address: string) => boolean) =>
   };
 };
 
+/** The latest result of `nextFree` in each space. The next search usually continues there, and need not parse it. */
+const latest = new WeakMap<AddressSpace, { readonly address: string; readonly value: bigint }>();
+
+const numberOf = (space: AddressSpace, address: string): bigint => {
+  const known = latest.get(space);
+  return known?.address === address ? known.value : parseAddress(address);
+};
+
 /**
  * The next free address after `last`, without prefix length. After the end the search continues at the beginning.
  * Undefined when all addresses are held.
@@ -45,7 +53,7 @@ export const nextFree = (
 ): string | undefined => {
   const { family } = blockOf(space.subnet);
   const bounds = boundsOf(space);
-  const given = last === "" ? bounds.first - 1n : parseAddress(last);
+  const given = last === "" ? bounds.first - 1n : numberOf(space, last);
   let value = given >= bounds.first - 1n && given < bounds.last ? given + 1n : bounds.first;
   const count = bounds.last - bounds.first + 1n;
   let tries = count;
@@ -54,7 +62,10 @@ export const nextFree = (
     // because it may be expensive and most searches end sooner.
     if (i === 32n && BigInt(held.size) < count) tries = BigInt(held.size) + 1n;
     const address = formatAddress(family, value);
-    if (!held.has(address)) return address;
+    if (!held.has(address)) {
+      latest.set(space, { address, value });
+      return address;
+    }
     value = value === bounds.last ? bounds.first : value + 1n;
   }
   return undefined;
