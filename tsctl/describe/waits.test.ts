@@ -83,6 +83,18 @@ describe("findings about changes that wait for a replica", () => {
     expect(wrong(1, [{ ...held, status: { ...held.status!, errorInfo } }])).to.have.length(1);
   });
 
+  it("advise a rollback only if the former version could find a node", () => {
+    const updated = service("web", { updateStatus: { state: UpdateState.UPDATE_UPDATING, startedAt: START } });
+    const remedyFor = (args) => {
+      const status = { ...stranded.status!, errorInfo: { code: "no_node", args } };
+      const waiting = { ...stranded, status, replacesRunning: true, createReason: { code: "restore", text: "" } };
+      return found(60, [waiting], [updated]).find(({ code }) => code === "task_pending")!.command;
+    };
+    expect(remedyFor({ filter: "resources" })).to.equal("tsctl service rollback web");
+    expect(remedyFor({ filter: "available", node: "node1" })).to.equal("tsctl node update --availability active node1");
+    expect(remedyFor({})).to.equal("tsctl service ps --no-trunc web");
+  });
+
   it("say that a drain has no time limit only until the replacement can start", () =>
     expect(ofWait(found(1, [stranded, kept()])).text).to.include("no time limit until a replacement can start"));
 

@@ -1,11 +1,14 @@
 import { expect } from "chai";
+import { RolloutPhase, ServiceRollout } from "#proto/gen/control.ts";
 import {
   BackupSeries,
   MovePhase,
   NodeAvailability,
   RestorePhase,
+  Service,
   Task,
   TaskState,
+  UpdateState,
   VolumeMove,
   VolumeRestore,
 } from "#proto/gen/types.ts";
@@ -95,6 +98,26 @@ describe("commands whose change waits for a replica", () => {
     const control = { restoreVolume: list, listBackups: list, watch };
     expect(await waitsIn("volume restore --snapshot latest data", control)).to.eql([
       `volume data of db.2: the restore ${ENDLESS}`,
+    ]);
+  });
+
+  it("a restore names the update that it awaits afterwards", async () => {
+    const restore = VolumeRestore.fromPartial({ id: "r", serviceIds: ["db"], phase: RestorePhase.RESTORE_DONE });
+    const updateStatus = { state: UpdateState.UPDATE_UPDATING };
+    const service = Service.fromPartial({ id: "db", spec: { annotations: { name: "db" } }, updateStatus });
+    const list = async () => ({ backups: [], restores: [restore], services: [{ service }] });
+    async function* followService() {
+      yield ServiceRollout.fromPartial({ phase: RolloutPhase.ROLLOUT_ARRIVED });
+    }
+    const control = {
+      restoreVolume: list,
+      listBackups: list,
+      listServices: list,
+      followService,
+      watch: watchOf("restore", [restore]),
+    };
+    expect(await waitsIn("volume restore --snapshot latest data", control)).to.eql([
+      "The command waits for the update of db. See: tsctl service ps db",
     ]);
   });
 

@@ -4,7 +4,7 @@ import { TswarmError } from "#base/errors.ts";
 import { RestartCondition, RestorePhase, type Service } from "#proto/gen/types.ts";
 import { isUnfinished, seriesText } from "#proto/model/backup.ts";
 import { objectName } from "#proto/model/object-names.ts";
-import { isJob } from "#proto/model/service.ts";
+import { isInProgress, isJob } from "#proto/model/service.ts";
 import { followRestores } from "#tsctl/backup/follow-restores.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { resolveSelf } from "#tsctl/node/self.ts";
@@ -50,6 +50,9 @@ export const restoreSnapshot = async (cli: Cli, name: string, options: SnapshotO
       `${service} has the restart condition none. To run it again: tsctl service update --force ${service}`,
     );
   const restarted = users.filter((service) => !staysStopped(service));
+  const updated = restarted.filter(({ updateStatus }) => updateStatus && isInProgress(updateStatus.state));
+  for (const service of updated.map(objectName))
+    writeLine(cli.err, `The command waits for the update of ${service}. See: tsctl service ps ${service}`);
   if (restarted.length > 0) await followServices(cli, restarted, { timeout, quiet: true });
   writeLine(cli.out, name);
 };

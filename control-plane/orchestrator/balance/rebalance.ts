@@ -175,7 +175,7 @@ const whyTaskStays = (task: Task): string | undefined => {
   if (!isRunning(task)) return "it does not run yet";
   if (runsOnce(task.spec)) return "its restart condition allows no other task";
   // Volumes with driver options, such as an NFS export, can be used on any node.
-  const volume = task.spec?.container?.mounts.find(isLocalVolume);
+  const volume = (task.expanded ?? task.spec?.container)?.mounts.find(isLocalVolume);
   return volume && `the data of volume ${volume.source} is on this node`;
 };
 

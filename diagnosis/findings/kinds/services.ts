@@ -206,7 +206,12 @@ const taskPending = declareKind({
     args.canRollBack && args.filter !== "available"
       ? commandLine`tsctl service rollback ${args.service}`
       : placementRemedy(args),
-  find: (cluster) => failedTasks(cluster, isWithoutNode, (slot) => obstacleOf(cluster, slot)),
+  find: (cluster) =>
+    failedTasks(cluster, isWithoutNode, (slot) => ({
+      ...obstacleOf(cluster, slot),
+      // Work on a volume holds the tasks of any version back.
+      ...(slot.task.isFenced && { canRollBack: false }),
+    })),
   join: byService,
 });
 
