@@ -67,13 +67,15 @@ const save = async (call: Call, { snapshot, consistent }: AgentBackupRequest): P
   send({ $case: "backup", value: { frame: { $case: "saved", value: repository.save(snapshot!) } } });
 };
 
-const setAside = async ({ disk, agent }: Call, { volume, keptAs }: AgentRestoreRequest): Promise<void> => {
+/** Returns the tasks that have written the former files. */
+const setAside = async ({ disk, agent }: Call, { volume, keptAs }: AgentRestoreRequest): Promise<readonly string[]> => {
   await untilUnused(agent, volume);
   const present = disk.volumes.get(volume);
-  if (present === undefined) return;
+  if (present === undefined) return [];
   if (keptAs === "") throw new TswarmError("name_conflict", `the node has a volume ${volume} already`);
   disk.volumes.set(keptAs, present);
   disk.volumes.delete(volume);
+  return present.writers;
 };
 
 const restore = async (call: Call, request: AgentRestoreRequest): Promise<void> => {
@@ -84,9 +86,12 @@ const restore = async (call: Call, request: AgentRestoreRequest): Promise<void> 
   else {
     await agent.wait(PASS_MS);
     await untilAllowed(call);
-    await setAside(call, request);
+    const replaced = await setAside(call, request);
+    const saved = repository.writersOf(snapshot);
+    // Replicas that share the volume with an owner of the snapshot give up their later writes too.
+    const writers = replaced.some((id) => saved.includes(id)) ? [...saved, ...replaced] : saved;
     const owners = request.owners.map(({ service, slot }) => ({ service, slot }));
-    disk.volumes.set(volume, { owners, restoreId, usedAt: 0, writers: repository.writersOf(snapshot) });
+    disk.volumes.set(volume, { owners, restoreId, usedAt: 0, writers });
   }
   await agent.describe();
   send({ $case: "done", value: true });
