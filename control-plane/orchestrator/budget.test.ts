@@ -160,6 +160,45 @@ describe("the disruption budget", () => {
     expect(serving.least).to.equal(2);
   });
 
+  it("delays a restore for the stated time while a drain has left another replica without a node", () => {
+    const { state, cluster, settle, drain, replica } = setup(3, { replicas: 3, task: ONE_PER_NODE });
+    const until = cluster.now + BROKEN_AFTER_MS;
+    drain(3);
+    settle(1_000);
+    const refusalAt = (now) => refusalToStop(state, now, [replica(1)], { code: "restore", volume: "data" });
+    expect(refusalAt(until - 1)?.wait).to.deep.include({ replicas: ["web.3"], until });
+    expect(refusalAt(until)).to.equal(undefined);
+  });
+
+  describe("with changed labels", () => {
+    const labelled = () => {
+      const placement = { maxReplicasPerNode: 1, constraints: ["node.labels.closed!=yes"] };
+      const world = setup(3, { replicas: 3, task: { placement } });
+      const annotations = { name: "", labels: { closed: "yes" } };
+      const close = (slot) =>
+        world.changeNode(world.replica(slot).nodeId, (node) => ({ ...node, spec: { ...node.spec, annotations } }));
+      return { ...world, close };
+    };
+
+    it("waits for the stated time for a replica that a drain has left without a node", () => {
+      const { settle, drain, close, serving } = labelled();
+      drain(3);
+      settle(0);
+      close(1);
+      settle(BROKEN_AFTER_MS - 1);
+      expect(serving.least).to.equal(2);
+      settle(1);
+      expect(serving.least).to.equal(1);
+    });
+
+    it("stops all replicas if no node may run them", () => {
+      const { settle, close, serving } = labelled();
+      [1, 2, 3].forEach(close);
+      settle(1_000);
+      expect(serving.least).to.equal(0);
+    });
+  });
+
   it("keeps a version that does not start away from the replicas that a drain moves", () => {
     const { cluster, settle, drain, release, running } = setup(4, { replicas: 3 });
     cluster.fate = ({ specVersion }) => (specVersion === 2 ? "hang" : "run");

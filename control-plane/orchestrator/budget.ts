@@ -17,10 +17,11 @@ export type Terms = {
   /**
    * - all: it can wait forever
    * - unbroken: it must end, so it goes on without replicas that stay broken
-   * - replaced: it is urgent, and only waits for replicas that are coming back from another planned change
+   * - planned: it is urgent, and only waits for replicas that another planned change has stopped, until they are broken
+   * - replaced: its task will end anyway, so it only waits for those of them that are coming back
    * - none: its deadline has passed
    */
-  readonly waitsFor: "all" | "unbroken" | "replaced" | "none";
+  readonly waitsFor: "all" | "unbroken" | "planned" | "replaced" | "none";
   /** Nobody has asked for the change, so it never stops the last serving replica. */
   readonly sparesLast?: boolean;
   /** A node may stay drained for weeks. A replica without data that has no other node then counts as broken. */
@@ -68,6 +69,7 @@ export const limitOf = (service: Service): number => {
 const awaitedUntil = (absence: Absence, { waitsFor, ignores, outlastsDrains }: Terms): number => {
   const { kind, brokenAt, provenAt = Infinity, isHeldBack } = absence;
   if (waitsFor === "none" || ignores?.(absence)) return 0;
+  if (waitsFor === "planned") return kind === "replaced" || kind === "stranded" ? brokenAt : 0;
   if (waitsFor === "replaced") return kind === "replaced" ? brokenAt : 0;
   // A replica with data may be the member of a quorum.
   if (outlastsDrains && kind === "stranded" && !absence.slot.live.some(hasVolumes)) return brokenAt;

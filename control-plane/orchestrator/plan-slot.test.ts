@@ -89,7 +89,7 @@ const TABLE = `
                         | working evacuated                        | replacing          | wait for web.2 (shutdown)
                         | working evacuated                        | starting           | stop a (shutdown), create (shutdown)
                         | working on unfit                         | replacing          | wait for web.2 (constraint)
-                        | working on unfit                         | stranded           | stop a (constraint), create (constraint)
+                        | working on unfit                         | stranded           | wait for web.2 (constraint)
 `;
 
 const LONG_MS = 600_000;

@@ -2,6 +2,7 @@
 
 import { NodeAvailability, type Task } from "#proto/gen/types.ts";
 import { matchesConstraints } from "#specs/constraint.ts";
+import { type Absence, stoppedBy } from "../absence.ts";
 import type { Terms } from "../budget.ts";
 import type { View } from "../pass.ts";
 import { nodeReason } from "../steps.ts";
@@ -10,7 +11,10 @@ import { rebalance } from "./rebalance.ts";
 import { silence } from "./silence.ts";
 import { type Reason, successorElsewhere, supervised, type Wish } from "./wish.ts";
 
-const URGENT: Terms = { waitsFor: "replaced" };
+/** Labels may exclude all nodes on purpose. */
+const isExcluded = (absence: Absence): boolean => absence.kind === "stranded" && stoppedBy(absence) === "constraint";
+
+const URGENT: Terms = { waitsFor: "planned", ignores: isExcluded };
 
 /** The node of a task no longer satisfies its constraints. Paused nodes keep their tasks. */
 function* constraint({ tx, slots }: View): Iterable<Wish> {

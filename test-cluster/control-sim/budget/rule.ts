@@ -54,12 +54,12 @@ const staysDrained = (replica: Replica, time: number): boolean =>
   replica.stoppedBy?.some((cause) => cause !== "update") === true &&
   replica.tasks.every(({ spec }) => spec!.container!.mounts.length === 0);
 
+const isAwayByPlan = (replica: Replica, time: number): boolean =>
+  replica.stoppedBy !== undefined && !replica.hasSetback && !isOverdue(replica, time) && replica.tasks.some(isWanted);
+
 /** Updates and work on volumes make sure of a node before they stop a task. Other replacements may never get one. */
-const isOnItsWayBack = (replica: Replica, time: number): boolean => {
-  const { stoppedBy, hasSetback, tasks } = replica;
-  if (stoppedBy === undefined || hasSetback || isOverdue(replica, time) || !tasks.some(isWanted)) return false;
-  return !hasNoNode(replica) || stoppedBy.every((cause) => cause === "update" || ON_VOLUMES.includes(cause));
-};
+const isOnItsWayBack = (replica: Replica): boolean =>
+  !hasNoNode(replica) || replica.stoppedBy!.every((cause) => cause === "update" || ON_VOLUMES.includes(cause));
 
 const toleratedFailures = ({ service, config, replicas, missing }: Situation): Replica[] => {
   const isNew = (task: Task): boolean => isSameVersion(task.spec, service.spec!.task);
@@ -71,6 +71,7 @@ const toleratedFailures = ({ service, config, replicas, missing }: Situation): R
 /** The missing replicas that count against a change. */
 const awaitedBy = (cause: Cause, situation: Situation): readonly Replica[] => {
   const { missing, time } = situation;
+  const planned = missing.filter((replica) => isAwayByPlan(replica, time));
   switch (cause) {
     case "update": {
       const tolerated = toleratedFailures(situation);
@@ -82,21 +83,26 @@ const awaitedBy = (cause: Cause, situation: Situation): readonly Replica[] => {
     case "rebalance":
       return missing.filter((replica) => !isBroken(replica, time));
     case "shutdown":
+      return planned.filter(isOnItsWayBack);
     case "constraint":
-      return missing.filter((replica) => isOnItsWayBack(replica, time));
+      return planned.filter((replica) => isOnItsWayBack(replica) || !replica.stoppedBy!.includes("constraint"));
     case "restore":
-      return missing.filter((replica) => isOnItsWayBack(replica, time) && !replica.stoppedBy!.includes("restore"));
+      return planned.filter(({ stoppedBy }) => !stoppedBy!.includes("restore"));
     default:
       return missing;
   }
 };
+
+/** The settings for rollbacks apply only to the rollback itself. */
+const parallelismOf = (cause: Cause, { service, config }: Situation): number =>
+  (cause === "update" ? config : service.spec!.update!).parallelism;
 
 /** How many replicas the change may stop in one command. Those that share a volume stop together. */
 const allowanceOf = (cause: Cause, situation: Situation): number => {
   const awaited = awaitedBy(cause, situation).length;
   if (cause === "drain deadline" || (awaited === 0 && ON_VOLUMES.includes(cause))) return Number.MAX_SAFE_INTEGER;
   if (cause === "backup") return 0;
-  return (situation.config.parallelism || Number.MAX_SAFE_INTEGER) - awaited;
+  return (parallelismOf(cause, situation) || Number.MAX_SAFE_INTEGER) - awaited;
 };
 
 const namesOf = (replicas: readonly Replica[]): string =>
@@ -117,10 +123,21 @@ export class BudgetRule {
 
   committed(commit: Commit, decision: Decision): void {
     this.#replicas.committed(commit);
+    for (const { table, object, previous } of decision.events)
+      if (table === "task" && previous !== undefined && isWanted(previous) && !isWanted(object))
+        this.#prolong(object, decision);
     const stopped = decision.events.flatMap(({ table, object, previous }) =>
       table === "task" && previous !== undefined && this.#takesReplicaAway(object, previous, decision) ? object : [],
     );
     for (const [id, tasks] of Map.groupBy(stopped, ({ serviceId }) => serviceId)) this.#judge(id, tasks, decision);
+  }
+
+  /** A change that stops the replacement of a missing replica becomes another cause of its absence. */
+  #prolong(task: Task, decision: Decision): void {
+    const replica = this.#replicas.of(task.serviceId).find(({ slot }) => slot === task.slot);
+    if (replica?.stoppedBy === undefined) return;
+    const causes = this.#causes.of(task, decision).filter((cause) => cause !== "unasked change");
+    replica.stoppedBy = [...new Set([...replica.stoppedBy, ...causes])];
   }
 
   /** The replacement of tasks on lost and silent nodes is not planned. working-containers.ts judges it. */
@@ -158,7 +175,7 @@ export class BudgetRule {
   /** The stops of one command are in order if they would be one after the other, beginning with the most restricted one. */
   #judge(serviceId: string, stopped: readonly Task[], decision: Decision): void {
     const situation = this.#situation(serviceId, stopped, decision);
-    const { replicas, missing, config } = situation;
+    const { replicas, missing } = situation;
     const stops = [...Map.groupBy(stopped, ({ slot }) => slot).values()].map((tasks) => {
       const causes = tasks.flatMap((task) => this.#causes.of(task, decision));
       const allowance = Math.max(...causes.map((cause) => allowanceOf(cause, situation)));
@@ -175,7 +192,7 @@ export class BudgetRule {
     const taken: Replica[] = [];
     for (const { name, replica, causes, allowance } of stops) {
       if (taken.length >= allowance) {
-        const stop = `${causes.join(" or ")} stops ${name} with parallelism ${config.parallelism}`;
+        const stop = `${causes.join(" or ")} stops ${name} with parallelism ${parallelismOf(causes[0]!, situation)}`;
         this.#violate(WITHIN_BUDGET, `${stop}, while these are missing: ${namesOf([...missing, ...taken])}`);
       }
       if (replica === undefined) continue;

@@ -34,10 +34,10 @@ export const MUTANTS: readonly OperatorMutant[] = [
   skipsBudget("rebalancing", "rebalance", '{ waitsFor: "unbroken"', 63),
   skipsBudget("respreading", "rebalance", '{ waitsFor: "all", sparesLast: true', 66),
   skipsBudget("a shutdown", "rebalance", '{ waitsFor: "replaced"', 27),
-  skipsBudget("a changed label", "reasons", '{ waitsFor: "replaced"', 27),
+  skipsBudget("a changed label", "reasons", '{ waitsFor: "planned"', 27),
   skipsBudget("a volume move", "volume", '{ waitsFor: "all" }', 69),
   skipsBudget("a backup", "volume", '{ waitsFor: "all", limit: 1', 66),
-  skipsBudget("a restore", "volume", '{ waitsFor: "replaced"', 135),
+  skipsBudget("a restore", "volume", '{ waitsFor: "planned"', 135),
   {
     name: "G2: a task starts before its new volume is reported",
     file: "node-agent/description/reported-volumes.ts",
