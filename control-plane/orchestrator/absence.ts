@@ -44,9 +44,6 @@ const patienceFor = ({ spec }: Task): number => BROKEN_AFTER_MS + (spec?.contain
 export const plannedReplacement = ({ starting }: ClassifiedSlot): Task | undefined =>
   starting.find((task) => (task.holdsBudget || task.replacesRunning) && !hasRun(task));
 
-/** The code of the last planned change that has replaced the task of a missing replica. */
-export const stoppedBy = ({ slot }: Absence): string | undefined => plannedReplacement(slot)?.createReason?.code;
-
 const hasRun = (task: Task): boolean =>
   observed(task) >= TaskState.TASK_RUNNING || Boolean(task.status?.nodeRestarted || task.status?.restarts);
 

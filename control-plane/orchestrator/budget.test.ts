@@ -191,6 +191,13 @@ describe("the disruption budget", () => {
       expect(serving.least).to.equal(1);
     });
 
+    it("takes one replica at a time while another node may run the service", () => {
+      const { settle, close, serving } = labelled();
+      [1, 2].forEach(close);
+      settle(BROKEN_AFTER_MS - 1);
+      expect(serving.least).to.equal(2);
+    });
+
     it("stops all replicas if no node may run them", () => {
       const { settle, close, serving } = labelled();
       [1, 2, 3].forEach(close);

@@ -1,8 +1,7 @@
 // The reasons to replace a task that has not failed. Short ones are written here.
 
-import { NodeAvailability, type Task } from "#proto/gen/types.ts";
+import { type Node, NodeAvailability, type Task } from "#proto/gen/types.ts";
 import { matchesConstraints } from "#specs/constraint.ts";
-import { type Absence, stoppedBy } from "../absence.ts";
 import type { Terms } from "../budget.ts";
 import type { View } from "../pass.ts";
 import { nodeReason } from "../steps.ts";
@@ -11,10 +10,9 @@ import { rebalance } from "./rebalance.ts";
 import { silence } from "./silence.ts";
 import { type Reason, successorElsewhere, supervised, type Wish } from "./wish.ts";
 
-/** Labels may exclude all nodes on purpose. */
-const isExcluded = (absence: Absence): boolean => absence.kind === "stranded" && stoppedBy(absence) === "constraint";
-
-const URGENT: Terms = { waitsFor: "planned", ignores: isExcluded };
+const URGENT: Terms = { waitsFor: "planned" };
+/** The labels exclude all nodes, so no replica will find another one. */
+const EXCLUDED: Terms = { waitsFor: "replaced" };
 
 /** The node of a task no longer satisfies its constraints. Paused nodes keep their tasks. */
 function* constraint({ tx, slots }: View): Iterable<Wish> {
@@ -28,11 +26,18 @@ function* constraint({ tx, slots }: View): Iterable<Wish> {
     if (!known.has(key)) known.set(key, matchesConstraints(node, constraints));
     return !known.get(key) && node.spec?.availability !== NodeAvailability.PAUSE;
   };
+  const termsByVersion = new Map<number, Terms>();
+  const termsOf = ({ spec, specVersion }: Task): Terms => {
+    const fits = (node: Node): boolean => matchesConstraints(node, spec!.placement!.constraints);
+    if (!termsByVersion.has(specVersion))
+      termsByVersion.set(specVersion, Iterator.from(tx.all("node")).some(fits) ? URGENT : EXCLUDED);
+    return termsByVersion.get(specVersion)!;
+  };
   for (const slot of slots().values()) {
     const tasks = supervised(slot).filter(isMisplaced);
     if (tasks.length === 0) continue;
     const reason = nodeReason(tx, tasks[0]!.nodeId, "constraint", "no longer satisfies the constraints");
-    yield { kind: "wish", slot, tasks, reason, terms: URGENT, successor: successorElsewhere(slot, tasks) };
+    yield { kind: "wish", slot, tasks, reason, terms: termsOf(tasks[0]!), successor: successorElsewhere(slot, tasks) };
   }
 }
 

@@ -4,7 +4,7 @@
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { isLive, isRevocable } from "#proto/model/task.ts";
-import { stoppedBy } from "../absence.ts";
+import { plannedReplacement } from "../absence.ts";
 import { applySteps, changeTask } from "../apply.ts";
 import { createBudget, type Refusal, type Terms } from "../budget.ts";
 import { type ClassifiedSlot, classify, classifyAll } from "../classify.ts";
@@ -25,7 +25,7 @@ const KINDS: Readonly<Record<VolumeWork["code"], { readonly participle: string; 
   // The members of a cluster may only get healthy when all of them are restored.
   restore: {
     participle: "restored",
-    terms: { waitsFor: "planned", ignores: (absence) => stoppedBy(absence) === "restore" },
+    terms: { waitsFor: "planned", ignores: ({ slot }) => plannedReplacement(slot)?.createReason?.code === "restore" },
   },
 };
 

@@ -15,6 +15,7 @@ export type Cause =
   | "rebalance"
   | "shutdown"
   | "constraint"
+  | "exclusion of all nodes"
   | "volume move"
   | "backup"
   | "restore"
@@ -73,7 +74,11 @@ export class Causes {
     const node = decision.get("node", task.nodeId);
     if (node?.spec?.availability === NodeAvailability.DRAIN)
       causes.push(node.drainDeadline > 0 && node.drainDeadline <= decision.time ? "drain deadline" : "drain");
-    if (node && !matchesConstraints(node, task.spec?.placement?.constraints ?? [])) causes.push("constraint");
+    const fits = ({ nodeId }: { readonly nodeId: string }): boolean => {
+      const other = decision.get("node", nodeId);
+      return other !== undefined && matchesConstraints(other, task.spec?.placement?.constraints ?? []);
+    };
+    if (node && !fits(task)) causes.push(this.#hosts.some(fits) ? "constraint" : "exclusion of all nodes");
     if (this.#moves.has(task.id)) causes.push(this.#moves.get(task.id)!);
     return causes.length > 0 ? causes : ["unasked change"];
   }

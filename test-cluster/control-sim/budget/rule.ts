@@ -83,11 +83,12 @@ const awaitedBy = (cause: Cause, situation: Situation): readonly Replica[] => {
     case "rebalance":
       return missing.filter((replica) => !isBroken(replica, time));
     case "shutdown":
+    case "exclusion of all nodes":
       return planned.filter(isOnItsWayBack);
     case "constraint":
-      return planned.filter((replica) => isOnItsWayBack(replica) || !replica.stoppedBy!.includes("constraint"));
+      return planned;
     case "restore":
-      return planned.filter(({ stoppedBy }) => !stoppedBy!.includes("restore"));
+      return planned.filter(({ stoppedBy }) => stoppedBy!.at(-1) !== "restore");
     default:
       return missing;
   }
@@ -137,7 +138,7 @@ export class BudgetRule {
     const replica = this.#replicas.of(task.serviceId).find(({ slot }) => slot === task.slot);
     if (replica?.stoppedBy === undefined) return;
     const causes = this.#causes.of(task, decision).filter((cause) => cause !== "unasked change");
-    replica.stoppedBy = [...new Set([...replica.stoppedBy, ...causes])];
+    replica.stoppedBy = [...replica.stoppedBy, ...causes];
   }
 
   /** The replacement of tasks on lost and silent nodes is not planned. working-containers.ts judges it. */
