@@ -5,8 +5,9 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Task, TaskSpec } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { hasEnded, isAssigned, isLeaving } from "#proto/model/task.ts";
-import { fullRemedy, hasFree, newLookups, subnetsOf } from "./addresses.ts";
+import { fullRemedy, hasFree, type Lookups, newLookups, subnetsOf } from "./addresses.ts";
 import { heirOf, waitingFor } from "./heirs.ts";
+import { canDoWithout, networksOfTask } from "./ports.ts";
 import { type Need, releasedBy, satisfies, unmetNeeds } from "./slot-addresses.ts";
 
 /** `passing`: an address is about to become free. */
@@ -18,8 +19,21 @@ type Answer = {
   promise(): void;
 };
 
-/** @param keepsOld the old task runs beside its replacement, which has `spec` */
-export type AddressRoom = (old: Task, spec: TaskSpec, keepsOld: boolean) => Answer;
+/**
+ * @param spec of the replacement. Undefined if it keeps the version of the old task
+ * @param keepsOld the old task runs beside its replacement
+ */
+export type AddressRoom = (old: Task, spec: TaskSpec | undefined, keepsOld: boolean) => Answer;
+
+/** The addresses whose lack would leave the slot worse off than with its old task. */
+const needsAtStake = (tx: ReadTx, old: Task, spec: TaskSpec | undefined, lookups: Lookups): Need[] => {
+  const isAdded = ({ network: { id } }: Need): boolean =>
+    canDoWithout(tx, old, id) || !networksOfTask(tx, old).some(({ target }) => target === id);
+  // A slot without a container would wait for the addresses of its present version anyway.
+  const hasContainer = isAssigned(old) && !hasEnded(old);
+  const needs = unmetNeeds(tx, { ...old, spec: spec ?? old.spec }, lookups);
+  return needs.filter((need) => (isAdded(need) ? spec !== undefined : hasContainer));
+};
 
 const keyOf = ({ network, family }: Need): string => `${network.id} ${family}`;
 
@@ -63,9 +77,7 @@ export const createAddressRoom = (tx: ReadTx): AddressRoom => {
 
   return (old, spec, keepsOld) => {
     const isInherited = (need: Need): boolean => !keepsOld && satisfies(tx, need, releasedBy(tx, old, need), lookups);
-    // A slot without a container loses nothing by waiting for an address.
-    const all = isAssigned(old) && !hasEnded(old) ? unmetNeeds(tx, { ...old, spec }, lookups) : [];
-    const needs = all.filter((need) => !isInherited(need));
+    const needs = needsAtStake(tx, old, spec, lookups).filter((need) => !isInherited(need));
     const lacking = needs.filter((need) => !isAvailable(need, old));
     const worst = lacking.find((need) => !isPassing(need)) ?? lacking[0];
     const order = keepsOld ? ", which starts before the old task stops" : "";

@@ -27,7 +27,7 @@ import { attach, leavingClient, nameInterfaces } from "./attach.ts";
 import { heirOf } from "./heirs.ts";
 import { completeNodes } from "./node-addresses.ts";
 import { formerAddresses, holderText, pinHolder, pinOf } from "./pins.ts";
-import { allocateServicePorts, lacksPorts, networksOfTask, portsOfTask } from "./ports.ts";
+import { allocateServicePorts, canDoWithout, lacksPorts, networksOfTask, portsOfTask } from "./ports.ts";
 import { leavingHolder, pairForSlot, setAside } from "./slot-addresses.ts";
 import { allocateSubnets, allocateVni, needsSubnet, needsVni } from "./subnets.ts";
 import { allocateVips, lacksVips } from "./vips.ts";
@@ -68,7 +68,7 @@ const whyNoSubnet = (tx: Tx, spec: NetworkSpec): string => {
 const handoverText = (network: Network, leaving: Task): string =>
   `network ${objectName(network)}: task ${leaving.name} still has the address for this task`;
 
-/** All attachments of a task, or the reason why it must wait. A task never gets only some of its attachments. */
+/** All attachments of a task, or the reason why it must wait. A task never gets only some of those that it needs. */
 const attachmentsOf = (tx: Tx, ctx: WriteContext, task: Task, lookups: Lookups): NetworkAttachment[] | string => {
   const attachments: NetworkAttachment[] = [];
   // In its first run, a container has the claims of the one that it replaces.
@@ -94,6 +94,7 @@ const attachmentsOf = (tx: Tx, ctx: WriteContext, task: Task, lookups: Lookups):
     const result = pairForSlot(tx, network, task, wanted, lookups);
     if ("full" in result) {
       const holder = leavingHolder(tx, task, { network, family: result.full }, lookups);
+      if (holder === undefined && canDoWithout(tx, task, target)) continue;
       return holder === undefined ? waitText(tx, network, result.full, lookups) : handoverText(network, holder);
     }
     attachments.push(attach(tx, network, result.pair, task, config));

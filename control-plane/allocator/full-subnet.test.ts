@@ -105,6 +105,8 @@ describe("a slot in a full subnet", () => {
   const causes: Record<string, (site: Site, old: Task) => unknown> = {
     "an update": ({ deploy }) => deploy("web", 2, "a", { forceUpdate: 1 }),
     "a drain": drain,
+    "a move to another node": ({ write }, old) =>
+      write((tx) => tx.put("task", { ...old, moveTo: old.nodeId === "n1" ? "n2" : "n1" })),
     "a backup": ({ write, clock }, old) =>
       write((tx) =>
         stopForVolume(tx, { now: clock.now(), newId: () => "next" }, [old], { code: "backup", volume: "data" }),
@@ -242,19 +244,21 @@ describe("the room for a replacement's address", () => {
     expect(kinds(site)).to.deep.equal([undefined, "room"]);
   });
 
-  it("includes the ingress network", async () => {
-    const site = await withRivals(6);
-    const port = PortConfig.fromPartial({
-      mode: PortMode.INGRESS,
-      protocol: PortProtocol.TCP,
-      published: 80,
-      target: 80,
-    });
-    site.write((tx) => {
+  const publish = ({ write }: Site, task = {}): void =>
+    write((tx) => {
       const network = tx.get("network", "b")!;
       tx.put("network", { ...network, spec: { ...network.spec!, ingress: true } });
-      tx.put("service", { ...tx.get("service", "web")!, ports: [port] });
+      const ports = [
+        PortConfig.fromPartial({ mode: PortMode.INGRESS, protocol: PortProtocol.TCP, published: 80, target: 80 }),
+      ];
+      const spec = tx.get("service", "web")!.spec!;
+      setSpec(tx, "web", { ...spec, ports, task: { ...spec.task!, ...task } });
+      tx.put("service", { ...tx.get("service", "web")!, ports });
     });
+
+  it("includes the ingress network", async () => {
+    const site = await withRivals(6);
+    publish(site);
     expect(obstacles(site)[0]?.reason()).to.contain("network b has no free IPv4 address");
   });
 
@@ -288,6 +292,36 @@ describe("the room for a replacement's address", () => {
     deploy("rivals", 4, "b", NOWHERE);
     await run(60);
     expect(progress()).to.deep.equal([UpdateState.UPDATE_COMPLETED, 2]);
+  });
+
+  const additions: Record<string, (site: Site) => void> = {
+    "a network": ({ deploy }) => deploy("web", 2, "ab"),
+    "a port": publish,
+    "a port and other settings": (site) => publish(site, { forceUpdate: 1 }),
+  };
+  const crash = ({ report }: Site, task: Task): void => report(task, TaskState.TASK_FAILED);
+  for (const [addition, update] of Object.entries(additions))
+    for (const [event, replace] of Object.entries({ crash, drain }))
+      for (const seconds of [1, 60])
+        it(`keeps the former version through a ${event}, ${seconds} s after an update has added ${addition}`, async () => {
+          const site = await withRivals(6);
+          const networks = () => site.running().map(({ attachments }) => attachments.length);
+          update(site);
+          await site.run(seconds);
+          replace(site, site.running()[0]!);
+          await site.run(60);
+          expect(networks()).to.deep.equal([1, 1]);
+          expect(site.state.get("service", "web")!.updateStatus!.state).to.equal(UpdateState.UPDATE_PAUSED);
+          site.deploy("rivals", 0, "b", NOWHERE);
+          await site.run(60);
+          expect(networks()).to.deep.equal([2, 2]);
+        });
+
+  it("is not needed to update a slot that waits for such an address anyway", async () => {
+    const { state, deploy, run } = await crowded();
+    deploy("crowd", 10, "a");
+    await run(30);
+    expect(state.tasksOfService("crowd").map(({ specVersion }) => specVersion)).to.deep.equal(Array(10).fill(2));
   });
 
   it("wakes an update when an address is no longer pinned", async () => {

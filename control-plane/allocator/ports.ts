@@ -332,3 +332,13 @@ export const networksOfTask = (tx: ReadTx, task: Task): NetworkAttachmentConfig[
   const target = tx.ingressNetwork()?.id ?? "ingress";
   return [...networks, NetworkAttachmentConfig.fromPartial({ target, gatewayPriority: INGRESS_PRIORITY })];
 };
+
+/** The task has a former version, and only the ports or routes that an update has added need this network. */
+export const canDoWithout = (tx: ReadTx, task: Task, networkId: string): boolean => {
+  const service = tx.get("service", task.serviceId);
+  if (service?.previousSpec === undefined || task.specVersion === service.specVersion) return false;
+  const { ports, routes } = service.previousSpec;
+  return (
+    networkId === tx.ingressNetwork()?.id && !needsIngress(tx, task.spec, [...ports, ...portsOfTask(tx, task)], routes)
+  );
+};

@@ -34,6 +34,8 @@ export type Obstacle = { readonly kind: Kind; reason(): string };
 type How = {
   /** The old task runs beside the new one. */
   readonly keepsOld?: boolean;
+  /** The old task does not pass its addresses on. Default: `keepsOld`. */
+  readonly keepsAddresses?: boolean;
   /** The replacement has the spec of the old task, and not that of the service. */
   readonly keepsSpec?: boolean;
   /** The id of the only node that may get it. */
@@ -43,6 +45,8 @@ type How = {
 export type Room = {
   /** Finds a node and addresses for the replacement of `old`, which later calls take into account. Otherwise returns the obstacle. */
   take(service: Service, old: Task, how?: How): Obstacle | undefined;
+  /** The same without a node, for an update of a slot that is down. */
+  takeAddresses(service: Service, old: Task): Obstacle | undefined;
 };
 
 /** Whether this filter of the scheduler will accept the node without anybody's help. `home`: the node of the old task. */
@@ -101,7 +105,8 @@ export const createRoom = (tx: ReadTx, trial?: Plan): Room => {
     }
   };
 
-  const take: Room["take"] = (service, old, { keepsOld = false, keepsSpec = false, to = old.fixedNodeId } = {}) => {
+  const take: Room["take"] = (service, old, how = {}) => {
+    const { keepsOld = false, keepsAddresses = keepsOld, keepsSpec = false, to = old.fixedNodeId } = how;
     const spec = (keepsSpec ? old.spec : service.spec?.task)!;
     const ports = hostPorts(service.spec?.ports ?? []);
     const serviceName = objectName(service);
@@ -166,7 +171,7 @@ export const createRoom = (tx: ReadTx, trial?: Plan): Room => {
       return refusing.length === 0 && outdated.length > 0 && canExchange(node, outdated) ? undefined : "room";
     };
 
-    const { shortage, promise } = addressesFor(old, spec, keepsOld);
+    const { shortage, promise } = addressesFor(old, keepsSpec ? undefined : spec, keepsAddresses);
     const settleOn = (node: Node): Obstacle | undefined => {
       if (shortage !== undefined) return shortage;
       promise();
@@ -199,9 +204,16 @@ export const createRoom = (tx: ReadTx, trial?: Plan): Room => {
     };
     return { kind, reason };
   };
-  return { take };
+  const takeAddresses: Room["takeAddresses"] = ({ spec }, old) => {
+    const { shortage, promise } = addressesFor(old, spec!.task, false);
+    if (shortage === undefined) promise();
+    return shortage;
+  };
+  return { take, takeAddresses };
 };
 
 /** Whether the node that rebalancing has chosen for the task has room for its replacement now. */
-export const canMove = (tx: ReadTx, service: Service, task: Task): boolean =>
-  createRoom(tx).take(service, task, { keepsOld: true, keepsSpec: true, to: task.moveTo }) === undefined;
+export const canMove = (tx: ReadTx, service: Service, task: Task, startsFirst: boolean): boolean => {
+  const how = { keepsOld: true, keepsAddresses: startsFirst, keepsSpec: true, to: task.moveTo };
+  return createRoom(tx).take(service, task, how) === undefined;
+};

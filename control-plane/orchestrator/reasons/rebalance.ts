@@ -82,7 +82,7 @@ export function* rebalance(view: View): Iterable<Wish | TaskChange> {
     if (isPointless(view, slot, task)) yield* cancelMove(slot, task);
     else if (!needsTurn) yield wish;
     else if (turns <= 0) yield { ...wish, after: underWay };
-    else if (!canMove(tx, service, task)) yield* cancelMove(slot, task);
+    else if (!canMove(tx, service, task, isStartFirst(service))) yield* cancelMove(slot, task);
     else {
       turns--;
       yield imageWaits?.has(task.id) ? { ...wish, after: [] } : wish;

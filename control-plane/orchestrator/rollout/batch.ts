@@ -155,6 +155,14 @@ const chooseRunning = (
   return chosen;
 };
 
+/** The former version of a slot that is down may run again, so the slot keeps it while an added network is full. */
+const withAddresses = ({ view, room, obstacles }: Search, slots: readonly ClassifiedSlot[]): ClassifiedSlot[] =>
+  slots.filter(({ live, tasks }) => {
+    const found = room.takeAddresses(view.service, live[0] ?? tasks[0]!);
+    if (found !== undefined) obstacles.push(found);
+    return found === undefined;
+  });
+
 /** While old tasks serve, a version must not reach those slots that are down and for which it can have no node. */
 const chooseDown = ({ view, room }: Search, slots: ClassifiedSlot[], obstacle?: Obstacle): ClassifiedSlot[] => {
   if (obstacle?.kind !== "lasting") return slots;
@@ -187,8 +195,9 @@ export const nextBatch = (view: View, progress: Progress): Batch => {
   // Even without a turn, one running slot shows whether the version can have a node at all.
   const examined = Math.min(Math.max(turns, Math.min(down.length, 1)), MOST_CHECKED);
   const possible = chooseRunning(search, progress, running, examined);
+  const addressed = withAddresses(search, down);
   const obstacle = search.obstacles.find(({ kind }) => kind !== "passing") ?? search.obstacles[0];
-  const repaired = [...recovering, ...chooseDown(search, down, obstacle)];
+  const repaired = [...recovering, ...chooseDown(search, addressed, obstacle)];
   const slots = [...repaired, ...possible.slice(0, Math.max(0, turns - recovering.length))];
 
   const waiting = turns === 0 && running.length > 0 ? { slot: running[0]!, after: inProgress } : undefined;
