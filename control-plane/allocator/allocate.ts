@@ -16,6 +16,7 @@ import {
   type Task,
   TaskState,
   TaskStatus,
+  UpdateOrder,
 } from "#proto/gen/types.ts";
 import { isReady } from "#proto/model/node.ts";
 import { nodeName, objectName, specName } from "#proto/model/object-names.ts";
@@ -68,6 +69,11 @@ const whyNoSubnet = (tx: Tx, spec: NetworkSpec): string => {
 const handoverText = (network: Network, leaving: Task): string =>
   `network ${objectName(network)}: task ${leaving.name} still has the address for this task`;
 
+const orderHint = (tx: Tx, { serviceId, createReason }: Task): string =>
+  tx.get("service", serviceId)?.spec?.update?.order === UpdateOrder.START_FIRST && createReason?.code !== "scale"
+    ? " With --update-order stop-first, a replacement takes the old task's address."
+    : "";
+
 /** All attachments of a task, or the reason why it must wait. A task never gets only some of those that it needs. */
 const attachmentsOf = (tx: Tx, ctx: WriteContext, task: Task, lookups: Lookups): NetworkAttachment[] | string => {
   const attachments: NetworkAttachment[] = [];
@@ -94,8 +100,9 @@ const attachmentsOf = (tx: Tx, ctx: WriteContext, task: Task, lookups: Lookups):
     const result = pairForSlot(tx, network, task, wanted, lookups);
     if ("full" in result) {
       const holder = leavingHolder(tx, task, { network, family: result.full }, lookups);
-      if (holder === undefined && canDoWithout(tx, task, target)) continue;
-      return holder === undefined ? waitText(tx, network, result.full, lookups) : handoverText(network, holder);
+      if (holder !== undefined) return handoverText(network, holder);
+      if (canDoWithout(tx, task, target)) continue;
+      return waitText(tx, network, result.full, lookups) + orderHint(tx, task);
     }
     attachments.push(attach(tx, network, result.pair, task, config));
   }

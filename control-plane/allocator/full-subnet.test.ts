@@ -3,6 +3,7 @@ import { expect } from "chai";
 import { silentLogger as logger } from "#base/log.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
 import { createLeaderLoop } from "#control-plane/controllers/leader-loop.ts";
+import { evictionWarnings } from "#control-plane/operations/replacement-warnings.ts";
 import { stopForVolume } from "#control-plane/orchestrator/reasons/volume.ts";
 import { makeNetwork, makeNode, makeSpec, setSpec } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { createRoom } from "#control-plane/scheduler/replacement.ts";
@@ -23,6 +24,7 @@ import {
   Subnet,
   type Task,
   TaskState,
+  UpdateOrder,
   UpdateState,
 } from "#proto/gen/types.ts";
 import { hasEnded, isAssigned, isLeaving, isLive, isRunning, observed } from "#proto/model/task.ts";
@@ -142,6 +144,28 @@ describe("a slot in a full subnet", () => {
       expect(site.running()[0]!.id).to.not.equal(old.id);
       expect(site.state.count("lease")).to.equal(0);
     });
+
+  it("says why it waits with start-first, and goes on with stop-first", async () => {
+    const site = await crowded();
+    const { state, write, run, running } = site;
+    const setOrder = (order: UpdateOrder): void =>
+      write((tx) => {
+        const service = tx.get("service", "web")!;
+        tx.put("service", { ...service, spec: { ...service.spec!, update: { ...service.spec!.update!, order } } });
+      });
+    setOrder(UpdateOrder.START_FIRST);
+    const old = running()[0]!;
+    drain(site, old);
+    expect(evictionWarnings(state, state.get("node", old.nodeId)!, site.clock.now()).join()).to.match(
+      /^web.1 keeps running .* no free IPv4/,
+    );
+    await run(30);
+    const waiting = state.tasksOfService("web").find((task) => !isAssigned(task))!;
+    expect(waiting.status!.error).to.include("--update-order stop-first");
+    setOrder(UpdateOrder.STOP_FIRST);
+    await run(30);
+    expect(running().filter(({ nodeId }) => nodeId !== old.nodeId)).to.have.length(2);
+  });
 
   it("gets another address while one is free", async () => {
     const { deploy, run, addresses, report, running } = setup();

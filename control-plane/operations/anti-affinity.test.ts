@@ -167,7 +167,7 @@ describe("a service that avoids another one", () => {
     c.create("replica", spec({ avoid: ["db"] }));
     c.settle();
     setAvailability("n2", NodeAvailability.DRAIN);
-    expect(evictionWarnings(c.state, c.state.get("node", "n2")).join())
+    expect(evictionWarnings(c.state, c.state.get("node", "n2"), c.cluster.now).join())
       .to.include("stays down")
       .and.include("it avoids db");
     c.settle();

@@ -1,10 +1,11 @@
 // Tells users at once which tasks their change can't replace, and which stay down because of it.
 
 import { naturalOrder } from "#base/text/natural-order.ts";
-import { limitOf } from "#control-plane/orchestrator/budget.ts";
+import { askBudget, limitOf } from "#control-plane/orchestrator/budget.ts";
 import { findsNoNode } from "#control-plane/orchestrator/classify.ts";
 import { nodesFor } from "#control-plane/orchestrator/modes.ts";
 import { isHeld } from "#control-plane/orchestrator/needs-patience.ts";
+import { constraintTerms } from "#control-plane/orchestrator/reasons/reasons.ts";
 import { isStartFirst, updateConfigOf } from "#control-plane/orchestrator/rollout/status.ts";
 import { isCurrent } from "#control-plane/orchestrator/slot.ts";
 import { createRoom, type Room } from "#control-plane/scheduler/replacement.ts";
@@ -17,6 +18,7 @@ import {
 } from "#control-plane/scheduler/volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Node, NodeAvailability, RestartCondition, type Service, Task, UpdateOrder } from "#proto/gen/types.ts";
+import { budgetWaitText } from "#proto/model/budget-wait.ts";
 import { isDrained } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";
@@ -96,8 +98,14 @@ const stoppedWarnings = (tx: ReadTx, node: Node): string[] => {
 const strandedReplicas = (tx: ReadTx, service: Service): number =>
   tx.tasksOfService(service.id).filter((task) => task.holdsBudget && isLive(task) && findsNoNode(task)).length;
 
+/** What happens to a task that the labels of its node exclude, and that no other node can take. */
+const outcomeOfLabels = (tx: ReadTx, now: number, service: Service, task: Task): string => {
+  const refusal = askBudget({ tx, ctx: { now }, service }, [task], "constraint", constraintTerms(tx, task));
+  return `${refusal ? `${budgetWaitText(refusal.wait)}. Then it ` : ""}is stopped, and stays down`;
+};
+
 /** The tasks that must leave a node after its change, and that no other node can take. */
-export const evictionWarnings = (tx: ReadTx, node: Node): string[] => {
+export const evictionWarnings = (tx: ReadTx, node: Node, now: number): string[] => {
   if (node.spec?.availability === NodeAvailability.PAUSE) return [];
   const leaves = (task: Task): boolean =>
     isLive(task) && (isDrained(node) || !matchesConstraints(node, task.spec?.placement?.constraints ?? []));
@@ -107,11 +115,16 @@ export const evictionWarnings = (tx: ReadTx, node: Node): string[] => {
   const refused = new Set<string>();
   /** By the id of the service: the replicas that stay down. */
   const stranded = new Map<string, number>();
+  const byLabels = new Map<string, string>();
+  const mayStay = (task: Task): boolean => isDrained(node) && isRunning(task) && node.drainDeadline === 0;
   const outcomeOf = (service: Service, task: Task): string => {
-    const mayStay = isDrained(node) && isRunning(task) && node.drainDeadline === 0;
-    if (mayStay && isStartFirst(service)) return `keeps running on ${nodeName(node)}`;
+    if (!isDrained(node)) {
+      if (!byLabels.has(service.id)) byLabels.set(service.id, outcomeOfLabels(tx, now, service, task));
+      return byLabels.get(service.id)!;
+    }
+    if (mayStay(task) && isStartFirst(service)) return `keeps running on ${nodeName(node)}`;
     const down = stranded.get(service.id) ?? strandedReplicas(tx, service);
-    const waits = mayStay && isWorking(task) && down >= limitOf(service);
+    const waits = mayStay(task) && isWorking(task) && down >= limitOf(service);
     stranded.set(service.id, waits ? down : down + 1);
     return waits
       ? `keeps running on ${nodeName(node)} while other replicas are down, unless you drain with --deadline`
@@ -125,7 +138,8 @@ export const evictionWarnings = (tx: ReadTx, node: Node): string[] => {
       if (task.spec?.restart?.condition === RestartCondition.RESTART_NONE)
         return `${task.name} is stopped, and stays down: its restart condition allows no other task`;
       const isKnown = refused.has(service.id) && !hasVolumes(task);
-      const obstacle = isKnown ? undefined : room.take(service, task, { keepsSpec: true });
+      const keepsAddresses = mayStay(task) && isStartFirst(service);
+      const obstacle = isKnown ? undefined : room.take(service, task, { keepsSpec: true, keepsAddresses });
       if (!isKnown && (obstacle === undefined || obstacle.kind === "passing")) return [];
       refused.add(service.id);
       return `${task.name} ${outcomeOf(service, task)}${obstacle ? `: ${obstacle.reason()}` : ""}`;

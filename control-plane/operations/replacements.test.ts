@@ -238,7 +238,7 @@ describe("the check before a task is replaced", () => {
       c.settle();
       setAvailability("n1", NodeAvailability.DRAIN);
       const kept = () =>
-        evictionWarnings(c.state, c.state.get("node", "n1")).flatMap(
+        evictionWarnings(c.state, c.state.get("node", "n1"), c.cluster.now).flatMap(
           (text) => /^\S+(?= keeps running)/.exec(text) ?? [],
         );
       const announced = kept();
@@ -257,7 +257,7 @@ describe("the check before a task is replaced", () => {
     c.create("web", { replicas: 6 });
     c.settle();
     setAvailability(home, NodeAvailability.DRAIN);
-    const warnings = evictionWarnings(c.state, c.state.get("node", home));
+    const warnings = evictionWarnings(c.state, c.state.get("node", home), c.cluster.now);
     expect(warnings.map((text) => text.split(":")[0])).to.deep.equal([
       "db.1 is stopped, and stays down",
       `first.1 keeps running on ${home}`,
@@ -265,7 +265,7 @@ describe("the check before a task is replaced", () => {
     ]);
     c.settle();
     expect(["db", "first", "once", "web"].map((name) => nodesOf(name).length)).to.deep.equal([0, 1, 0, 6]);
-    expect(evictionWarnings(c.state, c.state.get("node", home)).join()).to.include("db.1 stays down");
+    expect(evictionWarnings(c.state, c.state.get("node", home), c.cluster.now).join()).to.include("db.1 stays down");
   });
 });
 

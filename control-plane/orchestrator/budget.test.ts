@@ -1,5 +1,6 @@
 // Overlapping changes over time. plan-slot.test.ts has the single decisions.
 import { expect } from "chai";
+import { evictionWarnings } from "#control-plane/operations/replacement-warnings.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
 import {
   FailureAction,
@@ -181,10 +182,12 @@ describe("the disruption budget", () => {
     };
 
     it("waits for the stated time for a replica that a drain has left without a node", () => {
-      const { settle, drain, close, serving } = labelled();
+      const { state, cluster, settle, drain, close, serving, replica } = labelled();
       drain(3);
       settle(0);
       close(1);
+      const [warning] = evictionWarnings(state, state.get("node", replica(1).nodeId), cluster.now);
+      expect(warning).to.match(/^web.1 waits for web.3, which does not serve. Then it is stopped, and stays down: /);
       settle(BROKEN_AFTER_MS - 1);
       expect(serving.least).to.equal(2);
       settle(1);

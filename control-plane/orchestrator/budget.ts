@@ -4,11 +4,11 @@
 
 import { sameData } from "#base/same-data.ts";
 import { hasVolumes } from "#control-plane/scheduler/volumes.ts";
-import { type BudgetWait, type Service, UpdateState } from "#proto/gen/types.ts";
+import { type BudgetWait, type Service, type Task, UpdateState } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { type Absence, absenceOf } from "./absence.ts";
 import { type ClassifiedSlot, classifyAll, serves } from "./classify.ts";
-import type { View } from "./pass.ts";
+import { NONE_OMITTED, type View } from "./pass.ts";
 import { batchSize, updateConfigOf, updateStateOf } from "./rollout/status.ts";
 import { byNumber, isCanarySlot } from "./slot.ts";
 
@@ -175,4 +175,17 @@ export const createBudget = (scope: Scope): Budget => {
       if (slot !== undefined) addTo(count, scope, slot);
     },
   };
+};
+
+/** Asks the budget outside of a pass. Undefined if these tasks of the service may stop now. */
+export const askBudget = (
+  scope: Pick<Scope, "tx" | "ctx" | "service">,
+  tasks: readonly Task[],
+  change: string,
+  terms: Terms,
+): Refusal | undefined => {
+  const { tx, service } = scope;
+  const slots = classifyAll(tx, service, tx.tasksOfService(service.id));
+  const stopping = new Set(tasks.flatMap(({ slot }) => slots.get(slot) ?? []));
+  return createBudget({ ...scope, slots: () => slots, omitted: NONE_OMITTED }).refusal([...stopping], change, terms);
 };

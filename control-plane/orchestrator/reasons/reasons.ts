@@ -1,6 +1,6 @@
 // The reasons to replace a task that has not failed. Short ones are written here.
 
-import { type Node, NodeAvailability, type Task } from "#proto/gen/types.ts";
+import { NodeAvailability, type Task } from "#proto/gen/types.ts";
 import { matchesConstraints } from "#specs/constraint.ts";
 import type { Terms } from "../budget.ts";
 import type { View } from "../pass.ts";
@@ -13,6 +13,12 @@ import { type Reason, successorElsewhere, supervised, type Wish } from "./wish.t
 const URGENT: Terms = { waitsFor: "planned" };
 /** The labels exclude all nodes, so no replica will find another one. */
 const EXCLUDED: Terms = { waitsFor: "replaced" };
+
+/** For a task whose node no longer satisfies its constraints. */
+export const constraintTerms = (tx: View["tx"], { spec }: Task): Terms =>
+  Iterator.from(tx.all("node")).some((node) => matchesConstraints(node, spec!.placement!.constraints))
+    ? URGENT
+    : EXCLUDED;
 
 /** The node of a task no longer satisfies its constraints. Paused nodes keep their tasks. */
 function* constraint({ tx, slots }: View): Iterable<Wish> {
@@ -27,11 +33,9 @@ function* constraint({ tx, slots }: View): Iterable<Wish> {
     return !known.get(key) && node.spec?.availability !== NodeAvailability.PAUSE;
   };
   const termsByVersion = new Map<number, Terms>();
-  const termsOf = ({ spec, specVersion }: Task): Terms => {
-    const fits = (node: Node): boolean => matchesConstraints(node, spec!.placement!.constraints);
-    if (!termsByVersion.has(specVersion))
-      termsByVersion.set(specVersion, Iterator.from(tx.all("node")).some(fits) ? URGENT : EXCLUDED);
-    return termsByVersion.get(specVersion)!;
+  const termsOf = (task: Task): Terms => {
+    if (!termsByVersion.has(task.specVersion)) termsByVersion.set(task.specVersion, constraintTerms(tx, task));
+    return termsByVersion.get(task.specVersion)!;
   };
   for (const slot of slots().values()) {
     const tasks = supervised(slot).filter(isMisplaced);

@@ -6,9 +6,8 @@ import type { Task } from "#proto/gen/types.ts";
 import { isLive, isRevocable } from "#proto/model/task.ts";
 import { plannedReplacement } from "../absence.ts";
 import { applySteps, changeTask } from "../apply.ts";
-import { createBudget, type Refusal, type Terms } from "../budget.ts";
-import { type ClassifiedSlot, classify, classifyAll } from "../classify.ts";
-import { NONE_OMITTED } from "../pass.ts";
+import { askBudget, type Refusal, type Terms } from "../budget.ts";
+import { type ClassifiedSlot, classify } from "../classify.ts";
 import { planSlot } from "../plan-slot.ts";
 import { runsOnce, slotOf } from "../slot.ts";
 import { amend } from "../steps.ts";
@@ -41,10 +40,7 @@ export const refusalToStop = (
 ): Refusal | undefined => {
   const refusals = [...liveByService(tasks)].flatMap(([id, own]) => {
     const service = tx.get("service", id)!;
-    const slots = classifyAll(tx, service, tx.tasksOfService(id));
-    const budget = createBudget({ tx, ctx: { now }, service, slots: () => slots, omitted: NONE_OMITTED });
-    const stopping = new Set(own.flatMap(({ slot }) => slots.get(slot) ?? []));
-    return budget.refusal([...stopping], work.code, KINDS[work.code].terms) ?? [];
+    return askBudget({ tx, ctx: { now }, service }, own, work.code, KINDS[work.code].terms) ?? [];
   });
   return refusals.find(({ isLasting }) => isLasting) ?? refusals[0];
 };

@@ -123,7 +123,10 @@ export const chooseNode = (tx: ReadTx, restore: VolumeRestore, wanted?: Node): N
     );
   if (best !== undefined) return best.node;
   const reasons = judged.slice(0, MOST_NAMED).map(({ obstacle }) => obstacle);
-  return { reason: reasons.join("; ") || "no node is ready", remedy: wanted ? "Choose another node" : "Add a node" };
+  return {
+    reason: reasons.join("; ") || "no node is ready",
+    remedy: wanted ? "Choose another node" : "Add a node, or make one active",
+  };
 };
 
 /** Like `chooseNode`. Throws `conflict` if there is none. */

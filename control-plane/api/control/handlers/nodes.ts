@@ -36,7 +36,7 @@ export const nodeHandlers = ({ state, read, writeAlone, current }: StateAccess, 
         const node = ops.resolveNode(tx, request.id);
         keepSettings(call, "NodeSpec", `node ${nodeName(node)}`, node.spec, request.spec);
         const updated = ops.updateNode(tx, ctx, { ...request, version: presentVersion(node.id, request.version) });
-        return { updated, warnings: evictionWarnings(tx, updated) };
+        return { updated, warnings: evictionWarnings(tx, updated, ctx.now) };
       });
       return { node: current("node", updated), warnings };
     },
