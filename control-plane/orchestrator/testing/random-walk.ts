@@ -224,7 +224,7 @@ export const createWalk = (
         const before = state.index;
         runLeader();
         cluster.agentStep();
-        if (state.index !== before) quiet = 0;
+        if (state.index !== before || services.size > 0) quiet = 0;
         else if (wakeAt !== undefined && wakeAt > cluster.now) cluster.now = wakeAt;
         else quiet++;
       }
