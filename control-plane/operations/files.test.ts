@@ -106,7 +106,7 @@ describe("secrets and configs", () => {
     // A rollback would need the previous version.
     run(deleteRetiredFiles);
     expect(files()).to.have.members([old.id, file.id]);
-    run((tx) => tx.put("service", { ...web(), previousSpec: undefined }));
+    run((tx) => tx.put("service", { ...web(), previousSpec: undefined, updateStatus: undefined }));
     run(deleteRetiredFiles);
     expect(files()).to.deep.equal([file.id]);
   });

@@ -7,7 +7,7 @@ import { sameData } from "#base/same-data.ts";
 import { isSameName } from "#base/text/same-name.ts";
 import { checkVersion, store } from "#control-plane/operations/references.ts";
 import { isUpdating } from "#control-plane/orchestrator/rollout/status.ts";
-import { withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
+import { ownVersionOf, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import { kindOfFile } from "#control-plane/state/keys.ts";
 import type { FileKind, ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { CreateFileRequest, UpdateFileRequest } from "#proto/gen/control.ts";
@@ -21,6 +21,7 @@ import {
 } from "#proto/gen/types.ts";
 import { objectName, STACK_LABEL, specName, stackOf } from "#proto/model/object-names.ts";
 import { coded, noSuch } from "#proto/model/reasons.ts";
+import { specsOf, stableSpecOf } from "#proto/model/revision.ts";
 import { secretIdsOf } from "#proto/model/route.ts";
 import { isLive } from "#proto/model/task.ts";
 import { Issues } from "#specs/issues.ts";
@@ -80,11 +81,43 @@ const MOST_DIGESTS = 16;
 export const wasRotated = ({ spec, rotatedDigests }: SharedFile, data: Buffer): boolean =>
   !spec!.data.equals(data) && rotatedDigests.some((digest) => digest.equals(sha256(data)));
 
-/** Publishes new data of a file. A deployment of its stack does not bring the former value of a secret back. */
+/** Publishes data of a file, and retires all other values of a secret. A deployment of its stack does not bring these back. */
 export const rotateData = (tx: Tx, ctx: WriteContext, old: SharedFile, data: Buffer): SharedFile => {
+  const isSame = old.spec!.data.equals(data);
+  if (isSame && old.former === undefined) return old;
+  const kept = Object.values(validVersions(tx, old, formerUsersOf(tx, old)));
+  const replaced = [...new Set([...kept, old.id])].map((id) => tx.get("file", id)!.spec!.data);
+  const digests = replaced.filter((value) => !value.equals(data)).map((value) => sha256(value));
   const isDeployed = old.spec!.secret && stackOf(old) !== "";
-  const rotatedDigests = isDeployed ? [...old.rotatedDigests, sha256(old.spec!.data)].slice(-MOST_DIGESTS) : [];
-  return replaceFile(tx, ctx, { ...old, rotatedDigests }, { ...old.spec!, data });
+  const rotatedDigests = isDeployed ? [...old.rotatedDigests, ...digests].slice(-MOST_DIGESTS) : [];
+  const rotated = { ...old, rotatedDigests, former: undefined };
+  return isSame ? store(tx, "file", rotated) : replaceFile(tx, ctx, rotated, { ...old.spec!, data });
+};
+
+const formerUsersOf = (tx: ReadTx, { former }: SharedFile): Service[] =>
+  Object.keys(former?.byService ?? {}).flatMap((id) => tx.get("service", id) ?? []);
+
+/** The versions of a secret that these services would have after a rollback, by their ids. */
+const validVersions = (tx: ReadTx, secret: SharedFile, services: readonly Service[]): Record<string, string> =>
+  Object.fromEntries(
+    services.flatMap((service) => {
+      const id = ownVersionOf(tx, service, objectName(secret));
+      return id === undefined ? [] : [[service.id, id]];
+    }),
+  );
+
+/** Like `replaceFile`, for the deployment of these services. Each keeps its value of a secret until it is stable with the new one. */
+export const deployData = (
+  tx: Tx,
+  ctx: WriteContext,
+  old: SharedFile,
+  spec: SharedFileSpec,
+  services: readonly Service[],
+): SharedFile => {
+  if (!spec.secret) return replaceFile(tx, ctx, old, spec);
+  const behind = formerUsersOf(tx, old).filter((service) => ownVersionOf(tx, service, objectName(old)) !== old.id);
+  const byService = validVersions(tx, old, [...behind, ...services]);
+  return store(tx, "file", { ...replaceFile(tx, ctx, old, spec), former: { byService } });
 };
 
 /** Finds a secret or config by id, name or unique id prefix. Throws TswarmError: not_found, invalid (ambiguous). */
@@ -138,7 +171,8 @@ export const updateFile = (tx: Tx, ctx: WriteContext, input: UpdateFileRequest):
       `Put the present value into the file. To return to the former one, use \`tsctl secret rotate\``,
     );
   if (isChanged) {
-    const version = replaceFile(tx, ctx, file, spec);
+    const services = usersOf(tx, file).filter((service) => stackOf(service) === stack);
+    const version = deployData(tx, ctx, file, spec, services);
     // Docker's clients don't know routes.
     moveRouteSecrets(tx, file.id, version, ctx.now);
     return version;
@@ -152,16 +186,22 @@ export const retireFile = (tx: Tx, file: SharedFile): void => {
   tx.put("file", { ...file, retired: true, spec: { ...file.spec!, annotations } });
 };
 
-/** Publishes new data under the name of a file. Returns the new version. */
+/** A former version with this content that the stable revision of a service still has. */
+const equalVersion = (tx: ReadTx, file: SharedFile, spec: SharedFileSpec): SharedFile | undefined => {
+  const ids = new Set(
+    usersOf(tx, file).flatMap((service) => referencesTo(stableSpecOf(service), file).map(({ id }) => id)),
+  );
+  const nameless = { ...spec, annotations: { ...spec.annotations!, name: "" } };
+  return [...ids].map((id) => tx.get("file", id)).find((version) => sameData(version?.spec, nameless));
+};
+
+/** Publishes new data under the name of a file, and returns that version. Tasks that have these data already need not be replaced. */
 export const replaceFile = (tx: Tx, ctx: WriteContext, old: SharedFile, spec: SharedFileSpec): SharedFile => {
   const checked = checkSpec(spec);
   checkAcmeRotation(tx, old, checked.data);
+  const { id = ctx.newId(), meta } = equalVersion(tx, old, checked) ?? {};
   retireFile(tx, old);
-  return store(
-    tx,
-    "file",
-    SharedFile.fromPartial({ id: ctx.newId(), spec: checked, rotatedDigests: old.rotatedDigests }),
-  );
+  return store(tx, "file", SharedFile.fromPartial({ id, meta, spec: checked, rotatedDigests: old.rotatedDigests }));
 };
 
 /** Removes a secret or config. Throws TswarmError: not_found, conflict (it is in use). */
@@ -188,8 +228,7 @@ export const deleteRetiredFiles = (tx: Tx): void => {
   const retired = tx.retiredFiles();
   if (retired.length === 0) return;
   const used = new Set<string>();
-  for (const { spec, previousSpec } of tx.all("service"))
-    for (const id of [...usedIds(spec), ...usedIds(previousSpec)]) used.add(id);
+  for (const service of tx.all("service")) for (const id of specsOf(service).flatMap(usedIds)) used.add(id);
   const unused = retired.filter(({ id }) => !used.has(id));
   if (unused.length === 0) return;
   const mayLag = (service: Service): boolean =>
@@ -233,5 +272,6 @@ export const resolveReferences = (tx: ReadTx, kind: FileKind, references: readon
 export const withoutData = (file: SharedFile): SharedFile => ({
   ...file,
   rotatedDigests: [],
+  former: undefined,
   spec: file.spec && { ...file.spec, data: Buffer.alloc(0) },
 });

@@ -4,10 +4,12 @@ import { TswarmError } from "#base/errors.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
 import { openingWarnings, watchOpenings } from "#control-plane/orchestrator/rollout/openings.ts";
 import { routeConflicts, withSharedCertificates } from "#control-plane/orchestrator/rollout/route-conflicts.ts";
+import { isIrreversible, rollbackTarget } from "#control-plane/orchestrator/rollout/stable-revision.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { RollBackStackRequest, RollBackStackResponse, StackAction } from "#proto/gen/control.ts";
-import type { Network, Service, ServiceSpec } from "#proto/gen/types.ts";
+import { type Network, type Service, type ServiceSpec, StableRevision } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
+import { stableRevisionOf } from "#proto/model/revision.ts";
 import { usedImages } from "#proto/model/used-images.ts";
 import { refuseLeftBehind, restoreNetwork } from "./networks.ts";
 import { refuseRouteConflicts } from "./routes/checks.ts";
@@ -35,7 +37,16 @@ const moveService = (tx: Tx, ctx: WriteContext, service: Service, restored: Rest
   const answers = new Map(usedImages(spec.task!.container!).map(({ image }) => [image, ""]));
   const moved = updateService(tx, ctx, { id, version: meta?.version ?? 0, spec, rollback: false, answers });
   // The network is no other version of the service.
-  tx.put("service", { ...moved, previousSpec });
+  const stable = stableRevisionOf(service) ?? StableRevision.fromPartial({ specVersion: moved.specVersion });
+  const updateStatus = moved.updateStatus && { ...moved.updateStatus, stable };
+  tx.put("service", { ...moved, previousSpec, updateStatus });
+};
+
+const whyItStays = (tx: Tx, service: Service): string | undefined => {
+  const suspect = service.updateStatus?.suspectSecret;
+  if (suspect)
+    return `it would give all replicas the new version of secret ${suspect}, with which the update has failed`;
+  return isIrreversible(tx, service) ? "only its secrets have changed, and its former versions are retired" : undefined;
 };
 
 /** The ids of the services whose previous routes and ports are free if all of these are rolled back. */
@@ -44,9 +55,9 @@ const returningTogether = function* (tx: Tx, services: readonly Service[]): Step
   // A service that stays keeps its routes, which may hold back another one.
   for (let before = 0; before !== ids.size; ) {
     before = ids.size;
-    yield* forEachInSteps(services, ({ id, previousSpec }) => {
-      if (ids.has(id) && routeConflicts(tx, withSharedCertificates(tx, previousSpec!, ids), ids).length > 0)
-        ids.delete(id);
+    yield* forEachInSteps(services, (service) => {
+      const target = ids.has(service.id) ? rollbackTarget(tx, service) : undefined;
+      if (target && routeConflicts(tx, withSharedCertificates(tx, target, ids), ids).length > 0) ids.delete(service.id);
     });
   }
   return ids;
@@ -87,10 +98,9 @@ export const rollBackStack = function* (
   const deployed = Object.entries(services).flatMap(([id, specVersion]) => {
     const service = tx.get("service", id);
     if (service === undefined || service.pendingDelete || service.specVersion !== specVersion) return [];
-    if (!service.rotated) return [service];
-    warnings.push(
-      `service ${objectName(service)} was not rolled back: only its secrets have changed, and former versions don't return`,
-    );
+    const reason = whyItStays(tx, service);
+    if (reason === undefined) return [service];
+    warnings.push(`service ${objectName(service)} was not rolled back: ${reason}`);
     return [];
   });
   const together = yield* returningTogether(tx, deployed);

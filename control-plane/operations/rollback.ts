@@ -3,21 +3,23 @@
 import type { CodedText } from "#base/coded-text.ts";
 import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
-import { previousOnPresentNetworks } from "#control-plane/orchestrator/rollout/present-networks.ts";
-import { removedSecretOfService, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
+import { isIrreversible, rollbackTarget } from "#control-plane/orchestrator/rollout/stable-revision.ts";
+import { removedSecretOfService } from "#control-plane/scheduler/present-secrets.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
+import { CanaryStatus } from "#proto/gen/traffic.ts";
 import { type Service, type ServiceSpec, UpdateState, UpdateStatus } from "#proto/gen/types.ts";
+import { hasCanary } from "#proto/model/canary.ts";
 import { coded } from "#proto/model/reasons.ts";
-import { isPaused as isPausedState } from "#proto/model/service.ts";
+import { hasCandidate, hasUnfinishedUpdate, stableRevisionOf, stableSpecOf } from "#proto/model/revision.ts";
+import { isGlobal, isPaused as isPausedState } from "#proto/model/service.ts";
 import { withPolicyOf } from "#specs/policy/labels.ts";
 import { withoutSecretVersions } from "#specs/spec-changes.ts";
-
-const UNFINISHED: readonly UpdateState[] = [UpdateState.UPDATE_UPDATING, UpdateState.UPDATE_PAUSED];
+import { isMigration } from "./migrations.ts";
 
 const stateOf = ({ updateStatus }: Service): UpdateState => updateStatus?.state ?? UpdateState.UPDATE_STATE_UNSPECIFIED;
 
 /** The current spec is a release that was not rolled out completely. */
-const isUnproven = (service: Service): boolean => UNFINISHED.includes(stateOf(service)) && !service.rotated;
+const isUnproven = (service: Service): boolean => hasCandidate(service) && !service.rotated;
 
 const isRotation = ({ spec }: Service, next: ServiceSpec): boolean =>
   !sameData(next, spec) && sameData(withoutSecretVersions(next), withoutSecretVersions(spec!));
@@ -25,7 +27,7 @@ const isRotation = ({ spec }: Service, next: ServiceSpec): boolean =>
 /** `Service.rotated` after the service was changed to `next`. `changed` as in `formerSpec`. */
 export const isRotatedAfter = (service: Service, next: ServiceSpec, changed: boolean): boolean => {
   if (isRotation(service, next)) return !isUnproven(service);
-  const goesOn = sameData(next, service.spec) || (!changed && UNFINISHED.includes(stateOf(service)));
+  const goesOn = sameData(next, service.spec) || (!changed && hasUnfinishedUpdate(service));
   return goesOn && service.rotated === true;
 };
 
@@ -41,7 +43,7 @@ export const formerSpec = (service: Service, next: ServiceSpec, changed: boolean
   const { spec, previousSpec } = service;
   if (sameData(next, spec)) return previousSpec;
   if (isRotation(service, next)) return previousSpec ?? spec;
-  if (!isUnproven(service) || previousSpec === undefined) return spec;
+  if (!isUnproven(service) || previousSpec === undefined) return stableSpecOf(service);
   // A policy that is changed by itself is no part of the update, whose failure must not restore revoked access.
   const isPolicyChange = !changed && !sameData(next.task?.policy, spec?.task?.policy);
   const former = isPolicyChange ? withPolicyOf(previousSpec, next) : previousSpec;
@@ -53,15 +55,15 @@ export const formerSpec = (service: Service, next: ServiceSpec, changed: boolean
 const whyNoneIsLeft = (service: Service): string => {
   const state = stateOf(service);
   // After an update, only `endPrivileged` removes the previous spec.
-  if (state === UpdateState.UPDATE_COMPLETED || UNFINISHED.includes(state))
+  if (state === UpdateState.UPDATE_COMPLETED || hasUnfinishedUpdate(service))
     return "the cluster does not allow its previous containers any more";
   const isNew = state === UpdateState.UPDATE_STATE_UNSPECIFIED && service.specVersion === 1;
   return isNew ? "the service was never updated" : "the service was already rolled back";
 };
 
 /**
- * Returns the previous spec, with the present versions of its secrets. Throws TswarmError `conflict` if there is none, if one
- * of its networks or secrets was removed, or if a canary has failed with one of these secrets.
+ * Returns the previous spec, without retired versions of secrets. Throws TswarmError `conflict` if there is none, or if one
+ * of its networks or secrets was removed.
  */
 export const specToRestore = (tx: ReadTx, service: Service): ServiceSpec => {
   const refusal = (reason: string | CodedText) =>
@@ -70,7 +72,7 @@ export const specToRestore = (tx: ReadTx, service: Service): ServiceSpec => {
   if (service.previousSpec === undefined)
     throw refusal(coded("no_previous_spec", {}, `there is no previous spec: ${whyNoneIsLeft(service)}`));
   // A previous spec does not prevent the removal of its networks.
-  const restored = previousOnPresentNetworks(tx, service);
+  const restored = rollbackTarget(tx, service);
   if (restored === undefined) throw refusal("a network of the previous spec was removed");
   const removed = removedSecretOfService(tx, restored, service.spec);
   if (removed !== undefined)
@@ -80,44 +82,74 @@ export const specToRestore = (tx: ReadTx, service: Service): ServiceSpec => {
       `secret ${removed} of the previous spec was removed`,
       `Create it again with \`tsctl secret create ${removed} FILE\`, or use \`tsctl service update\``,
     );
+  return restored;
+};
+
+/** What a user may not expect of a rollback of this service. */
+export const rollbackWarnings = (tx: ReadTx, service: Service): string[] => {
+  const again = "To return to the former value: tsctl secret rotate SECRET FILE";
   const suspect = service.updateStatus?.suspectSecret;
   if (suspect)
-    throw fieldError(
-      "conflict",
-      "rollback",
-      `it would give all replicas the new version of secret ${suspect}, with which the update has failed`,
-      "They still run the former release. Deploy a release again, with a correct secret",
-    );
-  return { ...restored, task: withPresentSecrets(tx, restored.task) };
+    return [`all replicas get the new version of secret ${suspect}, with which the canary has failed. ${again}`];
+  if (!isIrreversible(tx, service)) return [];
+  const isSameRelease = sameData(rollbackTarget(tx, service), service.spec);
+  const effect = isSameRelease ? "changes nothing" : "reverts the release before that";
+  return [`the last update has changed only secrets. The rollback ${effect}, and keeps the new secret. ${again}`];
 };
 
 /** The status of an update or rollback that starts now. */
 export const begin = (state: UpdateState, now: number): UpdateStatus =>
   UpdateStatus.fromPartial({ state, startedAt: now });
 
-/**
- * The update status after the service was changed to `next`.
- * @param changed whether the change requires new tasks
- */
+type UpdateOptions = {
+  /** Whether the change requires new tasks. */
+  readonly changed: boolean;
+  readonly now: number;
+  /** A deployment continues a paused update also if it changes the number of replicas. */
+  readonly isDeployment?: boolean;
+  readonly restoresRelease?: boolean;
+};
+
+/** The status of an update that begins, or begins again. Its candidate takes the place of an earlier one. */
+const beginUpdate = (tx: ReadTx, service: Service, next: ServiceSpec, options: UpdateOptions): UpdateStatus => {
+  const { changed, now } = options;
+  const secrets = isRotation(service, next) ? service.spec!.task!.container!.secrets : [];
+  const stable = stableRevisionOf(service) ?? {
+    specVersion: service.specVersion,
+    secretIds: secrets.map(({ id }) => id),
+    isMigration: isMigration(tx, service),
+  };
+  const isSameRelease = !changed || isRotation(service, next);
+  const restoresRelease = options.restoresRelease || (isSameRelease && service.updateStatus?.restoresRelease);
+  return { ...begin(UpdateState.UPDATE_UPDATING, now), stable, ...(restoresRelease && { restoresRelease }) };
+};
+
+const isStopped = (spec: ServiceSpec): boolean => spec.replicas === 0 && !isGlobal(spec);
+
+/** The update status after the service was changed to `next`. */
 export const statusAfter = (
+  tx: ReadTx,
   service: Service,
   next: ServiceSpec,
-  { changed, now }: { readonly changed: boolean; readonly now: number },
+  options: UpdateOptions,
 ): UpdateStatus | undefined => {
-  const canary = service.updateStatus?.canary;
-  if (changed && canary?.promotedAt && isRotation(service, next))
-    return { ...begin(UpdateState.UPDATE_UPDATING, now), canary };
-  if (changed) return begin(UpdateState.UPDATE_UPDATING, now);
+  const { changed, now, isDeployment, restoresRelease } = options;
+  const { spec, updateStatus } = service;
+  const state = stateOf(service);
+  const begun = (): UpdateStatus => beginUpdate(tx, service, next, options);
+  // Without replicas an update completes at once. That must not approve a version that awaits its verdict, or has failed.
+  if (hasCanary(service) && !restoresRelease && (isStopped(next) || isStopped(spec!)))
+    return { ...begun(), canary: CanaryStatus.fromPartial({}) };
+  if (state === UpdateState.UPDATE_PAUSED && isStopped(next) && (!changed || isRotation(service, next)))
+    return updateStatus;
+  if (changed && updateStatus?.canary?.promotedAt && isRotation(service, next))
+    return { ...begun(), canary: updateStatus.canary };
+  if (changed || (restoresRelease && hasCandidate(service))) return begun();
   // By changing the service, the user has accepted the automatic rollback: clear its status.
-  if (stateOf(service) === UpdateState.UPDATE_ROLLBACK_COMPLETED) return undefined;
-  // Scaling a service does not resume an update that was paused because its tasks fail, unless it has no former task left.
-  if (next.replicas !== service.spec?.replicas && service.spec?.replicas !== 0) return service.updateStatus;
-  switch (stateOf(service)) {
-    case UpdateState.UPDATE_PAUSED:
-      return begin(UpdateState.UPDATE_UPDATING, now);
-    case UpdateState.UPDATE_ROLLBACK_PAUSED:
-      return begin(UpdateState.UPDATE_ROLLBACK_STARTED, now);
-    default:
-      return service.updateStatus;
-  }
+  if (state === UpdateState.UPDATE_ROLLBACK_COMPLETED) return undefined;
+  if (!isPaused(service)) return updateStatus;
+  // Scaling does not resume an update, unless the service has no other version to start with.
+  const hasOtherVersion = !isStopped(spec!) || stableRevisionOf(service)?.isMigration === false;
+  if (next.replicas !== spec!.replicas && !isDeployment && hasOtherVersion) return updateStatus;
+  return state === UpdateState.UPDATE_PAUSED ? begun() : begin(UpdateState.UPDATE_ROLLBACK_STARTED, now);
 };

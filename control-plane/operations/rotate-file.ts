@@ -1,7 +1,10 @@
+import { succeeds } from "#base/attempt.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
+import { formerSecretsOf } from "#control-plane/scheduler/present-secrets.ts";
 import type { FileKind, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { FileReference, Service, ServiceSpec, SharedFile } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
+import { stableSpecOf } from "#proto/model/revision.ts";
 import { isLive } from "#proto/model/task.ts";
 import { referencesTo, resolveFile, rotateData, usersOf } from "./files.ts";
 import { isPaused } from "./rollback.ts";
@@ -38,8 +41,8 @@ export const rotateFile = function* (
   input: { readonly kind: FileKind; readonly ref: string; readonly data: Buffer },
 ): Steps<Rotation> {
   const old = resolveFile(tx, input.kind, input.ref);
-  const file = old.spec!.data.equals(input.data) ? old : rotateData(tx, ctx, old, input.data);
-  const routed = file === old ? [] : moveRouteSecrets(tx, old.id, file, ctx.now);
+  const file = rotateData(tx, ctx, old, input.data);
+  const routed = file.id === old.id ? [] : moveRouteSecrets(tx, old.id, file, ctx.now);
   const users = usersOf(tx, file).filter(({ spec }) => referencesTo(spec, file).length > 0);
   const hasFormer = (spec: ServiceSpec): boolean => referencesTo(spec, file).some(({ id }) => id !== file.id);
   const isBehind = (service: Service): boolean =>
@@ -47,8 +50,13 @@ export const rotateFile = function* (
     (isPaused(service) &&
       tx.tasksOfService(service.id).some((task) => isLive(task) && hasFormer({ ...service.spec!, task: task.spec })));
   const behind = users.filter(isBehind);
-  yield* forEachInSteps(behind, ({ id, meta, spec }) => {
-    updateService(tx, ctx, { id, version: meta?.version ?? 0, spec: withVersion(spec!, file), rollback: false });
+  yield* forEachInSteps(behind, (service) => {
+    const update = { id: service.id, version: service.meta?.version ?? 0, spec: withVersion(service.spec!, file) };
+    // Only the secret has kept a failed canary from being rolled back, and the replicas have the present value again.
+    const mayRollBack =
+      service.updateStatus?.suspectSecret && formerSecretsOf(tx, stableSpecOf(service)?.task).length === 0;
+    if (mayRollBack && succeeds(() => updateService(tx, ctx, { ...update, rollback: true }))) return;
+    updateService(tx, ctx, { ...update, rollback: false });
   });
   return {
     file,

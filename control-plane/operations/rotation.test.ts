@@ -202,6 +202,7 @@ describe("a secret that was rotated or removed", () => {
       crash(c.running("other")[0]);
       c.settle(1_000);
       deploy("two");
+      c.settle(10_000);
       c.changeNode("n1", (node) => ({
         ...node,
         spec: { ...node.spec, annotations: { name: "", labels: { a: "b" } } },
@@ -228,6 +229,7 @@ describe("a secret that was rotated or removed", () => {
       c.create("other", release("1", ["s_key"]));
       c.settle();
       expect(deploy("two")).to.include("service other is not in the file");
+      c.settle();
       crash(c.running("other")[0]);
       c.settle();
       expect(seen("other")).to.deep.equal(["1 two"]);

@@ -331,6 +331,7 @@ export type ServiceInput = {
    * `refuseRouteConflicts` when it has written all.
    */
   readonly together?: ReadonlySet<string>;
+  readonly isDeployment?: boolean;
 };
 
 /**
@@ -407,7 +408,7 @@ export const updateService = (
     // All tasks of a job run again at once. No updater reports the progress.
     if (isJob(spec)) return undefined;
     if (input.rollback) return begin(UpdateState.UPDATE_ROLLBACK_STARTED, ctx.now);
-    return statusAfter(service, spec, { changed, now: ctx.now });
+    return statusAfter(tx, service, spec, { changed, now: ctx.now, isDeployment: input.isDeployment });
   };
   const updated: Service = {
     ...service,

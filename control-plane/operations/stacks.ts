@@ -27,7 +27,7 @@ import { isNot } from "#proto/model/reasons.ts";
 import { isLive } from "#proto/model/task.ts";
 import { portDefaults } from "#specs/network/ports.ts";
 import { addressChanges, type NetworkNames, networkChanges, serviceChanges } from "#specs/spec-changes.ts";
-import { createFile, replaceFile, retireFile, wasRotated } from "./files.ts";
+import { createFile, deployData, retireFile, wasRotated } from "./files.ts";
 import type { RegistryAnswers } from "./images.ts";
 import {
   canCoexist,
@@ -102,7 +102,13 @@ const withAddedSubnets = (spec: NetworkSpec, before: NetworkSpec): NetworkSpec =
   ipam: [...spec.ipam, ...before.ipam.slice(spec.ipam.length)],
 });
 
-const deployFile = (tx: Tx, ctx: WriteContext, stack: string, given: SharedFileSpec): StackAction => {
+const deployFile = (
+  tx: Tx,
+  ctx: WriteContext,
+  stack: string,
+  given: SharedFileSpec,
+  services: readonly Service[],
+): StackAction => {
   const annotations = labelled(given.annotations, stack);
   const { name } = annotations;
   const kind = kindOfFile(given);
@@ -116,7 +122,7 @@ const deployFile = (tx: Tx, ctx: WriteContext, stack: string, given: SharedFileS
   if (stackOf(existing) !== stack) return refuseForeign(kind, name, stackOf(existing));
   if (sameData(existing.spec, spec)) return actionOf(kind, existing, "unchanged");
   // The services of the file are deployed after this, and refer to the new version.
-  return actionOf(kind, replaceFile(tx, ctx, existing, spec), "update");
+  return actionOf(kind, deployData(tx, ctx, existing, spec, services), "update");
 };
 
 /** Routes of services that are not in the file get the new version of a secret too. */
@@ -283,14 +289,22 @@ export const deployStack = function* (
   yield* deployEach("files", input.files ?? [], (spec) => refuseSameName(kindOfFile(spec), specName(spec)));
   yield* deployEach("services", input.services, (spec) => refuseSameName("service", specName(spec)));
   const actions = yield* deployEach("networks", input.networks, (spec) => deployNetwork(tx, ctx, stack, spec));
+  const existing = input.services.flatMap((spec) => tx.serviceByName(specName(spec)) ?? []);
   const formerFiles = (input.files ?? []).map((spec) => tx.fileByName(kindOfFile(spec), specName(spec)));
-  actions.push(...(yield* deployEach("files", input.files ?? [], (spec) => deployFile(tx, ctx, stack, spec))));
+  actions.push(
+    ...(yield* deployEach("files", input.files ?? [], (spec) => deployFile(tx, ctx, stack, spec, existing))),
+  );
   // Remove services first, so that new ones can use their published ports.
   const keep = new Set(input.services.map((s) => specName(s)));
   const pruned = prune ? pruneServices(tx, ctx, { stack, nameOf }, keep) : [];
   releasePorts(tx, stack, input.services);
-  const together = new Set(input.services.flatMap((spec) => tx.serviceByName(specName(spec))?.id ?? []));
-  const given = { ...(input.answers && { answers: input.answers }), lastAddresses: new Map(), together };
+  const together = new Set(existing.map(({ id }) => id));
+  const given = {
+    ...(input.answers && { answers: input.answers }),
+    lastAddresses: new Map(),
+    together,
+    isDeployment: true,
+  };
   const refuseForeignVolumes = foreignVolumesCheck(tx, stack);
   const deployed = yield* deployEach("services", input.services, (spec) => {
     refuseForeignVolumes(spec);

@@ -1,11 +1,30 @@
 // A secret that was rotated or removed reaches no new container. Configs are different: they belong to a release, and return with it.
+// A version that a deployment has replaced stays valid until the services of that deployment are stable without it.
 
+import { isSameName } from "#base/text/same-name.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import type { FileReference, ServiceSpec, TaskSpec } from "#proto/gen/types.ts";
+import type { FileReference, Service, ServiceSpec, TaskSpec } from "#proto/gen/types.ts";
+import { stableSpecOf, withSecretIds } from "#proto/model/revision.ts";
+import { isJob } from "#proto/model/service.ts";
 
 type Files = Pick<ReadTx, "get" | "fileByName">;
 
-const isFormer = (tx: Files, { id }: FileReference): boolean => tx.get("file", id)?.retired !== false;
+/** The id of the version of a secret that the service's stable revision has. */
+const stableVersionOf = (service: Service, name: string): string | undefined =>
+  stableSpecOf(service)?.task?.container?.secrets.find((secret) => isSameName(secret.name, name))?.id;
+
+const formerVersionsOf = (tx: Files, name: string): Record<string, string> =>
+  tx.fileByName("secret", name)?.former?.byService ?? {};
+
+const isKept = (tx: Files, { id, name }: Pick<FileReference, "id" | "name">): boolean =>
+  Object.entries(formerVersionsOf(tx, name)).some(([serviceId, version]) => {
+    const service = version === id ? tx.get("service", serviceId) : undefined;
+    return service?.pendingDelete === false && stableVersionOf(service, name) === id;
+  });
+
+/** Whether no new container may get this version. */
+const isFormer = (tx: Files, secret: Pick<FileReference, "id" | "name">): boolean =>
+  tx.get("file", secret.id)?.retired !== false && !isKept(tx, secret);
 
 /** The spec with the present versions of its secrets, as far as these exist. The same object if nothing changes. */
 export const withPresentSecrets = <Spec extends TaskSpec | undefined>(tx: Files, spec: Spec): Spec => {
@@ -15,6 +34,18 @@ export const withPresentSecrets = <Spec extends TaskSpec | undefined>(tx: Files,
   if (!container?.secrets.some((secret) => presentId(secret) !== secret.id)) return spec;
   const secrets = container.secrets.map((secret) => ({ ...secret, id: presentId(secret) }));
   return { ...spec!, container: { ...container, secrets } };
+};
+
+/** The version of a secret that the service has after any rollback. A job has no rollout, so it returns with the other services. */
+export const ownVersionOf = (tx: Files, service: Service, name: string): string | undefined => {
+  const formerOfJob = isJob(service.spec) ? formerVersionsOf(tx, name)[service.id] : undefined;
+  return [formerOfJob, stableVersionOf(service, name)].find((id) => id !== undefined && !isFormer(tx, { id, name }));
+};
+
+/** An earlier spec of the service, with the secrets that it may have now. */
+export const withOwnSecrets = (tx: Files, service: Service, spec: ServiceSpec): ServiceSpec => {
+  const own = withSecretIds(spec, (name) => ownVersionOf(tx, service, name));
+  return { ...own, task: withPresentSecrets(tx, own.task) };
 };
 
 /** The names of the secrets of which `spec` has a former version. */

@@ -425,6 +425,8 @@ export interface RunInServiceRequest {
   dir: string;
   tty: boolean;
   interactive: boolean;
+  /** use the version of an unfinished update instead of the stable one */
+  candidate?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5293,6 +5295,9 @@ export const RunInServiceRequest: MessageFns<RunInServiceRequest> = {
     if (message.interactive !== false) {
       writer.uint32(72).bool(message.interactive);
     }
+    if (message.candidate !== undefined) {
+      writer.uint32(80).bool(message.candidate);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -5392,6 +5397,14 @@ export const RunInServiceRequest: MessageFns<RunInServiceRequest> = {
             message.interactive = reader.bool();
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.candidate = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5438,6 +5451,7 @@ export const RunInServiceRequest: MessageFns<RunInServiceRequest> = {
     message.dir = object.dir ?? "";
     message.tty = object.tty ?? false;
     message.interactive = object.interactive ?? false;
+    message.candidate = object.candidate ?? undefined;
     return message;
   },
 };

@@ -1273,7 +1273,26 @@ export interface UpdateStatus {
    * Present if it was paused only because a replacement had no node or address: the message with which it continues by itself.
    * It stays while the update continues.
    */
-  resumeMessage?: string | undefined;
+  resumeMessage?:
+    | string
+    | undefined;
+  /** while an update is in progress or paused */
+  stable?:
+    | StableRevision
+    | undefined;
+  /** The update brings back an earlier release of the stack. It has no canary, and a failed migration does not block it. */
+  restoresRelease?: boolean | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The last revision of a service whose rollout has ended well. It is `previous_spec`, or with `rotated`, `spec` with other secrets. */
+export interface StableRevision {
+  /** equal to that of the service if the update only replaces tasks that had missed this revision */
+  specVersion: number;
+  /** with `rotated`: its versions of the secrets, in the order of the spec */
+  secretIds: string[];
+  /** its tasks have done their work, and must not run again */
+  isMigration: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1905,6 +1924,22 @@ export interface SharedFile {
   retired: boolean;
   /** Secrets of stacks: SHA-256 of the last values that rotations have replaced. Clients never get them. */
   rotatedDigests: Buffer[];
+  /**
+   * Secrets that a deployment has brought: the id of each of its services -> the version that the service had. That version
+   * stays valid while it is in the stable revision of one of these services. Clients never get them.
+   */
+  former?: FormerVersions | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface FormerVersions {
+  byService: { [key: string]: string };
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface FormerVersions_ByServiceEntry {
+  key: string;
+  value: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -11663,6 +11698,12 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
     if (message.resumeMessage !== undefined) {
       writer.uint32(66).string(message.resumeMessage);
     }
+    if (message.stable !== undefined) {
+      StableRevision.encode(message.stable, writer.uint32(162).fork()).join();
+    }
+    if (message.restoresRelease !== undefined) {
+      writer.uint32(168).bool(message.restoresRelease);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -11751,6 +11792,22 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
             message.resumeMessage = reader.string();
             continue;
           }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.stable = StableRevision.decode(reader, reader.uint32());
+            continue;
+          }
+          case 21: {
+            if (tag !== 168) {
+              break;
+            }
+
+            message.restoresRelease = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -11790,6 +11847,109 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
       : undefined;
     message.suspectSecret = object.suspectSecret ?? undefined;
     message.resumeMessage = object.resumeMessage ?? undefined;
+    message.stable = (object.stable !== undefined && object.stable !== null)
+      ? StableRevision.fromPartial(object.stable)
+      : undefined;
+    message.restoresRelease = object.restoresRelease ?? undefined;
+    return message;
+  },
+};
+
+function createBaseStableRevision(): StableRevision {
+  return { specVersion: 0, secretIds: [], isMigration: false };
+}
+
+export const StableRevision: MessageFns<StableRevision> = {
+  encode(message: StableRevision, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.specVersion !== 0) {
+      writer.uint32(8).uint64(message.specVersion);
+    }
+    for (const v of message.secretIds) {
+      writer.uint32(18).string(v!);
+    }
+    if (message.isMigration !== false) {
+      writer.uint32(24).bool(message.isMigration);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StableRevision {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStableRevision();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.specVersion = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.secretIds.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.isMigration = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<StableRevision>): StableRevision {
+    return StableRevision.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<StableRevision>): StableRevision {
+    const message = createBaseStableRevision();
+    message.specVersion = object.specVersion ?? 0;
+    message.secretIds = object.secretIds?.map((e) => e) || [];
+    message.isMigration = object.isMigration ?? false;
     return message;
   },
 };
@@ -16486,6 +16646,9 @@ export const SharedFile: MessageFns<SharedFile> = {
     for (const v of message.rotatedDigests) {
       writer.uint32(42).bytes(v!);
     }
+    if (message.former !== undefined) {
+      FormerVersions.encode(message.former, writer.uint32(50).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -16550,6 +16713,14 @@ export const SharedFile: MessageFns<SharedFile> = {
             message.rotatedDigests.push(Buffer.from(reader.bytes()));
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.former = FormerVersions.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -16586,6 +16757,182 @@ export const SharedFile: MessageFns<SharedFile> = {
       : undefined;
     message.retired = object.retired ?? false;
     message.rotatedDigests = object.rotatedDigests?.map((e) => e) || [];
+    message.former = (object.former !== undefined && object.former !== null)
+      ? FormerVersions.fromPartial(object.former)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseFormerVersions(): FormerVersions {
+  return { byService: {} };
+}
+
+export const FormerVersions: MessageFns<FormerVersions> = {
+  encode(message: FormerVersions, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    globalThis.Object.entries(message.byService).forEach(([key, value]: [string, string]) => {
+      FormerVersions_ByServiceEntry.encode({ key: key as any, value }, writer.uint32(10).fork()).join();
+    });
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): FormerVersions {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFormerVersions();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            const entry1 = FormerVersions_ByServiceEntry.decode(reader, reader.uint32());
+            if (entry1.value !== undefined) {
+              message.byService[entry1.key] = entry1.value;
+            }
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<FormerVersions>): FormerVersions {
+    return FormerVersions.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<FormerVersions>): FormerVersions {
+    const message = createBaseFormerVersions();
+    message.byService = (globalThis.Object.entries(object.byService ?? {}) as [string, string][]).reduce(
+      (acc: { [key: string]: string }, [key, value]: [string, string]) => {
+        if (value !== undefined) {
+          acc[key] = globalThis.String(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    return message;
+  },
+};
+
+function createBaseFormerVersions_ByServiceEntry(): FormerVersions_ByServiceEntry {
+  return { key: "", value: "" };
+}
+
+export const FormerVersions_ByServiceEntry: MessageFns<FormerVersions_ByServiceEntry> = {
+  encode(message: FormerVersions_ByServiceEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== "") {
+      writer.uint32(10).string(message.key);
+    }
+    if (message.value !== "") {
+      writer.uint32(18).string(message.value);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): FormerVersions_ByServiceEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFormerVersions_ByServiceEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<FormerVersions_ByServiceEntry>): FormerVersions_ByServiceEntry {
+    return FormerVersions_ByServiceEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<FormerVersions_ByServiceEntry>): FormerVersions_ByServiceEntry {
+    const message = createBaseFormerVersions_ByServiceEntry();
+    message.key = object.key ?? "";
+    message.value = object.value ?? "";
     return message;
   },
 };

@@ -43,6 +43,9 @@ type Followed = {
   over: boolean;
 };
 
+const isScaledBesideCanary = ({ asked, rollout }: Followed): boolean =>
+  asked.isScaling === true && rollout?.isCanary === true && rollout.running === rollout.desired;
+
 /** Resolves when the rollout is over or `signal` is aborted. Calls `changed` after each change of `service`. */
 const followOne = async (cli: Cli, service: Followed, changed: () => void, signal: AbortSignal): Promise<void> => {
   const stop = new AbortController();
@@ -54,7 +57,8 @@ const followOne = async (cli: Cli, service: Followed, changed: () => void, signa
     const until = cli.monotonic() + rollout.stableInMs;
     while (!replaced.aborted) {
       service.leftMs = Math.max(0, until - cli.monotonic());
-      isFinal = service.leftMs === 0 && rollout.phase !== RolloutPhase.ROLLOUT_WORKING;
+      const isOver = rollout.phase !== RolloutPhase.ROLLOUT_WORKING || isScaledBesideCanary(service);
+      isFinal = service.leftMs === 0 && isOver;
       if (isFinal) stop.abort();
       else changed();
       if (service.leftMs === 0) return;
@@ -130,7 +134,9 @@ const adviceAfterPause = ({ name, rollout, asked, resumes }: Followed): string =
   // A rollback would run the previous version of a migration.
   if (asked.service.spec?.task?.restart?.condition === RestartCondition.RESTART_NONE)
     return byItself ?? `To run it again: tsctl service update --force ${name}`;
-  if (asked.service.rotated || rollout?.suspectSecret) return byItself ?? "If the new secret is wrong, rotate it again";
+  if (rollout?.suspectSecret)
+    return `If the new secret is wrong, rotate it again. If the release is wrong: tsctl service rollback ${name}`;
+  if (asked.service.rotated) return byItself ?? "If the new secret is wrong, rotate it again";
   const revert = `To revert it: tsctl service rollback ${name}`;
   return byItself ? `${byItself}. ${revert}` : revert;
 };
@@ -240,6 +246,8 @@ export const followChanged = async (
     const isInFailure = over && !overtaken?.length && rollout?.message === rollbackMessage;
     if (rollbackMessage !== undefined && !isInFailure)
       warn(cli, `a rollback of service ${name} has begun: ${rollbackMessage}`);
+    if (over && isScaledBesideCanary(service))
+      warn(cli, `service ${name} keeps its stable version until the canary is promoted`);
     if (service.over && failure === undefined) continue;
     if (service.rollout?.phase !== RolloutPhase.ROLLOUT_BLOCKED) reportReasons(cli, service.rollout);
     if (failure !== undefined) cli.err.write(renderError(new TswarmError("conflict", failure)));

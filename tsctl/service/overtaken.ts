@@ -15,6 +15,8 @@ export type Asked = {
   readonly isWhole: boolean;
   /** Another change has replaced its tasks before the command could read the service. */
   readonly wasMissed?: boolean;
+  /** It has asked only for a number of replicas, so it does not wait for the verdict on a canary. */
+  readonly isScaling?: boolean;
 };
 
 /** A rotation of a secret undoes nothing that was asked of a service. */

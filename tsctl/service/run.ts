@@ -14,6 +14,7 @@ import { collect } from "#tsctl/output/list.ts";
 
 type Flags = {
   slot?: number;
+  candidate?: true;
   entrypoint?: string;
   env: string[];
   user?: string;
@@ -38,6 +39,7 @@ const run = async (cli: Cli, service: string, args: string[], flags: Flags): Pro
   const control = await cli.control();
   const { task, warnings } = await control.runInService({
     service,
+    candidate: flags.candidate,
     slot,
     args,
     entrypoint,
@@ -66,6 +68,7 @@ export const serviceRun: Verb = (noun, cli) =>
     .argument("<service>", "name or id of the service")
     .argument("[command...]", "command and its arguments, which the entrypoint gets if there is one")
     .option("--slot <n>", "use the volumes and templates of this replica (default: the first)", parseSlot)
+    .option("--candidate", "use the version of an update that has not completed (default: the stable one)")
     .option("--entrypoint <program>", 'replace the entrypoint; "" removes it')
     .option("-e, --env <name=value>", "add an environment variable (repeatable)", collect, [])
     .option("-u, --user <user>", "run as this user: NAME or UID, and optionally :GROUP")

@@ -36,7 +36,7 @@ export const serviceScale: Verb = (noun, cli) =>
         }));
         // It asks for this number, also if the service had it before, and for nothing else.
         const changes = changesBetween({ ...service.spec!, replicas: replicas + 1 }, service.spec!);
-        changed.push({ service, changes, isWhole: false });
+        changed.push({ service, changes, isWhole: false, isScaling: true });
         cli.out.write(`${ref} scaled to ${replicas}\n`);
       };
       await forEachName(cli, [...scales.keys()], scale, "service scale");

@@ -22,6 +22,7 @@ import {
 } from "#proto/gen/types.ts";
 import { wildcardOf } from "#proto/model/certificate.ts";
 import { objectName, STACK_LABEL, stackOf } from "#proto/model/object-names.ts";
+import { specsOf } from "#proto/model/revision.ts";
 import { DEFAULT_CAPABILITIES } from "#specs/container/capabilities.ts";
 import { plainCapability } from "#specs/container/container.ts";
 import { parsePortGrant, RANDOM_PORTS, SETTING_GRANTS, type SettingGrant } from "#specs/grants.ts";
@@ -179,7 +180,7 @@ const fileProblem = (scope: Scope, kind: FileKind, name: string, id = ""): Probl
 const wasUsed = (scope: Scope, id: string): boolean =>
   Iterator.from(scope.committed.all("service"))
     .filter((service) => scope.hasStack(stackOf(service)))
-    .flatMap(({ spec, previousSpec }) => [spec, previousSpec])
+    .flatMap(specsOf)
     .some((spec) => {
       const { secrets = [], configs = [] } = spec?.task?.container ?? {};
       return [...secrets, ...configs].some((reference) => reference.id === id);

@@ -2,6 +2,7 @@
 
 import { fieldError } from "#base/errors.ts";
 import { resolveService } from "#control-plane/operations/references.ts";
+import { stableTaskSpec } from "#control-plane/orchestrator/rollout/stable-revision.ts";
 import { avoids } from "#control-plane/scheduler/anti-affinity.ts";
 import { type Candidate, candidateOf } from "#control-plane/scheduler/candidate.ts";
 import { fixedFilters } from "#control-plane/scheduler/filters.ts";
@@ -16,8 +17,10 @@ import { RunContainerRequest, type RunInServiceRequest } from "#proto/gen/contro
 import { HealthCheck, MovePhase, type Node, type Service, Task, type TaskSpec } from "#proto/gen/types.ts";
 import { AUTO_REMOVE_LABEL } from "#proto/model/container.ts";
 import { objectName, stackOf } from "#proto/model/object-names.ts";
+import { hasCandidate } from "#proto/model/revision.ts";
 import { isAssigned, isLive } from "#proto/model/task.ts";
 import { volumesText } from "#proto/model/volume-move.ts";
+import { liveSettings, withoutLiveSettings } from "#specs/policy/live-settings.ts";
 import { expandTemplates } from "#specs/templates.ts";
 import { runContainer } from "./containers.ts";
 
@@ -113,6 +116,27 @@ const oneOffSpec = (tx: ReadTx, spec: TaskSpec, request: RunInServiceRequest): T
   };
 };
 
+const specToRun = (tx: ReadTx, service: Service, { candidate }: RunInServiceRequest): TaskSpec => {
+  if (candidate || !hasCandidate(service)) return withPresentSecrets(tx, service.spec!.task!);
+  const stable = stableTaskSpec(tx, service);
+  if (stable !== undefined) return { ...withoutLiveSettings(stable)!, ...liveSettings(service) };
+  throw fieldError(
+    "conflict",
+    "service",
+    `the update of ${objectName(service)} has not completed, and its former version has lost a secret, network or right`,
+    "Add --candidate to use the new version",
+  );
+};
+
+/** Says which version the container has, if the service has two. */
+export const versionWarnings = (tx: ReadTx, { runsAs = "" }: Task, { candidate }: RunInServiceRequest): string[] => {
+  const service = tx.get("service", runsAs);
+  if (candidate || service === undefined || !hasCandidate(service)) return [];
+  return [
+    `the update of ${objectName(service)} has not completed, so the command gets the stable version. For the new one, add --candidate`,
+  ];
+};
+
 /** Throws TswarmError: invalid, not_found (service, or volumes of the slot), conflict (no node), and those of `runContainer`. */
 export const runInService = (tx: Tx, ctx: WriteContext, request: RunInServiceRequest): Task => {
   const service = resolveService(tx, request.service);
@@ -130,14 +154,14 @@ export const runInService = (tx: Tx, ctx: WriteContext, request: RunInServiceReq
   const live = tx.tasksOfService(service.id).filter(isLive);
   const slot = request.slot || (live.toSorted((a, b) => a.slot - b.slot)[0]?.slot ?? 1);
   const identity = { id: ctx.newId(), runsAs: service.id, slot, stack: stackOf(service) };
-  const spec = withPresentSecrets(tx, service.spec!.task)!;
+  const spec = specToRun(tx, service, request);
   const replica: Task = {
     ...Task.fromPartial({ ...identity, serviceId: service.id, serviceName, name: `${serviceName}.${slot}` }),
     spec,
   };
   const node = chooseNode(
     tx,
-    service,
+    { ...service, spec: { ...service.spec!, task: spec } },
     replica,
     live.find((task) => task.slot === slot && isAssigned(task)),
   );

@@ -4,11 +4,14 @@
 import { type Task, type TaskReason, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { hasCanary } from "#proto/model/canary.ts";
 import { isUnanswered } from "#proto/model/node.ts";
+import { stableRevisionOf } from "#proto/model/revision.ts";
 import { isBetweenRuns, isGlobal, isJob } from "#proto/model/service.ts";
 import { changedAt, isLive, isLocalVolume, isRecovering, isRunning, isWorking } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
+import { withoutLiveSettings } from "#specs/policy/live-settings.ts";
 import { nodesFor } from "../modes.ts";
 import type { View } from "../pass.ts";
+import { stableTaskSpec } from "../rollout/stable-revision.ts";
 import { byNumber, endedByItself, isCanarySlot, isFinal, isOccupied, isOutdated, type Slot } from "../slot.ts";
 import { create, nodeReason, type SlotPlan, stop, type TaskBase } from "../steps.ts";
 
@@ -29,19 +32,16 @@ const removal = ({ number, tasks }: Slot, reason: TaskReason): SlotPlan => [
   tasks.map((task) => stop(task, reason, TaskState.TASK_REMOVE)),
 ];
 
-const getsNoTasks = ({ service, tasks }: View): boolean =>
-  isBetweenRuns(service) || (service.waitsFor !== "" && !tasks().some(isLive));
-
 function* scaleReplicated(view: View): Iterable<SlotPlan> {
   const { service, omitted } = view;
   const wanted = (service.spec?.replicas ?? 0) - omitted.size;
   const occupied = [...view.slots().values()].filter(isOccupied);
   const hasData = service.spec?.task?.container?.mounts.some(isLocalVolume) ?? false;
   for (const slot of surplus(view, occupied, occupied.length - wanted, hasData)) yield removal(slot, SCALED_DOWN);
-  if (getsNoTasks(view)) return;
+  const version = versionOfNew(view);
+  if (version === undefined) return;
   const taken = new Set(occupied.map((slot) => slot.number));
   const additional = new Set([...view.slots().values()].filter(isCanarySlot).map((slot) => slot.number));
-  const version = versionOfNew(view);
   let free = (service.spec?.maxConcurrent || wanted) - occupied.filter((slot) => slot.live.length > 0).length;
   for (let number = 1; taken.size < wanted && free > 0; number++) {
     if (omitted.has(number) || taken.has(number) || additional.has(number)) continue;
@@ -52,18 +52,17 @@ function* scaleReplicated(view: View): Iterable<SlotPlan> {
 }
 
 /**
- * While an update is paused or waits for another service or a canary, tasks in new slots are like a running one of the former version. Those
- * of the new version would fail too, and the service could not be scaled up.
+ * The version for tasks in new slots. They get a candidate only as part of its rollout: not while that is paused, or waits for
+ * another service or a canary. Undefined if they must wait.
  */
-const versionOfNew = ({ service, slots }: View): { readonly from?: TaskBase } => {
-  const isHeldBack = service.updateStatus?.state === UpdateState.UPDATE_PAUSED || service.waitsFor !== "";
-  if (!isHeldBack && !hasCanary(service)) return {};
-  const former = [...slots().values()]
-    .filter(isOutdated)
-    .sort(byNumber)
-    .flatMap(({ live }) => live);
-  const proven = former.find(isRunning) ?? (hasCanary(service) ? former[0] : undefined);
-  return proven === undefined ? {} : { from: { ...proven, attempts: 0, attemptsSince: 0 } };
+const versionOfNew = ({ tx, service, tasks }: View): { readonly from?: TaskBase } | undefined => {
+  const waits = service.waitsFor !== "";
+  if (isBetweenRuns(service) || (waits && (isJob(service.spec) || !tasks().some(isLive)))) return undefined;
+  const isHeldBack = waits || hasCanary(service) || service.updateStatus?.state === UpdateState.UPDATE_PAUSED;
+  const stable = stableRevisionOf(service);
+  if (!isHeldBack || stable === undefined) return {};
+  const spec = stable.isMigration ? undefined : withoutLiveSettings(stableTaskSpec(tx, service));
+  return spec && { from: { spec, specVersion: stable.specVersion, attempts: 0, attemptsSince: 0 } };
 };
 
 /** Creates the missing tasks of a global service, and ends those on nodes that the service's constraints exclude. */
@@ -81,14 +80,14 @@ function* scaleGlobal(view: View): Iterable<SlotPlan> {
       yield removal(slot, nodeReason(tx, nodeId, "constraint", "no longer satisfies the constraints"));
     else if (isOccupied(slot)) served.add(nodeId);
   }
-  if (getsNoTasks(view)) return;
+  const version = versionOfNew(view);
+  if (version === undefined) return;
   const taken = new Set(view.tasks().map((task) => task.slot));
   let next = 1;
   const newNumber = (): number => {
     while (taken.has(next)) next++;
     return next++;
   };
-  const version = versionOfNew(view);
   for (const { id } of nodesFor(tx, service)) {
     if (served.has(id)) continue;
     yield [numbers.get(id) ?? newNumber(), [create(reasonOfNew(view), { ...version, fixedNodeId: id })]];

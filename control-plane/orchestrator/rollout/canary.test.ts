@@ -139,7 +139,6 @@ describe("an update with a canary", () => {
     settled();
     expect([ids(), updateState(c.service("web"))]).to.deep.equal([before, "paused"]);
     expect(c.service("web").updateStatus.message).to.include("the new version of secret key");
-    expect(() => c.rollBack("web")).to.throw("would give all replicas the new version of secret key");
     expect(deployed("c", WITH_SECRET)).to.match(/^1:a 2:a \d:c\/10$/);
   });
 

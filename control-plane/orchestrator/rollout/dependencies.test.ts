@@ -6,7 +6,15 @@ import {
   setSpec,
 } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { RolloutPhase } from "#proto/gen/control.ts";
-import { Dependency, RestartCondition, ServiceMode, type Task, TaskState } from "#proto/gen/types.ts";
+import {
+  Dependency,
+  RestartCondition,
+  ServiceMode,
+  type Task,
+  TaskState,
+  UpdateState,
+  UpdateStatus,
+} from "#proto/gen/types.ts";
 import { isRunning } from "#proto/model/task.ts";
 import { rolloutOf } from "./progress.ts";
 
@@ -172,6 +180,8 @@ describe("a service that depends on another one", () => {
         const restart = { condition: RestartCondition.RESTART_ON_FAILURE, maxAttempts: 1 };
         setSpec(tx, "job", makeSpec("job", 1, { restart, forceUpdate: 1 }));
         setSpec(tx, "web", spec(2, 1));
+        const updateStatus = UpdateStatus.fromPartial({ state: UpdateState.UPDATE_UPDATING, startedAt: cluster.now });
+        tx.put("service", { ...tx.get("service", "web"), updateStatus });
       });
       cluster.settle(SOON_MS);
       expect([versions(), waitsFor(cluster)]).to.deep.equal([[old, old], "job to complete"]);

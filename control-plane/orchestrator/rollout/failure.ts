@@ -1,10 +1,6 @@
 // What counts as a failure of an update, and what follows from one.
 
-import {
-  formerSecretsOf,
-  removedSecretOfService,
-  withPresentSecrets,
-} from "#control-plane/scheduler/present-secrets.ts";
+import { formerSecretsOf, removedSecretOfService } from "#control-plane/scheduler/present-secrets.ts";
 import { FailureAction, RestartCondition, type Service, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { hasCanary } from "#proto/model/canary.ts";
 import { isRollback } from "#proto/model/service.ts";
@@ -12,8 +8,8 @@ import { createdAt, isRunning, observed } from "#proto/model/task.ts";
 import type { Pass } from "../pass.ts";
 import { endedByItself } from "../slot.ts";
 import { openingWarnings, protectionOf, serviceOpenings } from "./openings.ts";
-import { previousOnPresentNetworks } from "./present-networks.ts";
 import { routeConflicts, withSharedCertificates } from "./route-conflicts.ts";
+import { isIrreversible, rollbackTarget } from "./stable-revision.ts";
 import { amendStatus, setStatus, updateConfigOf, updateStateOf } from "./status.ts";
 
 /**
@@ -39,10 +35,11 @@ export const haltOrRollBack = (pass: Pick<Pass, "tx" | "ctx">, service: Service,
     return setStatus(pass, service, UpdateState.UPDATE_ROLLBACK_PAUSED, both);
   }
   const pause = (why: string): Service => setStatus(pass, service, UpdateState.UPDATE_PAUSED, why);
-  const previous = previousOnPresentNetworks(pass.tx, service);
+  const previous = rollbackTarget(pass.tx, service);
   const rollsBack = hasCanary(service) || updateConfigOf(service).failureAction === FailureAction.FAILURE_ROLLBACK;
   if (!rollsBack || previous === undefined) return pause(reason);
-  if (service.rotated) return pause(`${reason}; no rollback: it would keep the new version of the secret`);
+  if (isIrreversible(pass.tx, service))
+    return pause(`${reason}; no rollback: it would keep the new version of the secret`);
   const removed = removedSecretOfService(pass.tx, previous, service.spec);
   if (removed !== undefined) return pause(`${reason}; no rollback: secret ${removed} was removed`);
   const spared = hasCanary(service) ? pass.tx.tasksOfService(service.id).filter(isRunning) : [];
@@ -52,10 +49,16 @@ export const haltOrRollBack = (pass: Pick<Pass, "tx" | "ctx">, service: Service,
     return amendStatus(pass.tx, paused, { suspectSecret: suspect });
   }
   const own = new Set([service.id]);
-  const spec = withSharedCertificates(pass.tx, { ...previous, task: withPresentSecrets(pass.tx, previous.task) }, own);
+  const spec = withSharedCertificates(pass.tx, previous, own);
   const [conflict] = routeConflicts(pass.tx, spec, own);
   if (conflict !== undefined) return pause(`${reason}; no rollback: ${conflict.reason}`);
-  const back: Service = { ...service, spec, previousSpec: undefined, specVersion: service.specVersion + 1 };
+  const back: Service = {
+    ...service,
+    spec,
+    previousSpec: undefined,
+    rotated: undefined,
+    specVersion: service.specVersion + 1,
+  };
   const openings = serviceOpenings(protectionOf(pass.tx, service.spec!), protectionOf(pass.tx, spec));
   return setStatus(
     pass,

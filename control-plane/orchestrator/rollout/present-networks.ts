@@ -12,11 +12,15 @@ const presentNetwork = (tx: ReadTx, id: string): Network | undefined => {
 };
 
 /**
- * Returns the service's previous spec for a rollback of this service alone: on networks that were replaced, it stays
+ * Returns a previous spec of a service that has `spec` now, for this service alone: on networks that were replaced, it stays
  * attached as it is now, together with the other services. It keeps an autoscaled count too. Undefined if there is no previous spec, or if one of its
  * networks was removed.
  */
-export const previousOnPresentNetworks = (tx: ReadTx, { spec, previousSpec }: Service): ServiceSpec | undefined => {
+export const onPresentNetworks = (
+  tx: ReadTx,
+  previousSpec?: ServiceSpec,
+  spec?: ServiceSpec,
+): ServiceSpec | undefined => {
   if (previousSpec?.task === undefined) return previousSpec;
   const networks: NetworkAttachmentConfig[] = [];
   for (const config of previousSpec.task.networks) {
@@ -29,3 +33,6 @@ export const previousOnPresentNetworks = (tx: ReadTx, { spec, previousSpec }: Se
   }
   return withAutoscaledCount({ ...previousSpec, task: { ...previousSpec.task, networks } }, spec?.replicas);
 };
+
+export const previousOnPresentNetworks = (tx: ReadTx, { spec, previousSpec }: Service): ServiceSpec | undefined =>
+  onPresentNetworks(tx, previousSpec, spec);

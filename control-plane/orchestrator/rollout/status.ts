@@ -54,7 +54,9 @@ export const setStatus = (
   const begins = isInProgress(state);
   const startedAt = begins ? ctx.now : (service.updateStatus?.startedAt ?? ctx.now);
   const completedAt = begins ? 0 : ctx.now;
-  const written: Service = { ...service, updateStatus: { state, startedAt, completedAt, message } };
+  const { stable, restoresRelease } = service.updateStatus ?? {};
+  const ofCandidate = state === UpdateState.UPDATE_PAUSED && stable !== undefined ? { stable, restoresRelease } : {};
+  const written: Service = { ...service, updateStatus: { state, startedAt, completedAt, message, ...ofCandidate } };
   tx.put("service", written);
   return written;
 };

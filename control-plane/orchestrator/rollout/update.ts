@@ -2,8 +2,8 @@
 // continues where the old one stopped. It uses the leader's times from the log, so a wrong clock on a node can't delay an update.
 
 import { createRoom } from "#control-plane/scheduler/replacement.ts";
-import { FailureAction, type Service, UpdateState } from "#proto/gen/types.ts";
-import { hasCanary } from "#proto/model/canary.ts";
+import { FailureAction, type Service, StableRevision, UpdateState } from "#proto/gen/types.ts";
+import { hasCanary, isSuspendedCanary } from "#proto/model/canary.ts";
 import { nodeNameOr } from "#proto/model/object-names.ts";
 import { isInProgress, isJob, isPaused, isRollback } from "#proto/model/service.ts";
 import { changedAt } from "#proto/model/task.ts";
@@ -64,7 +64,8 @@ const begin = (pass: Pass): Service => {
   // A node has returned with an outdated task.
   if (state === UpdateState.UPDATE_ROLLBACK_COMPLETED)
     return setStatus(pass, service, UpdateState.UPDATE_ROLLBACK_STARTED, service.updateStatus!.message);
-  return setStatus(pass, service, UpdateState.UPDATE_UPDATING, "");
+  const stable = StableRevision.fromPartial({ specVersion: service.specVersion });
+  return amendStatus(pass.tx, setStatus(pass, service, UpdateState.UPDATE_UPDATING, ""), { stable });
 };
 
 /** The version has not failed, so a pause is marked as one that may end by itself. */
@@ -142,7 +143,7 @@ export const advanceUpdate = (pass: Pass, evicted: ReadonlySet<ClassifiedSlot>):
   const slots = { replicas, outdated: replicas.filter(isOutdated).sort(byNumber), evicted };
   const state = updateStateOf(service);
   if (service.waitsFor !== "" || hasCanary(service)) {
-    if (isInProgress(state)) haltAtDeadline(pass, service, replicas);
+    if (isInProgress(state) && !isSuspendedCanary(service)) haltAtDeadline(pass, service, replicas);
   } else if (isPaused(state)) resume(pass, slots);
   else if (isInProgress(state) || slots.outdated.length > 0) return proceed(pass, slots);
   return EMPTY_BATCH;

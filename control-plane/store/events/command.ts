@@ -38,7 +38,8 @@ export const appliedCommand = (state: ReadTx, { events }: Pick<StateBatch, "even
   const newVersions = (): Set<string> => {
     const changes = events.filter(({ table }) => table === "file");
     const lost = new Set(changes.flatMap(({ previous }) => (previous ? fileKey(previous as SharedFile) : [])));
-    const got = changes.filter(({ action }) => action === "create").map(({ object }) => fileKey(object as SharedFile));
+    const named = changes.filter(({ previous }) => previous === undefined || (previous as SharedFile).retired);
+    const got = named.map(({ object }) => fileKey(object as SharedFile));
     return new Set(got.filter((key) => lost.has(key)));
   };
   return {

@@ -507,7 +507,7 @@ const fileKinds = (kind: "secret" | "config"): readonly EventKind<"file">[] => {
       action: "update",
       text: `A ${kind} has a new version.`,
       find: ({ before, after, command }) =>
-        before === undefined && isKind(after) && command.replacesFile(after) ? "" : undefined,
+        !isKind(before) && isKind(after) && command.replacesFile(after) ? "" : undefined,
     },
     {
       type: kind,

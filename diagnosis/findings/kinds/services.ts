@@ -90,10 +90,11 @@ const updatePaused = declareKind({
   },
   title: ({ service, isRollback, others }) =>
     `The ${isRollback ? "rollback" : "update"} of ${service} is paused${othersText(others)}`,
-  text: ({ error, shouldRunAgain, resumes }) =>
-    resumes
-      ? `${error.replace(/\.$/, "")}. It continues by itself when that obstacle is gone`
-      : withRunAgain(error, shouldRunAgain),
+  text({ error, shouldRunAgain, resumes, hasSuspectSecret }) {
+    if (resumes) return `${error.replace(/\.$/, "")}. It continues by itself when that obstacle is gone`;
+    if (hasSuspectSecret) return `${error}. Rotate the secret back, or if it is right, use \`tsctl service rollback\``;
+    return withRunAgain(error, shouldRunAgain);
+  },
   remedy({ service, isRollback, shouldRunAgain, isRotation, hasSuspectSecret, resumes }) {
     // Nothing has failed, so neither another attempt nor another secret would help.
     if (resumes && (shouldRunAgain || isRollback || isRotation)) return commandLine`tsctl service ps ${service}`;

@@ -62,7 +62,7 @@ export const MUTANTS: readonly OperatorMutant[] = [
   {
     name: "G4: new tasks keep the former version of a secret",
     file: "control-plane/scheduler/present-secrets.ts",
-    from: 'tx.get("file", id)?.retired !== false;',
+    from: 'tx.get("file", secret.id)?.retired !== false && !isKept(tx, secret);',
     to: "false;",
     seed: 10,
   },

@@ -5,7 +5,7 @@ import { askContainer } from "#control-plane/api/control/attach.ts";
 import type { ImageResolver } from "#control-plane/api/control/resolve-images.ts";
 import type { Dispatcher } from "#control-plane/nodes/dispatcher/dispatcher.ts";
 import { recordRefusedStart } from "#control-plane/operations/container/container-runs.ts";
-import { runInService } from "#control-plane/operations/container/run-in-service.ts";
+import { runInService, versionWarnings } from "#control-plane/operations/container/run-in-service.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { enforcementWarnings } from "#control-plane/operations/policy/enforceable.ts";
 import { policyWarnings } from "#control-plane/operations/policy/warnings.ts";
@@ -87,7 +87,8 @@ export const containerHandlers = (
     },
     async runInService(request, call) {
       const task = await write(call, (tx, ctx) => runInService(tx, ctx, request));
-      return { task: current("task", task), warnings: ops.containerWarnings(state, task) };
+      const warnings = [...versionWarnings(state, task, request), ...ops.containerWarnings(state, task)];
+      return { task: current("task", task), warnings };
     },
     startContainer: beginRun(access, ops.startContainer),
     restartContainer: beginRun(access, ops.restartContainer),

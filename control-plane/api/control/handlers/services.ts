@@ -9,6 +9,7 @@ import { followSpecVersions } from "#control-plane/api/control/spec-versions.ts"
 import type { Broker } from "#control-plane/nodes/dispatcher/broker.ts";
 import { allowMissingImages } from "#control-plane/operations/images.ts";
 import * as ops from "#control-plane/operations/index.ts";
+import { rollbackWarnings } from "#control-plane/operations/rollback.ts";
 import { lostOptionWarnings } from "#control-plane/operations/routes/checks.ts";
 import { promoteService } from "#control-plane/operations/traffic.ts";
 import { openingWarnings, watchOpenings } from "#control-plane/orchestrator/rollout/openings.ts";
@@ -104,6 +105,7 @@ export const serviceHandlers = (
         const service = ops.resolveService(tx, request.id);
         if (!request.rollback) keepSettings(call, "ServiceSpec", `service ${objectName(service)}`, service.spec, spec);
         const openings = watchOpenings(tx, { networks: [], services: [objectName(service)] });
+        const ofSecrets = request.rollback ? rollbackWarnings(tx, service) : [];
         const updated = ops.updateService(tx, ctx, {
           ...request,
           version: presentVersion(service.id, request.version),
@@ -111,7 +113,10 @@ export const serviceHandlers = (
           answers,
         });
         // Part of the result, so that a repeated request gets them too.
-        return { ...updated, opened: openingWarnings(request.rollback ? "rollback" : "update", openings()) };
+        return {
+          ...updated,
+          opened: [...ofSecrets, ...openingWarnings(request.rollback ? "rollback" : "update", openings())],
+        };
       };
       const stored = state.get("service", request.id)?.spec;
       const alone = request.rollback || hasPortOnAddress(request.spec) || hasNewRoutes(request.spec, stored);

@@ -1,0 +1,23 @@
+import type { ReadTx } from "#control-plane/state/types.ts";
+import { RestartCondition, type Service, type ServiceSpec, TaskState } from "#proto/gen/types.ts";
+import { isJob } from "#proto/model/service.ts";
+import { isLive, isRunning, observed } from "#proto/model/task.ts";
+
+/** Its tasks are not started again after they have succeeded, by a restart or by a schedule. */
+export const mayBeMigration = ({ task, schedule }: ServiceSpec): boolean =>
+  schedule === undefined &&
+  (task?.restart?.condition === RestartCondition.RESTART_NONE ||
+    task?.restart?.condition === RestartCondition.RESTART_ON_FAILURE);
+
+/**
+ * Whether the service does its work once for each version. Servers may have the same restart conditions, so a service that is
+ * no job must have shown it by completing.
+ * @param hasCompleted it has done so in tasks that may be gone
+ */
+export const isMigration = (tx: ReadTx, { id, spec }: Service, hasCompleted = false): boolean => {
+  if (isJob(spec)) return spec!.schedule === undefined;
+  if (!mayBeMigration(spec!)) return false;
+  const tasks = tx.tasksOfService(id);
+  if (tasks.some((task) => isLive(task) && isRunning(task))) return false;
+  return hasCompleted || tasks.some((task) => observed(task) === TaskState.TASK_COMPLETE);
+};

@@ -1,0 +1,26 @@
+// What a service runs outside of its rollout, and to what a rollback returns (docs/design/releases.md).
+
+import { sameData } from "#base/same-data.ts";
+import { removedSecretOf, withOwnSecrets, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
+import type { Service, ServiceSpec, TaskSpec } from "#proto/gen/types.ts";
+import { stableSpecOf } from "#proto/model/revision.ts";
+import { onPresentNetworks, previousOnPresentNetworks } from "./present-networks.ts";
+
+/** The spec for a container of the stable revision. Undefined if a user has removed a secret, network or right that it needs. */
+export const stableTaskSpec = (tx: ReadTx, service: Service): TaskSpec | undefined => {
+  const task = onPresentNetworks(tx, stableSpecOf(service), service.spec)?.task;
+  return removedSecretOf(tx, task, service.spec?.task) === undefined ? withPresentSecrets(tx, task) : undefined;
+};
+
+/** The last update has changed only versions of secrets, and the former ones are retired. So nothing can undo it. */
+export const isIrreversible = (tx: ReadTx, service: Service): boolean =>
+  service.rotated === true &&
+  sameData(withOwnSecrets(tx, service, service.spec!).task, withPresentSecrets(tx, service.spec!.task));
+
+/** The spec that a rollback restores. Undefined if there is none, or if one of its networks was removed. */
+export const rollbackTarget = (tx: ReadTx, service: Service): ServiceSpec | undefined => {
+  const undoesSecrets = service.rotated && !isIrreversible(tx, service);
+  const spec = undoesSecrets ? service.spec : previousOnPresentNetworks(tx, service);
+  return spec && withOwnSecrets(tx, service, spec);
+};

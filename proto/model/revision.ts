@@ -1,0 +1,39 @@
+// A service has a stable revision, and at most one candidate (docs/design/releases.md). While there is a candidate, it is `spec`.
+import { type Service, type ServiceSpec, type StableRevision, UpdateState } from "#proto/gen/types.ts";
+
+/** An update is in progress or paused. Rollbacks don't count. */
+export const hasUnfinishedUpdate = ({ updateStatus }: Service): boolean =>
+  updateStatus?.state === UpdateState.UPDATE_UPDATING || updateStatus?.state === UpdateState.UPDATE_PAUSED;
+
+/** Undefined if the service has no candidate, so that `spec` is its stable revision. */
+export const stableRevisionOf = (service: Service): StableRevision | undefined => {
+  if (!hasUnfinishedUpdate(service)) return undefined;
+  const { stable } = service.updateStatus!;
+  if (stable !== undefined) return stable.specVersion === service.specVersion ? undefined : stable;
+  // A leader before cluster version 19 has written the status.
+  return service.rotated ? undefined : { specVersion: service.specVersion - 1, secretIds: [], isMigration: false };
+};
+
+export const hasCandidate = (service: Service): boolean => stableRevisionOf(service) !== undefined;
+
+/** The spec with other versions of its secrets. A secret keeps its version if `idOf` returns none. */
+export const withSecretIds = (
+  spec: ServiceSpec,
+  idOf: (name: string, index: number) => string | undefined,
+): ServiceSpec => {
+  const container = spec.task?.container;
+  if (!container?.secrets.length) return spec;
+  const secrets = container.secrets.map((secret, i) => ({ ...secret, id: idOf(secret.name, i) ?? secret.id }));
+  return { ...spec, task: { ...spec.task!, container: { ...container, secrets } } };
+};
+
+/** The spec of the stable revision. Undefined if it was dropped, because it needs rights that the service has lost. */
+export const stableSpecOf = (service: Service): ServiceSpec | undefined => {
+  const stable = stableRevisionOf(service);
+  if (stable === undefined) return service.spec;
+  return service.rotated ? withSecretIds(service.spec!, (_, i) => stable.secretIds[i]) : service.previousSpec;
+};
+
+/** The present, the previous and the stable spec: all that tasks of the service may still get. */
+export const specsOf = (service: Service): ServiceSpec[] =>
+  [...new Set([service.spec, service.previousSpec, stableSpecOf(service)])].filter((spec) => spec !== undefined);
