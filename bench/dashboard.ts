@@ -47,6 +47,7 @@ const cluster = { now: Date.now, sleep } as Cluster;
 const server = await startHttpServer(await readPage(resolve(import.meta.dirname, "../dist/dashboard")), {
   browsers: createBrowsers(cluster, feed, () => []),
   logs: async () => ({ lines: [], found: 0, searched: 0, warnings: [] }),
+  releases: async () => [],
   requests: async () => ({ routes: [], warnings: [] }),
   versions: async () => [],
   inventory: async () => ({ items: [], warnings: [] }),

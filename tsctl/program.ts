@@ -121,11 +121,13 @@ import { serviceUpdate } from "#tsctl/service/update.ts";
 import { serviceWait } from "#tsctl/service/wait.ts";
 import { stackConfig } from "#tsctl/stack/config.ts";
 import { stackDeploy } from "#tsctl/stack/deploy.ts";
+import { stackHistory } from "#tsctl/stack/history.ts";
 import { stackLogs } from "#tsctl/stack/logs.ts";
 import { stackLs } from "#tsctl/stack/ls.ts";
 import { stackPlan } from "#tsctl/stack/plan.ts";
 import { stackPs } from "#tsctl/stack/ps.ts";
 import { stackRm } from "#tsctl/stack/rm.ts";
+import { stackRollback } from "#tsctl/stack/rollback.ts";
 import { stackServices } from "#tsctl/stack/services.ts";
 import { status } from "#tsctl/status.ts";
 import { builderPrune } from "#tsctl/system/builder-prune.ts";
@@ -200,7 +202,18 @@ export const NOUNS: readonly Noun[] = [
     name: "stack",
     text: "Manage stacks: services and networks defined in a file",
     group: "Workloads:",
-    verbs: [stackPlan, stackDeploy, stackLs, stackPs, stackServices, stackLogs, stackRm, stackConfig],
+    verbs: [
+      stackPlan,
+      stackDeploy,
+      stackHistory,
+      stackRollback,
+      stackLs,
+      stackPs,
+      stackServices,
+      stackLogs,
+      stackRm,
+      stackConfig,
+    ],
   },
   {
     name: "secret",

@@ -16,6 +16,7 @@ const ERROR_EXIT_CODES: Readonly<Record<string, number>> = {
   "container run": NOT_RUN,
   "policy check": FAILED,
   "stack plan": FAILED,
+  "stack rollback --plan": FAILED,
 };
 
 /** The full name of a command without "tsctl", such as "service create". */
@@ -33,9 +34,11 @@ export const run = async (args: readonly string[], makeCli: (choice: () => objec
   const made = makeCli(() => program.current?.opts() ?? {});
   const cli = { ...made, out: escapingOutput(made.out), err: escapingOutput(made.err, withoutTokens) };
   let command = "";
+  let isPlan = false;
   program.current = (await frequentProgram(cli, args)) ?? (await import("#tsctl/program.ts")).makeProgram(cli, args);
   program.current.hook("preAction", (_, verb) => {
     command = commandName(verb);
+    isPlan = verb.opts().plan === true;
   });
   try {
     await program.current.parseAsync([...args], { from: "user" });
@@ -44,6 +47,6 @@ export const run = async (args: readonly string[], makeCli: (choice: () => objec
     if (!(error instanceof TswarmError)) throw error;
     const { withFlagNames } = await import("#tsctl/flags/field-names.ts");
     cli.err.write(renderError(withFlagNames(error, command)));
-    cli.exit(ERROR_EXIT_CODES[command] ?? 1);
+    cli.exit(ERROR_EXIT_CODES[isPlan ? `${command} --plan` : command] ?? 1);
   }
 };

@@ -25,6 +25,7 @@ import { createFloatingService } from "#control-plane/api/floating/floating-serv
 import { createQuorumService } from "#control-plane/api/quorum/quorum-service.ts";
 import { followCertificates } from "#control-plane/controllers/certificates/follow-certificates.ts";
 import { followCaRotation } from "#control-plane/controllers/follow-ca-rotation.ts";
+import { followReleases } from "#control-plane/controllers/follow-releases.ts";
 import { createLeaderLoop } from "#control-plane/controllers/leader-loop.ts";
 import { followRekey } from "#control-plane/controllers/rekey.ts";
 import { followTraffic } from "#control-plane/controllers/traffic/follow-traffic.ts";
@@ -208,6 +209,7 @@ const main = async (): Promise<void> => {
       followCaRotation({ replicated, dispatcher, clock: realClock, logger }),
       followRekey({ replicated, dispatcher, clock: realClock, logger }),
       followCertificates({ replicated, dispatcher, clock: realClock, logger }),
+      followReleases({ replicated, clock: realClock, logger }),
       followTraffic({ replicated, broker: dispatcher.broker, clock: realClock, logger }),
       followVolumeMoves({ replicated, dispatcher, clock: realClock, logger }),
       followBackups({ replicated, broker: dispatcher.broker, log, clock: realClock, logger }),

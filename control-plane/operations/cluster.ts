@@ -16,6 +16,7 @@ import { checkChangedPools } from "./address-pools.ts";
 import { checkBackupSettings } from "./backup-settings.ts";
 import { retireFile } from "./files.ts";
 import { checkFloating } from "./floating-addresses.ts";
+import { checkHistoryLimit } from "./releases/history.ts";
 import { checkAcme } from "./routes/acme.ts";
 import { checkTrustedProxies } from "./routes/trusted-proxies.ts";
 import { removeService } from "./services.ts";
@@ -201,6 +202,7 @@ const CHANGEABLE = [
   "poolV6Prefix",
   "heartbeatMs",
   "taskHistory",
+  "releaseHistory",
   "certValidityMs",
   "autolock",
   "allowPrivileged",
@@ -234,12 +236,13 @@ export const updateCluster = (
       "invalid",
       "spec",
       "ingress subnets and data path port can't be changed after the cluster was initialised",
-      "Change only name, address pools, heartbeat, task history, certificate validity, autolock, allow-privileged, userns, ACME, floating addresses, backups and the event bus",
+      "Change only name, address pools, heartbeat, task and release history, certificate validity, autolock, allow-privileged, userns, ACME, floating addresses, backups and the event bus",
     );
   for (const field of ["heartbeatMs", "certValidityMs"] as const)
     if (spec[field] === 0) throw fieldError("invalid", field, "it must not be 0", "Give a longer time");
   throwIfInvalid("The cluster", [...clusterTimeIssues(spec), ...eventBusIssues(spec.eventBus)]);
   checkUsernsMode(spec);
+  checkHistoryLimit(spec);
   checkChangedPools(tx, before, spec);
   const lock = spec.autolock === before.autolock ? {} : lockFor(cluster, spec.autolock ? input.freshKey : "");
   if (before.allowPrivileged && !spec.allowPrivileged) endPrivileged(tx);

@@ -221,11 +221,11 @@ export const removeFile = (tx: Tx, input: { readonly kind: FileKind; readonly re
 };
 
 /**
- * Deletes retired files to which no service refers, neither with its present nor with its previous spec, nor with a task that waits for its update. `tx` must not
+ * Deletes retired files that no release keeps, and to which no service refers, neither with its present nor with its previous spec, nor with a task that waits for its update. `tx` must not
  * contain writes yet: the decision has to be based on committed state.
  */
 export const deleteRetiredFiles = (tx: Tx): void => {
-  const retired = tx.retiredFiles();
+  const retired = tx.retiredFiles().filter(({ id }) => tx.releasesWithConfig(id).length === 0);
   if (retired.length === 0) return;
   const used = new Set<string>();
   for (const service of tx.all("service")) for (const id of specsOf(service).flatMap(usedIds)) used.add(id);

@@ -71,7 +71,7 @@ const returningTogether = function* (tx: Tx, services: readonly Service[]): Step
 export const rollBackStack = function* (
   tx: Tx,
   ctx: WriteContext,
-  { networks, services }: RollBackStackRequest,
+  { networks, services, releaseId = "" }: RollBackStackRequest,
 ): Steps<RollBackStackResponse> {
   const actions: StackAction[] = [];
   const warnings: string[] = [];
@@ -118,5 +118,7 @@ export const rollBackStack = function* (
     });
     refuseLeftBehind(tx, one.network);
   }
+  const release = tx.get("release", releaseId);
+  if (release?.services.length) tx.put("release", { ...release, status: "rolled back" });
   return { actions, warnings: [...warnings, ...openingWarnings("rollback", openings())] };
 };

@@ -48,6 +48,7 @@ import { openPortWarnings, withHostBinding } from "./host-binding.ts";
 import { imageWarnings, type RegistryAnswers } from "./images.ts";
 import { refusePrivileged } from "./privileged.ts";
 import { resolveNetwork, resolveService } from "./references.ts";
+import type { Restored } from "./releases/restore.ts";
 import { updateWarnings } from "./replacement-warnings.ts";
 import { begin, formerSpec, isRotatedAfter, specToRestore, statusAfter } from "./rollback.ts";
 import { checkWildcards } from "./routes/acme.ts";
@@ -252,12 +253,15 @@ const storedSpec = (
   tx: ReadTx,
   given: ServiceSpec | undefined,
   before: Service | undefined,
-  answers: RegistryAnswers | undefined,
+  { answers, restored }: Pick<ServiceInput, "answers" | "restored">,
   now: number,
 ): PinnedSpec => {
   const checked = withFullPeers(tx, withinAutoscale(checkServiceSpec(given), before?.spec));
   refusePrivileged(tx, checked.task!);
-  const { spec, imagePlatforms } = pinImages(tx, checked, before, answers);
+  const kept = restored?.imagePlatforms.get(specName(checked));
+  const { spec, imagePlatforms } = kept
+    ? { spec: checked, imagePlatforms: kept }
+    : pinImages(tx, checked, before, answers);
   const task = spec.task!;
   const container = task.container!;
   const hasOnlyIngress = task.networks.length === 0 && spec.routes.length > 0;
@@ -332,6 +336,7 @@ export type ServiceInput = {
    */
   readonly together?: ReadonlySet<string>;
   readonly isDeployment?: boolean;
+  readonly restored?: Restored;
 };
 
 /**
@@ -351,7 +356,7 @@ export const createService = (tx: Tx, ctx: WriteContext, input: ServiceInput): S
       nameTaken("service", specName(existing.spec), existing.id),
       "Choose another name, or update that service",
     );
-  const { spec, imagePlatforms } = storedSpec(tx, checked, undefined, input.answers, ctx.now);
+  const { spec, imagePlatforms } = storedSpec(tx, checked, undefined, input, ctx.now);
   if (input.together === undefined) refuseRouteConflicts(tx, { id, spec });
   checkPins(tx, spec, "");
   const vips = allocateVips(tx, spec, [], input.lastAddresses);
@@ -395,7 +400,7 @@ export const updateService = (
         ...service,
         spec: withSharedCertificates(tx, specToRestore(tx, service), input.together ?? new Set([service.id])),
       }
-    : storedSpec(tx, input.spec, service, input.answers, ctx.now);
+    : storedSpec(tx, input.spec, service, input, ctx.now);
   const name = specName(service.spec);
   if (specName(spec) !== name)
     throw fieldError("invalid", "annotations.name", coded("no_rename", { kind: "service" }), `Keep the name ${name}`);
@@ -408,7 +413,8 @@ export const updateService = (
     // All tasks of a job run again at once. No updater reports the progress.
     if (isJob(spec)) return undefined;
     if (input.rollback) return begin(UpdateState.UPDATE_ROLLBACK_STARTED, ctx.now);
-    return statusAfter(tx, service, spec, { changed, now: ctx.now, isDeployment: input.isDeployment });
+    const restoresRelease = input.restored !== undefined;
+    return statusAfter(tx, service, spec, { changed, now: ctx.now, isDeployment: input.isDeployment, restoresRelease });
   };
   const updated: Service = {
     ...service,
@@ -422,10 +428,14 @@ export const updateService = (
     ...allocateServicePorts(tx, spec, service.ports, service.id),
     updateStatus: status(),
   };
-  if (!input.rollback) refuseUnsharedTraffic(service, updated);
+  if (!input.rollback && !input.restored) refuseUnsharedTraffic(service, updated);
   // A rollback must be possible whatever the tasks are like that it replaces.
   const enforced = (of: Service): unknown => [liveSettings(of), of.spec?.task?.networks];
-  checkServiceEnforceable(tx, updated, !(input.rollback && changed) && !sameData(enforced(updated), enforced(service)));
+  checkServiceEnforceable(
+    tx,
+    updated,
+    !((input.rollback || input.restored) && changed) && !sameData(enforced(updated), enforced(service)),
+  );
   return store(tx, "service", rescheduled(service, updated, ctx.now));
 };
 

@@ -40,6 +40,8 @@ import {
   updateIssues,
   updateNetwork,
 } from "./networks.ts";
+import { deleteHistory } from "./releases/history.ts";
+import type { Restored } from "./releases/restore.ts";
 import { isPaused } from "./rollback.ts";
 import { refuseAcmeSecret } from "./routes/acme.ts";
 import { moveRouteSecrets } from "./routes/certificates.ts";
@@ -52,7 +54,6 @@ const labelled = (annotations: Annotations | undefined, stack: string): Annotati
   labels: { ...annotations?.labels, [STACK_LABEL]: stack },
 });
 
-const servicesOf = (tx: ReadTx, stack: string): Service[] => [...tx.all("service")].filter((s) => stackOf(s) === stack);
 const networksOf = (tx: ReadTx, stack: string): Network[] => [...tx.all("network")].filter((n) => stackOf(n) === stack);
 
 const refuseForeign = (kind: string, name: string, owner: string): never => {
@@ -272,9 +273,10 @@ export const deployStack = function* (
     readonly files?: readonly SharedFileSpec[];
     readonly prune: boolean;
     readonly answers?: RegistryAnswers;
+    readonly restored?: Restored;
   },
 ): Steps<StackAction[]> {
-  const { name: stack, prune } = input;
+  const { name: stack, prune, answers, restored } = input;
   if (!/^[a-zA-Z0-9][a-zA-Z0-9_-]{0,39}$/.test(stack))
     throw fieldError(
       "invalid",
@@ -295,12 +297,13 @@ export const deployStack = function* (
     ...(yield* deployEach("files", input.files ?? [], (spec) => deployFile(tx, ctx, stack, spec, existing))),
   );
   // Remove services first, so that new ones can use their published ports.
-  const keep = new Set(input.services.map((s) => specName(s)));
+  const keep = new Set([...input.services.map((s) => specName(s)), ...(restored?.migrations ?? [])]);
   const pruned = prune ? pruneServices(tx, ctx, { stack, nameOf }, keep) : [];
   releasePorts(tx, stack, input.services);
   const together = new Set(existing.map(({ id }) => id));
   const given = {
-    ...(input.answers && { answers: input.answers }),
+    answers,
+    restored,
     lastAddresses: new Map(),
     together,
     isDeployment: true,
@@ -317,7 +320,8 @@ export const deployStack = function* (
   for (const network of networks.values())
     if (specName(network.spec) !== specName(tx.get("network", network.id)?.spec)) refuseLeftBehind(tx, network);
   // The new version may solve the problem for which services were blocked. The orchestrator checks that.
-  for (const service of servicesOf(tx, stack)) if (service.blocked) tx.put("service", { ...service, blocked: false });
+  for (const service of tx.servicesOfStack(stack))
+    if (service.blocked) tx.put("service", { ...service, blocked: false });
   actions.push(...deployed, ...pruned);
   return actions;
 };
@@ -328,7 +332,8 @@ const pruneServices = (
   { stack, nameOf }: { readonly stack: string; readonly nameOf: NetworkNames },
   keep: ReadonlySet<string | undefined>,
 ): StackAction[] =>
-  servicesOf(tx, stack)
+  tx
+    .servicesOfStack(stack)
     .filter((s) => !s.pendingDelete && !keep.has(specName(s.spec)))
     .map((s) => {
       removeService(tx, ctx, { ref: s.id });
@@ -347,7 +352,7 @@ export const removeStack = function* (
 ): Steps<StackAction[]> {
   // Services and networks outside of stacks match the empty name.
   if (input.name === "") throw fieldError("invalid", "name", "it is empty", "Name a stack from `tsctl stack ls`");
-  const services = servicesOf(tx, input.name);
+  const services = tx.servicesOfStack(input.name);
   const networks = networksOf(tx, input.name);
   if (services.length + networks.length === 0)
     throw fieldError("not_found", "stack", `there is no stack ${JSON.stringify(input.name)}`, "See `tsctl stack ls`");
@@ -356,6 +361,7 @@ export const removeStack = function* (
   yield* forEachInSteps(services, ({ id }) => void removeService(tx, ctx, { ref: id }));
   yield* forEachInSteps(networks, (network) => retireNetwork(tx, network));
   yield* forEachInSteps(files, (file) => retireFile(tx, file));
+  deleteHistory(tx, input.name);
   // Services and networks without a name gave it up for newer ones: they belong to a previous deployment.
   const isNamed = ({ spec }: Service | Network): boolean => specName(spec) !== "";
   return [

@@ -15,7 +15,7 @@ import {
   type Task,
   TaskState,
 } from "#proto/gen/types.ts";
-import { specName } from "#proto/model/object-names.ts";
+import { specName, stackOf } from "#proto/model/object-names.ts";
 import { isRouted, routeKey, routesOf, secretIdsOf } from "#proto/model/route.ts";
 import { avoidedBy, hasEnded, isLeaving, isStandalone, isUnplaced, needsDrain, observed } from "#proto/model/task.ts";
 import type { FileKind, TableName, Tables } from "./types.ts";
@@ -53,6 +53,9 @@ export const groupKey = {
   servicesByHostPort: (protocol: PortProtocol, port: number): string =>
     `services//host-port/${portKey(protocol, port)}`,
   servicesAvoiding: (name: string): string => `services//avoiding/${nameKey(name)}`,
+  stackServices: (stack: string): string => `services//stack/${stack}`,
+  stackReleases: (stack: string): string => `releases/stack/${stack}`,
+  configReleases: (id: string): string => `releases/config/${id}`,
   servicesWithBackups: "services//backups",
   holdingBackups: "backups//holding",
   routedServices: "services//routed",
@@ -238,7 +241,7 @@ const taskGroups = (task: Task): string[] => {
 };
 
 const serviceGroups = (service: Service): string[] => {
-  const keys = [groupKey.servicesByName(specName(service.spec))];
+  const keys = [groupKey.servicesByName(specName(service.spec)), groupKey.stackServices(stackOf(service))];
   for (const { target, ipv4, ipv6, mac } of service.spec?.task?.networks ?? []) {
     keys.push(groupKey.networkServices(target));
     if (ipv4.length + ipv6.length > 0 || mac !== "") keys.push(groupKey.pinningServices(target));
@@ -261,6 +264,11 @@ const serviceGroups = (service: Service): string[] => {
   return keys;
 };
 
+const releaseGroups = ({ stack, configs }: Tables["release"]): string[] => [
+  groupKey.stackReleases(stack),
+  ...Object.keys(configs).map(groupKey.configReleases),
+];
+
 const networkGroups = ({ spec, pendingDelete }: Network): string[] => {
   const name = groupKey.networksByName(specName(spec), spec?.node ?? "");
   return pendingDelete ? [name, groupKey.leavingNetworks] : [name];
@@ -282,6 +290,7 @@ const leaseGroups = ({ slot }: Tables["lease"]): string[] => (slot === undefined
 const groupsOf = <T extends TableName>(table: T, object: Tables[T]): string[] => {
   if (table === "task") return taskGroups(object as Task);
   if (table === "service") return serviceGroups(object as Service);
+  if (table === "release") return releaseGroups(object as Tables["release"]);
   if (table === "network") return networkGroups(object as Network);
   if (table === "node") return nodeGroups(object as Node);
   if (table === "lease") return leaseGroups(object as Tables["lease"]);

@@ -1,7 +1,7 @@
 // The versions of the nodes. The lowest is the cluster version (proto/versions.ts).
 import type { Node, NodeDescription } from "#proto/gen/types.ts";
-import { CLUSTER_VERSION } from "#proto/versions.ts";
-import type { ReadTx } from "./types.ts";
+import { CLUSTER_VERSION, versionOfTable } from "#proto/versions.ts";
+import type { ReadTx, TableName } from "./types.ts";
 
 /** The release of all builds of the versions 1 and 2. They don't report their cluster version. */
 const FIRST_RELEASE = "0.1.0";
@@ -22,6 +22,14 @@ export const versionOfMember = (node: Node): number =>
 
 export const nodesBehind = (state: Pick<ReadTx, "all">, version: number): Node[] =>
   [...state.all("node")].filter((node) => versionOfMember(node) < version);
+
+/** Whether the cluster refuses nodes that don't know the table. */
+const requiresTable = (state: Pick<ReadTx, "cluster">, table: TableName): boolean =>
+  (state.cluster()?.requiredVersion ?? 0) >= versionOfTable(table);
+
+/** Whether all nodes know the table. */
+export const hasTable = (state: Pick<ReadTx, "all" | "cluster">, table: TableName): boolean =>
+  requiresTable(state, table) || nodesBehind(state, versionOfTable(table)).length === 0;
 
 export const clusterVersion = (state: Pick<ReadTx, "all">): number =>
   [...state.all("node")].reduce((lowest, node) => Math.min(lowest, versionOfMember(node)), CLUSTER_VERSION);

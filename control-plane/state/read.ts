@@ -44,6 +44,18 @@ export class TableReader implements ReadTx {
     return this.group<Service>(groupKey.networkServices(networkId));
   }
 
+  servicesOfStack(stack: string): readonly Service[] {
+    return this.group<Service>(groupKey.stackServices(stack));
+  }
+
+  releasesOf(stack: string): readonly Tables["release"][] {
+    return this.group<Tables["release"]>(groupKey.stackReleases(stack)).sort((a, b) => b.number - a.number);
+  }
+
+  releasesWithConfig(id: string): readonly Tables["release"][] {
+    return this.group<Tables["release"]>(groupKey.configReleases(id));
+  }
+
   pinningServices(networkId: string): readonly Service[] {
     return this.group<Service>(groupKey.pinningServices(networkId));
   }

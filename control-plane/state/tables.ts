@@ -15,6 +15,8 @@ export const TABLE_NAMES = [
   "move",
   "backup",
   "restore",
+  "release",
+  "revision",
   "user",
 ] as const satisfies readonly TableName[];
 

@@ -10,6 +10,7 @@ import type { AddressRange, TableName, Tables, Tx } from "./types.ts";
 
 const tableOfGroup = (key: string): TableName => {
   if (key.startsWith("services/")) return "service";
+  if (key.startsWith("releases/")) return "release";
   if (key.startsWith("networks/")) return "network";
   if (key.startsWith("leases/")) return "lease";
   if (key.startsWith("backups/")) return "backup";

@@ -11,6 +11,8 @@ import type {
   Network,
   Node,
   PortProtocol,
+  Release,
+  Revision,
   Service,
   SharedFile,
   Task,
@@ -37,6 +39,8 @@ export type Tables = {
   move: VolumeMove;
   backup: BackupSeries;
   restore: VolumeRestore;
+  release: Release;
+  revision: Revision;
   user: User;
 };
 export type TableName = keyof Tables;
@@ -56,6 +60,12 @@ export interface ReadTx {
   tasksOfNode(nodeId: string): readonly Task[];
   tasksOfNetwork(networkId: string): readonly Task[];
   servicesOfNetwork(networkId: string): readonly Service[];
+  /** Also those that are being removed. */
+  servicesOfStack(stack: string): readonly Service[];
+  /** Newest first. */
+  releasesOf(stack: string): readonly Release[];
+  /** The releases that keep this version of a config. */
+  releasesWithConfig(id: string): readonly Release[];
   /** The services whose spec pins addresses or a MAC on this network. */
   pinningServices(networkId: string): readonly Service[];
   /** The services whose present spec avoids the service with this name. */

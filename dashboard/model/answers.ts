@@ -29,6 +29,11 @@ export type Version = {
   readonly omitted: number;
 };
 
+/** A release of a stack. `id` is its number, and `at` is in ms. */
+export type ReleaseRow = Readonly<Record<"id" | "status" | "user" | "changes" | "message", string>> & {
+  readonly at: number;
+};
+
 /** A volume, secret, config or image. */
 export type Item = {
   readonly id: string;

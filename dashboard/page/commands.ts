@@ -100,6 +100,7 @@ const ofStack = (name: string): Commands => ({
   others: [
     ["Plan", commandLine`tsctl stack plan -c stack.yaml ${name}`],
     ["Deploy", commandLine`tsctl stack deploy -c stack.yaml ${name}`],
+    ["Roll back", commandLine`tsctl stack rollback ${name}`],
   ],
 });
 

@@ -1,4 +1,5 @@
 // Is everything as wanted? One line for each service, and a second one only for an update, an error or a finding.
+
 import { failureOf, failureText } from "#diagnosis/findings/kinds/services.ts";
 import type { Cluster, Service } from "#diagnosis/records/cluster.ts";
 import type { UpdateRecord } from "#diagnosis/records/records.ts";
@@ -6,6 +7,7 @@ import { duration, short, shortImage, taskName } from "#diagnosis/records/text.t
 import { type Flow, flowsOf } from "../model/flows.ts";
 import { FindingLines, findingsAround, isAsWanted } from "./findings.tsx";
 import { Filter, Head, matchesFilter, networksOf, Slots, WithCode } from "./parts.tsx";
+import { Releases } from "./releases.tsx";
 import { linkTo } from "./route.ts";
 import { now } from "./store.ts";
 import { ageColumn, type Column, nameColumn, networksColumn, Table, trafficColumn } from "./table.tsx";
@@ -125,6 +127,7 @@ export const Services = ({ cluster, stack }: { cluster: Cluster; stack?: string 
         <Filter hint="Filter by name, image, network" />
       </Head>
       <Table rows={shown} columns={columnsFor(cluster)} note={(service) => noteOf(cluster, service)} />
+      {stack !== undefined && <Releases stack={stack} />}
     </>
   );
 };

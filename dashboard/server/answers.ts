@@ -106,6 +106,7 @@ const READS: Readonly<Record<string, Read>> = {
   },
   versions: ({ versions }, query, signal) =>
     versions(query.get("service") ?? "", query.get("values") === "true", signal),
+  releases: ({ releases }, query, signal) => releases(query.get("stack") ?? "", signal),
   requests: ({ requests }, _, signal) => requests(signal),
   inventory: ({ inventory }, query, signal) => inventory(query.get("kind") ?? "", signal),
   events: ({ events }, query, signal) => {

@@ -1,6 +1,7 @@
 // What one user of the page gets: the stream of data and logs, read with the rights of `cluster`.
+
 import { randomBytes } from "node:crypto";
-import type { Inventory, Logs, Requests, Version } from "#dashboard/model/answers.ts";
+import type { Inventory, Logs, ReleaseRow, Requests, Version } from "#dashboard/model/answers.ts";
 import type { EventSelection, PastEvents } from "#dashboard/model/events.ts";
 import { type Browsers, createBrowsers } from "#dashboard/server/browsers.ts";
 import { eventsSource } from "#dashboard/server/events-source.ts";
@@ -15,12 +16,14 @@ import { flowsSource } from "#diagnosis/sources/flows-source.ts";
 import { probesSource } from "#diagnosis/sources/probes-source.ts";
 import type { Cluster, Source } from "#diagnosis/sources/sources.ts";
 import { stateSource } from "#diagnosis/sources/state-source.ts";
+import { releaseChangesText } from "#proto/model/release.ts";
 
 export type Session = {
   readonly browsers: Browsers;
   readonly logs: (selection: LogSelection, signal: AbortSignal) => Promise<Logs>;
   /** @param withValues also those that may contain passwords. Viewers never get them. */
   readonly versions: (service: string, withValues: boolean, signal: AbortSignal) => Promise<readonly Version[]>;
+  readonly releases: (stack: string, signal: AbortSignal) => Promise<readonly ReleaseRow[]>;
   readonly requests: (signal: AbortSignal) => Promise<Requests>;
   readonly inventory: (kind: string, signal: AbortSignal) => Promise<Inventory>;
   /** The events up to a time in ms. */
@@ -45,6 +48,13 @@ export const createSession = (cluster: Cluster, user: "operator" | "viewer"): Se
       readLogs(cluster, selection, feed.get("service", selection.service)?.desired ?? 1, signal),
     requests: async (signal) => (await cluster.control()).getRouteStats({ host: "" }, { signal }),
     inventory: async (kind, signal) => readInventory(await cluster.control(), kind, signal),
+    async releases(name, signal) {
+      const { releases } = await (await cluster.control()).listReleases({ name }, { signal });
+      return releases.map((release) => {
+        const { number, status, deployedAt: at, user, message } = release;
+        return { id: String(number), status, at, user, message, changes: releaseChangesText(release) };
+      });
+    },
     async versions(service, withValues, signal) {
       const hidesValues = user === "viewer" || !withValues;
       const networkName = (id: string): string => feed.get("network", id)?.name ?? id;

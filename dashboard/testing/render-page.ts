@@ -25,6 +25,7 @@ let bundled: Promise<string> | undefined;
 const EMPTY: Readonly<Record<string, object>> = {
   logs: { lines: [], found: 0, searched: 0, warnings: [] },
   requests: { routes: [], warnings: [] },
+  releases: [{ id: "2", status: "failed", at: 0, user: "ci", changes: "web: image", message: "Fix <b>the</b> cart" }],
   inventory: { items: [], warnings: [] },
 };
 

@@ -39,6 +39,7 @@ import {
   PortConfig,
   PortProtocol,
   RegistryAuthList,
+  Release,
   Resources,
   RestartPolicy,
   Service,
@@ -987,7 +988,11 @@ export interface DeployStackRequest {
   planId: string;
   /** Whether registries are asked for the digests of images. CHANGED: only for services that are new or get another image. */
   resolveImage?: ResolveImage | undefined;
-  registryAuth?: RegistryAuthList | undefined;
+  registryAuth?:
+    | RegistryAuthList
+    | undefined;
+  /** for the history */
+  message?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -995,6 +1000,34 @@ export interface DeployStackResponse {
   actions: StackAction[];
   planId: string;
   warnings: string[];
+  /** absent in plans, and if no release was made */
+  releaseId?:
+    | string
+    | undefined;
+  /** from RestoreRelease: the number of the release that it has chosen */
+  restoredRelease?: number | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface ListReleasesRequest {
+  name: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface ListReleasesResponse {
+  releases: Release[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Deploys a release of a stack again. */
+export interface RestoreReleaseRequest {
+  name: string;
+  /** 0: the last one that has succeeded before the latest one */
+  number: number;
+  prune: boolean;
+  /** change nothing */
+  plan: boolean;
+  message: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1035,6 +1068,8 @@ export interface RollBackStackRequest {
   networks: string[];
   /** those that it has updated: id -> spec_version after the deployment */
   services: { [key: string]: number };
+  /** its release, which no longer counts as good */
+  releaseId?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -12459,6 +12494,9 @@ export const DeployStackRequest: MessageFns<DeployStackRequest> = {
     if (message.registryAuth !== undefined) {
       RegistryAuthList.encode(message.registryAuth, writer.uint32(66).fork()).join();
     }
+    if (message.message !== undefined) {
+      writer.uint32(162).string(message.message);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -12547,6 +12585,14 @@ export const DeployStackRequest: MessageFns<DeployStackRequest> = {
             message.registryAuth = RegistryAuthList.decode(reader, reader.uint32());
             continue;
           }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.message = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -12586,6 +12632,7 @@ export const DeployStackRequest: MessageFns<DeployStackRequest> = {
     message.registryAuth = (object.registryAuth !== undefined && object.registryAuth !== null)
       ? RegistryAuthList.fromPartial(object.registryAuth)
       : undefined;
+    message.message = object.message ?? undefined;
     return message;
   },
 };
@@ -12604,6 +12651,12 @@ export const DeployStackResponse: MessageFns<DeployStackResponse> = {
     }
     for (const v of message.warnings) {
       writer.uint32(26).string(v!);
+    }
+    if (message.releaseId !== undefined) {
+      writer.uint32(34).string(message.releaseId);
+    }
+    if (message.restoredRelease !== undefined) {
+      writer.uint32(40).uint64(message.restoredRelease);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -12653,6 +12706,22 @@ export const DeployStackResponse: MessageFns<DeployStackResponse> = {
             message.warnings.push(reader.string());
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.releaseId = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.restoredRelease = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -12685,6 +12754,281 @@ export const DeployStackResponse: MessageFns<DeployStackResponse> = {
     message.actions = object.actions?.map((e) => StackAction.fromPartial(e)) || [];
     message.planId = object.planId ?? "";
     message.warnings = object.warnings?.map((e) => e) || [];
+    message.releaseId = object.releaseId ?? undefined;
+    message.restoredRelease = object.restoredRelease ?? undefined;
+    return message;
+  },
+};
+
+function createBaseListReleasesRequest(): ListReleasesRequest {
+  return { name: "" };
+}
+
+export const ListReleasesRequest: MessageFns<ListReleasesRequest> = {
+  encode(message: ListReleasesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListReleasesRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListReleasesRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ListReleasesRequest>): ListReleasesRequest {
+    return ListReleasesRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ListReleasesRequest>): ListReleasesRequest {
+    const message = createBaseListReleasesRequest();
+    message.name = object.name ?? "";
+    return message;
+  },
+};
+
+function createBaseListReleasesResponse(): ListReleasesResponse {
+  return { releases: [] };
+}
+
+export const ListReleasesResponse: MessageFns<ListReleasesResponse> = {
+  encode(message: ListReleasesResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.releases) {
+      Release.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListReleasesResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListReleasesResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.releases.push(Release.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ListReleasesResponse>): ListReleasesResponse {
+    return ListReleasesResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ListReleasesResponse>): ListReleasesResponse {
+    const message = createBaseListReleasesResponse();
+    message.releases = object.releases?.map((e) => Release.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseRestoreReleaseRequest(): RestoreReleaseRequest {
+  return { name: "", number: 0, prune: false, plan: false, message: "" };
+}
+
+export const RestoreReleaseRequest: MessageFns<RestoreReleaseRequest> = {
+  encode(message: RestoreReleaseRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.number !== 0) {
+      writer.uint32(16).uint64(message.number);
+    }
+    if (message.prune !== false) {
+      writer.uint32(24).bool(message.prune);
+    }
+    if (message.plan !== false) {
+      writer.uint32(32).bool(message.plan);
+    }
+    if (message.message !== "") {
+      writer.uint32(42).string(message.message);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RestoreReleaseRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRestoreReleaseRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.number = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.prune = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.plan = reader.bool();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.message = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RestoreReleaseRequest>): RestoreReleaseRequest {
+    return RestoreReleaseRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RestoreReleaseRequest>): RestoreReleaseRequest {
+    const message = createBaseRestoreReleaseRequest();
+    message.name = object.name ?? "";
+    message.number = object.number ?? 0;
+    message.prune = object.prune ?? false;
+    message.plan = object.plan ?? false;
+    message.message = object.message ?? "";
     return message;
   },
 };
@@ -13046,6 +13390,9 @@ export const RollBackStackRequest: MessageFns<RollBackStackRequest> = {
     globalThis.Object.entries(message.services).forEach(([key, value]: [string, number]) => {
       RollBackStackRequest_ServicesEntry.encode({ key: key as any, value }, writer.uint32(18).fork()).join();
     });
+    if (message.releaseId !== undefined) {
+      writer.uint32(26).string(message.releaseId);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -13089,6 +13436,14 @@ export const RollBackStackRequest: MessageFns<RollBackStackRequest> = {
             }
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.releaseId = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -13128,6 +13483,7 @@ export const RollBackStackRequest: MessageFns<RollBackStackRequest> = {
       },
       {},
     );
+    message.releaseId = object.releaseId ?? undefined;
     return message;
   },
 };
@@ -25369,6 +25725,22 @@ export const ControlDefinition = {
     planStack: {
       name: "PlanStack",
       requestType: DeployStackRequest as typeof DeployStackRequest,
+      requestStream: false,
+      responseType: DeployStackResponse as typeof DeployStackResponse,
+      responseStream: false,
+      options: {},
+    },
+    listReleases: {
+      name: "ListReleases",
+      requestType: ListReleasesRequest as typeof ListReleasesRequest,
+      requestStream: false,
+      responseType: ListReleasesResponse as typeof ListReleasesResponse,
+      responseStream: false,
+      options: {},
+    },
+    restoreRelease: {
+      name: "RestoreRelease",
+      requestType: RestoreReleaseRequest as typeof RestoreReleaseRequest,
       requestStream: false,
       responseType: DeployStackResponse as typeof DeployStackResponse,
       responseStream: false,

@@ -1285,6 +1285,62 @@ export interface UpdateStatus {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** A deployment that has changed a stack, and the stack as it was then. */
+export interface Release {
+  id: string;
+  meta: Meta | undefined;
+  stack: string;
+  /** from 1 */
+  number: number;
+  /** deploying, succeeded, failed, rolled back, superseded, too large */
+  status: string;
+  /** ms */
+  deployedAt: number;
+  user: string;
+  message: string;
+  /** for people, without values */
+  changes: string[];
+  /** the release that it has brought back, or 0 */
+  rollbackTo: number;
+  /** Clients don't get the following. */
+  services: ReleasedService[];
+  /** those of the stack that its services use */
+  networks: NetworkSpec[];
+  /** id of a version -> name */
+  configs: { [key: string]: string };
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface Release_ConfigsEntry {
+  key: string;
+  value: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface ReleasedService {
+  serviceId: string;
+  specVersion: number;
+  revisionId: string;
+  /** it was part of the deployment, so its rollout counts for the status */
+  isDeployed: boolean;
+  isMigration: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The spec of a service in one or more releases. */
+export interface Revision {
+  /** a digest of its content */
+  id: string;
+  meta: Meta | undefined;
+  stack: string;
+  /** with digests and versions of files, but with the names of its networks */
+  spec: ServiceSpec | undefined;
+  imagePlatforms: PlatformList[];
+  /** its size when encoded */
+  bytes: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 /** The last revision of a service whose rollout has ended well. It is `previous_spec`, or with `rotated`, `spec` with other secrets. */
 export interface StableRevision {
   /** equal to that of the service if the update only replaces tasks that had missed this revision */
@@ -1779,7 +1835,11 @@ export interface ClusterSpec {
   acme?: AcmeConfig | undefined;
   floating?: FloatingAddresses | undefined;
   trustedProxies?: TrustedProxies | undefined;
-  backup?: BackupSettings | undefined;
+  backup?:
+    | BackupSettings
+    | undefined;
+  /** number of releases to keep for each stack; absent: 10 */
+  releaseHistory?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2014,6 +2074,12 @@ export interface StoreObject {
     { $case: "move"; value: VolumeMove }
     | { $case: "backup"; value: BackupSeries }
     | { $case: "restore"; value: VolumeRestore }
+    | //
+    /** never sent to clients */
+    { $case: "release"; value: Release }
+    | //
+    /** never sent to clients */
+    { $case: "revision"; value: Revision }
     | //
     /** never sent to clients */
     { $case: "user"; value: User }
@@ -11855,6 +11921,597 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
   },
 };
 
+function createBaseRelease(): Release {
+  return {
+    id: "",
+    meta: undefined,
+    stack: "",
+    number: 0,
+    status: "",
+    deployedAt: 0,
+    user: "",
+    message: "",
+    changes: [],
+    rollbackTo: 0,
+    services: [],
+    networks: [],
+    configs: {},
+  };
+}
+
+export const Release: MessageFns<Release> = {
+  encode(message: Release, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== "") {
+      writer.uint32(10).string(message.id);
+    }
+    if (message.meta !== undefined) {
+      Meta.encode(message.meta, writer.uint32(18).fork()).join();
+    }
+    if (message.stack !== "") {
+      writer.uint32(26).string(message.stack);
+    }
+    if (message.number !== 0) {
+      writer.uint32(32).uint64(message.number);
+    }
+    if (message.status !== "") {
+      writer.uint32(42).string(message.status);
+    }
+    if (message.deployedAt !== 0) {
+      writer.uint32(48).uint64(message.deployedAt);
+    }
+    if (message.user !== "") {
+      writer.uint32(58).string(message.user);
+    }
+    if (message.message !== "") {
+      writer.uint32(66).string(message.message);
+    }
+    for (const v of message.changes) {
+      writer.uint32(74).string(v!);
+    }
+    if (message.rollbackTo !== 0) {
+      writer.uint32(80).uint64(message.rollbackTo);
+    }
+    for (const v of message.services) {
+      ReleasedService.encode(v!, writer.uint32(90).fork()).join();
+    }
+    for (const v of message.networks) {
+      NetworkSpec.encode(v!, writer.uint32(98).fork()).join();
+    }
+    globalThis.Object.entries(message.configs).forEach(([key, value]: [string, string]) => {
+      Release_ConfigsEntry.encode({ key: key as any, value }, writer.uint32(106).fork()).join();
+    });
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Release {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRelease();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.meta = Meta.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.stack = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.number = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.status = reader.string();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.deployedAt = longToNumber(reader.uint64());
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.user = reader.string();
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.message = reader.string();
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.changes.push(reader.string());
+            continue;
+          }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.rollbackTo = longToNumber(reader.uint64());
+            continue;
+          }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.services.push(ReleasedService.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.networks.push(NetworkSpec.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            const entry13 = Release_ConfigsEntry.decode(reader, reader.uint32());
+            if (entry13.value !== undefined) {
+              message.configs[entry13.key] = entry13.value;
+            }
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Release>): Release {
+    return Release.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Release>): Release {
+    const message = createBaseRelease();
+    message.id = object.id ?? "";
+    message.meta = (object.meta !== undefined && object.meta !== null) ? Meta.fromPartial(object.meta) : undefined;
+    message.stack = object.stack ?? "";
+    message.number = object.number ?? 0;
+    message.status = object.status ?? "";
+    message.deployedAt = object.deployedAt ?? 0;
+    message.user = object.user ?? "";
+    message.message = object.message ?? "";
+    message.changes = object.changes?.map((e) => e) || [];
+    message.rollbackTo = object.rollbackTo ?? 0;
+    message.services = object.services?.map((e) => ReleasedService.fromPartial(e)) || [];
+    message.networks = object.networks?.map((e) => NetworkSpec.fromPartial(e)) || [];
+    message.configs = (globalThis.Object.entries(object.configs ?? {}) as [string, string][]).reduce(
+      (acc: { [key: string]: string }, [key, value]: [string, string]) => {
+        if (value !== undefined) {
+          acc[key] = globalThis.String(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    return message;
+  },
+};
+
+function createBaseRelease_ConfigsEntry(): Release_ConfigsEntry {
+  return { key: "", value: "" };
+}
+
+export const Release_ConfigsEntry: MessageFns<Release_ConfigsEntry> = {
+  encode(message: Release_ConfigsEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== "") {
+      writer.uint32(10).string(message.key);
+    }
+    if (message.value !== "") {
+      writer.uint32(18).string(message.value);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Release_ConfigsEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRelease_ConfigsEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Release_ConfigsEntry>): Release_ConfigsEntry {
+    return Release_ConfigsEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Release_ConfigsEntry>): Release_ConfigsEntry {
+    const message = createBaseRelease_ConfigsEntry();
+    message.key = object.key ?? "";
+    message.value = object.value ?? "";
+    return message;
+  },
+};
+
+function createBaseReleasedService(): ReleasedService {
+  return { serviceId: "", specVersion: 0, revisionId: "", isDeployed: false, isMigration: false };
+}
+
+export const ReleasedService: MessageFns<ReleasedService> = {
+  encode(message: ReleasedService, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.serviceId !== "") {
+      writer.uint32(10).string(message.serviceId);
+    }
+    if (message.specVersion !== 0) {
+      writer.uint32(16).uint64(message.specVersion);
+    }
+    if (message.revisionId !== "") {
+      writer.uint32(26).string(message.revisionId);
+    }
+    if (message.isDeployed !== false) {
+      writer.uint32(32).bool(message.isDeployed);
+    }
+    if (message.isMigration !== false) {
+      writer.uint32(40).bool(message.isMigration);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReleasedService {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReleasedService();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.serviceId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.specVersion = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.revisionId = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.isDeployed = reader.bool();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.isMigration = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ReleasedService>): ReleasedService {
+    return ReleasedService.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ReleasedService>): ReleasedService {
+    const message = createBaseReleasedService();
+    message.serviceId = object.serviceId ?? "";
+    message.specVersion = object.specVersion ?? 0;
+    message.revisionId = object.revisionId ?? "";
+    message.isDeployed = object.isDeployed ?? false;
+    message.isMigration = object.isMigration ?? false;
+    return message;
+  },
+};
+
+function createBaseRevision(): Revision {
+  return { id: "", meta: undefined, stack: "", spec: undefined, imagePlatforms: [], bytes: 0 };
+}
+
+export const Revision: MessageFns<Revision> = {
+  encode(message: Revision, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== "") {
+      writer.uint32(10).string(message.id);
+    }
+    if (message.meta !== undefined) {
+      Meta.encode(message.meta, writer.uint32(18).fork()).join();
+    }
+    if (message.stack !== "") {
+      writer.uint32(26).string(message.stack);
+    }
+    if (message.spec !== undefined) {
+      ServiceSpec.encode(message.spec, writer.uint32(34).fork()).join();
+    }
+    for (const v of message.imagePlatforms) {
+      PlatformList.encode(v!, writer.uint32(42).fork()).join();
+    }
+    if (message.bytes !== 0) {
+      writer.uint32(48).uint32(message.bytes);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Revision {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRevision();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.meta = Meta.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.stack = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.spec = ServiceSpec.decode(reader, reader.uint32());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.imagePlatforms.push(PlatformList.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.bytes = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Revision>): Revision {
+    return Revision.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Revision>): Revision {
+    const message = createBaseRevision();
+    message.id = object.id ?? "";
+    message.meta = (object.meta !== undefined && object.meta !== null) ? Meta.fromPartial(object.meta) : undefined;
+    message.stack = object.stack ?? "";
+    message.spec = (object.spec !== undefined && object.spec !== null)
+      ? ServiceSpec.fromPartial(object.spec)
+      : undefined;
+    message.imagePlatforms = object.imagePlatforms?.map((e) => PlatformList.fromPartial(e)) || [];
+    message.bytes = object.bytes ?? 0;
+    return message;
+  },
+};
+
 function createBaseStableRevision(): StableRevision {
   return { specVersion: 0, secretIds: [], isMigration: false };
 }
@@ -15312,6 +15969,9 @@ export const ClusterSpec: MessageFns<ClusterSpec> = {
     if (message.backup !== undefined) {
       BackupSettings.encode(message.backup, writer.uint32(154).fork()).join();
     }
+    if (message.releaseHistory !== undefined) {
+      writer.uint32(160).uint32(message.releaseHistory);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -15488,6 +16148,14 @@ export const ClusterSpec: MessageFns<ClusterSpec> = {
             message.backup = BackupSettings.decode(reader, reader.uint32());
             continue;
           }
+          case 20: {
+            if (tag !== 160) {
+              break;
+            }
+
+            message.releaseHistory = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -15546,6 +16214,7 @@ export const ClusterSpec: MessageFns<ClusterSpec> = {
     message.backup = (object.backup !== undefined && object.backup !== null)
       ? BackupSettings.fromPartial(object.backup)
       : undefined;
+    message.releaseHistory = object.releaseHistory ?? undefined;
     return message;
   },
 };
@@ -17552,6 +18221,12 @@ export const StoreObject: MessageFns<StoreObject> = {
       case "restore":
         VolumeRestore.encode(message.object.value, writer.uint32(90).fork()).join();
         break;
+      case "release":
+        Release.encode(message.object.value, writer.uint32(114).fork()).join();
+        break;
+      case "revision":
+        Revision.encode(message.object.value, writer.uint32(122).fork()).join();
+        break;
       case "user":
         User.encode(message.object.value, writer.uint32(98).fork()).join();
         break;
@@ -17668,6 +18343,22 @@ export const StoreObject: MessageFns<StoreObject> = {
             message.object = { $case: "restore", value: VolumeRestore.decode(reader, reader.uint32()) };
             continue;
           }
+          case 14: {
+            if (tag !== 114) {
+              break;
+            }
+
+            message.object = { $case: "release", value: Release.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 15: {
+            if (tag !== 122) {
+              break;
+            }
+
+            message.object = { $case: "revision", value: Revision.decode(reader, reader.uint32()) };
+            continue;
+          }
           case 12: {
             if (tag !== 98) {
               break;
@@ -17769,6 +18460,18 @@ export const StoreObject: MessageFns<StoreObject> = {
       case "restore": {
         if (object.object?.value !== undefined && object.object?.value !== null) {
           message.object = { $case: "restore", value: VolumeRestore.fromPartial(object.object.value) };
+        }
+        break;
+      }
+      case "release": {
+        if (object.object?.value !== undefined && object.object?.value !== null) {
+          message.object = { $case: "release", value: Release.fromPartial(object.object.value) };
+        }
+        break;
+      }
+      case "revision": {
+        if (object.object?.value !== undefined && object.object?.value !== null) {
+          message.object = { $case: "revision", value: Revision.fromPartial(object.object.value) };
         }
         break;
       }

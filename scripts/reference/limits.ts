@@ -58,6 +58,7 @@ import { MAX_ENDPOINTS, MAX_PREFIX_LENGTH, MAX_TLS_FILE_BYTES } from "#proto/mod
 import { DENIAL_EVENTS, EARLIER_DENIALS } from "#proto/model/denials.ts";
 import { MAX_FLOWS } from "#proto/model/flow-sums.ts";
 import { MAX_BCRYPT_COST } from "#proto/model/password-hash.ts";
+import { RELEASE_LIMITS } from "#proto/model/release.ts";
 import { TRACE_LIMITS } from "#proto/model/trace-limits.ts";
 import { MAX_RESPONSE_BYTES } from "#proto/rpc/client.ts";
 import { MAX_REQUEST_BYTES } from "#proto/rpc/request.ts";
@@ -284,6 +285,9 @@ ${HEAD}
 | request to the gRPC API | ${size(MAX_REQUEST_BYTES)} | |
 | response of the gRPC API | ${size(MAX_RESPONSE_BYTES)} | lists may be larger for tsctl and Docker's clients |
 | a [datastore](etcd.md) | ${MAX_ENDPOINTS} addresses, a prefix of ${MAX_PREFIX_LENGTH} characters, ${size(MAX_TLS_FILE_BYTES)} in each file | |
+| releases that are kept for each stack | ${RELEASE_LIMITS.defaultCount} by default, at most ${RELEASE_LIMITS.count} | \`tsctl cluster update --release-history-limit\` changes it. The last release that has succeeded is always kept |
+| specs and configs in the history of a stack | ${size(RELEASE_LIMITS.bytes)} | the oldest releases are deleted |
+| message of a release | ${size(RELEASE_LIMITS.messageBytes)} | |
 | cluster state that one request changes | ${size(MAX_PROPOSAL_BYTES)} | a stack is deployed in one request, with its secrets and configs |
 | versions of the [Engine API](docker.md) | ${versionText(OLDEST_VERSION)} to ${versionText(NEWEST_VERSION)} | |
 | JSON body of a request to the Engine API | ${size(MAX_JSON_BYTES)} | |

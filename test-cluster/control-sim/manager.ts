@@ -7,6 +7,7 @@ import { createControlService } from "#control-plane/api/control/control-service
 import { managersOnly, nodesOnly } from "#control-plane/api/control/guards.ts";
 import { createStateAccess } from "#control-plane/api/control/handlers/state-access.ts";
 import { createQuorumService } from "#control-plane/api/quorum/quorum-service.ts";
+import { followReleases } from "#control-plane/controllers/follow-releases.ts";
 import { createLeaderLoop } from "#control-plane/controllers/leader-loop.ts";
 import { followTraffic } from "#control-plane/controllers/traffic/follow-traffic.ts";
 import { findLeader } from "#control-plane/manager/find-leader.ts";
@@ -185,6 +186,7 @@ export class SimManager {
         dispatcher,
         managerMembership({ log, state: replicated.state, dispatcher, clock, logger }),
         expireRegistrations({ log, replicated, clock, logger }),
+        followReleases({ replicated, clock, logger }),
         followTraffic({ replicated, broker: dispatcher.broker, clock, logger }),
         followVolumeMoves({ replicated, dispatcher, clock, logger }),
         followBackups({ replicated, broker: dispatcher.broker, log, clock, logger }),

@@ -33,6 +33,7 @@ type Flags = RouteFlags &
   Pick<InitFlags, "certExpiry" | "dispatcherHeartbeat" | "taskHistoryLimit" | "userns"> & {
     readonly allowPrivileged?: Switch;
     readonly autolock?: Switch;
+    readonly releaseHistoryLimit?: string;
     readonly eventBus?: string;
     readonly eventBusCa?: string;
     readonly eventBusCredentials?: string;
@@ -60,6 +61,7 @@ const changesOf = (flags: Flags): Partial<ClusterSpec> => {
     autolock: readSwitch(read, "--autolock", flags.autolock),
     certValidityMs: read.duration("--cert-expiry", flags.certExpiry),
     heartbeatMs: read.duration("--dispatcher-heartbeat", flags.dispatcherHeartbeat),
+    releaseHistory: read.count("--release-history-limit", flags.releaseHistoryLimit),
     taskHistory: read.count("--task-history-limit", flags.taskHistoryLimit),
     usernsMode: read.choice("--userns", flags.userns, { auto: "auto", host: "host" }),
   }));
@@ -134,6 +136,7 @@ export const clusterUpdate: Verb = (noun, cli) =>
       "--proxy-protocol [true|false]",
       "expect the PROXY protocol from trusted proxies, as load balancers send it",
     )
+    .option("--release-history-limit <n>", "number of releases to keep for each stack (default 10)")
     .option("--task-history-limit <n>", "number of ended tasks to keep for each slot")
     .option(
       "--trusted-proxy <cidr>",

@@ -1,12 +1,20 @@
 import { type Command, Option } from "commander";
+import { isChange } from "#proto/model/release.ts";
 import type { Verb } from "#tsctl/cli.ts";
-import { printUrls, waitForRoutes } from "#tsctl/route/urls.ts";
-import { followChanged } from "#tsctl/service/follow.ts";
-import { type Asked, askedBy } from "#tsctl/service/overtaken.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
+import { printUrls } from "#tsctl/route/urls.ts";
 import { describeAction } from "#tsctl/stack/describe-action.ts";
+import { followDeployment } from "#tsctl/stack/follow-deployment.ts";
 import { stackFileOptions } from "#tsctl/stack/read.ts";
-import { pruneOption, registryOptions, type StackRequestOptions, sendStack } from "#tsctl/stack/request.ts";
+import {
+  messageOption,
+  pruneOption,
+  registryOptions,
+  type StackRequestOptions,
+  sendStack,
+} from "#tsctl/stack/request.ts";
 import { restoreStack } from "#tsctl/stack/restore.ts";
+import { reportSecretValues } from "#tsctl/stack/secret-values.ts";
 import { passesTests } from "#tsctl/stack/test-deployment.ts";
 import { type TimeoutOption, timeoutOption } from "#tsctl/waiting.ts";
 
@@ -21,7 +29,7 @@ const detachOptions = (command: Command): Command =>
     .on("option:no-detach", () => command.setOptionValueWithSource("detach", undefined, "default"));
 
 export const stackDeploy: Verb = (noun, cli) =>
-  detachOptions(registryOptions(pruneOption(stackFileOptions(timeoutOption(noun.command("deploy"))))))
+  detachOptions(registryOptions(pruneOption(stackFileOptions(timeoutOption(messageOption(noun.command("deploy")))))))
     .alias("up")
     .description(
       "Create or update the objects of a stack file in one transaction, and wait until its services are stable",
@@ -56,22 +64,18 @@ export const stackDeploy: Verb = (noun, cli) =>
         "See docs/reference/stack-files.md.",
     )
     .action(async (name: string | undefined, options: Options) => {
-      const { actions, stack, tests } = await sendStack(cli, "deployStack", name, options);
+      const { actions, stack, tests, releaseId } = await sendStack(cli, "deployStack", name, options);
       for (const action of actions) cli.out.write(describeAction(action));
+      if (options.message && !releaseId && actions.some(isChange))
+        warn(cli, "the message is not kept, because stacks have no history until all nodes are upgraded");
       if (options.detach) return;
-      const control = await cli.control();
-      const asked: Asked[] = [];
-      // Also follow unchanged services. Stable ones take no time, and a deployment that failed before must fail again.
-      for (const action of actions)
-        if (action.kind === "service" && action.action !== "remove")
-          asked.push(askedBy(action, (await control.getService({ ref: action.id })).service!));
-      const followed = asked.map(({ service }) => service);
-      const outcome = await followChanged(cli, asked, options);
-      if (outcome === "stable") await waitForRoutes(cli, followed);
+      const { outcome, followed } = await followDeployment(cli, actions, options);
       const hasFailed = outcome === "failed" || (outcome === "stable" && !(await passesTests(cli, stack, tests)));
       if (outcome === "stable" && !hasFailed) await printUrls(cli, followed, options);
-      if (!hasFailed || !(options.rollbackOnFailure || options.test)) return;
-      await restoreStack(cli, actions, followed, options);
+      if (!hasFailed) return;
+      const rollsBack = options.rollbackOnFailure || options.test;
+      if (rollsBack) await restoreStack(cli, { actions, releaseId }, followed, options);
+      await reportSecretValues(cli, stack, actions);
       // The rollback ends like a deployment that has succeeded.
-      cli.err.write(`The deployment of stack ${stack} has failed\n`);
+      if (rollsBack) cli.err.write(`The deployment of stack ${stack} has failed\n`);
     });

@@ -1,6 +1,7 @@
 import { type Command, Option } from "commander";
 import { TswarmError, validationError } from "#base/errors.ts";
 import { type DeployStackResponse, ResolveImage } from "#proto/gen/control.ts";
+import { checkReleaseMessage } from "#proto/model/release.ts";
 import type { Places } from "#specs/stack/locate.ts";
 import type { NetworkTest } from "#specs/stack/network-tests.ts";
 import type { Cli } from "#tsctl/cli.ts";
@@ -20,6 +21,7 @@ export type StackRequestOptions = StackFileOptions &
     readonly build?: true;
     readonly quiet?: true;
     readonly prune?: true;
+    readonly message?: string;
     readonly planId?: string;
     readonly test?: true;
     readonly resolveImage: keyof typeof RESOLVE_IMAGE;
@@ -54,6 +56,7 @@ export const sendStack = async (
 ): Promise<
   DeployStackResponse & { readonly stack: string; readonly tests: readonly NetworkTest[]; readonly specs: StackSpecs }
 > => {
+  checkReleaseMessage(options.message);
   const stack = await readStack(cli, options, { name: name ?? "", needsName: true });
   const { networks, files, places, merged } = stack;
   const tests = options.test ? (await import("#specs/stack/network-tests.ts")).networkTestsIn(merged) : [];
@@ -65,6 +68,7 @@ export const sendStack = async (
   const request = {
     ...{ name: stack.name, networks, services, files },
     prune: options.prune ?? false,
+    ...(options.message && { message: options.message }),
     planId: options.planId ?? "",
     resolveImage: RESOLVE_IMAGE[options.resolveImage],
     registryAuth: await registryAuth(cli, options, images),
@@ -76,6 +80,9 @@ export const sendStack = async (
   for (const warning of response.warnings ?? []) cli.err.write(`warning: ${warning}\n`);
   return { ...response, stack: stack.name, tests, specs: { ...stack, services } };
 };
+
+export const messageOption = (command: Command): Command =>
+  command.option("-m, --message <text>", "describe the release in `stack history`");
 
 export const pruneOption = (command: Command): Command =>
   command.option("--prune", "remove services that are no longer in the file");

@@ -1,4 +1,4 @@
-import type { StackAction } from "#proto/gen/control.ts";
+import type { DeployStackResponse } from "#proto/gen/control.ts";
 import type { Service } from "#proto/gen/types.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";
@@ -12,7 +12,7 @@ import { describeAction } from "#tsctl/stack/describe-action.ts";
  */
 export const restoreStack = async (
   cli: Cli,
-  actions: readonly StackAction[],
+  { actions, releaseId }: Pick<DeployStackResponse, "actions" | "releaseId">,
   deployed: readonly Service[],
   options: FollowOptions,
 ): Promise<void> => {
@@ -24,6 +24,7 @@ export const restoreStack = async (
   const undone = await control.rollBackStack({
     networks: idsOf("network", "recreate"),
     services: Object.fromEntries(services),
+    ...(releaseId && { releaseId }),
   });
   for (const action of undone.actions) cli.out.write(describeAction(action));
   for (const warning of undone.warnings) writeLine(cli.err, warning);

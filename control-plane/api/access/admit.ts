@@ -117,6 +117,11 @@ const ofVolume = (scope: Scope, { before, after }: Write<"backup" | "restore">):
   return scope.ownsVolume(volume) ? [] : asIssues("volume", needsVolume(scope, volume));
 };
 
+const ofHistory = (scope: Scope, { before, after }: Write<"release" | "revision">): Issue[] => {
+  const { stack } = (after ?? before)!;
+  return scope.hasStack(stack) ? [] : asIssues("stack", needsStack(scope, `stack ${stack}`, stack));
+};
+
 /** Deployers write no other tables. */
 const WRITES: { readonly [T in TableName]?: (scope: Scope, write: Write<T>) => Issue[] } = {
   service: (scope, write) => ofOwned(scope, "service", write, serviceIssues),
@@ -128,6 +133,8 @@ const WRITES: { readonly [T in TableName]?: (scope: Scope, write: Write<T>) => I
     const isNewRun = after !== undefined && isStandalone(after) && after.run !== before?.run;
     return isNewRun ? taskIssues(scope, after) : [];
   },
+  release: ofHistory,
+  revision: ofHistory,
   // Released addresses.
   lease: () => [],
   backup: ofVolume,

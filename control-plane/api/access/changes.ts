@@ -36,6 +36,14 @@ const ownFile = (asking: Asking, kind: FileKind, ref: string): SharedFile => {
 
 export const STACKS = {
   deployStack: async (request, next, asking) => next(checkStack(request, asking)),
+  async listReleases(request, next, asking) {
+    requireStack(asking, request.name);
+    return next(request);
+  },
+  async restoreRelease(request, next, asking) {
+    requireStack(asking, request.name);
+    return next(request);
+  },
   async rollBackStack(request, next, asking) {
     const { state } = asking;
     const named = [

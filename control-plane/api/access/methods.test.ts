@@ -45,6 +45,8 @@ const requestsAbout = (stack, state) => {
     probe: { probes: [{ taskId: task.id, kind: ProbeKind.PROBE_PING }] },
     planStack: stackOf(stack),
     deployStack: stackOf(stack),
+    listReleases: { name: stack },
+    restoreRelease: { name: stack, number: 1 },
     rollBackStack: { services: { [service.id]: 1 } },
     removeStack: { name: stack },
     createService: { spec: webOf(stack, {}, { annotations }) },

@@ -26,6 +26,7 @@ export const CONTROL_METHODS: Rows<ControlDefinition> = {
   getTask: ["viewer", OBJECTS.getTask],
   listFiles: ["viewer", OBJECTS.listFiles],
   getFile: ["viewer", OBJECTS.getFile],
+  listReleases: ["viewer", STACKS.listReleases],
   listFaults: ["viewer", OBJECTS.listFaults],
   listRoutes: ["viewer", OBJECTS.listRoutes],
   getRouteStats: ["viewer", OBJECTS.getRouteStats],
@@ -43,6 +44,7 @@ export const CONTROL_METHODS: Rows<ControlDefinition> = {
 
   planStack: ["deployer", STACKS.deployStack],
   deployStack: ["deployer", STACKS.deployStack],
+  restoreRelease: ["deployer", STACKS.restoreRelease],
   rollBackStack: ["deployer", STACKS.rollBackStack],
   removeStack: ["deployer", STACKS.removeStack],
   createService: ["deployer", SERVICES.createService],

@@ -176,8 +176,9 @@ const fileProblem = (scope: Scope, kind: FileKind, name: string, id = ""): Probl
   return isOwn ? undefined : needsGrant(scope, `use the ${kind} ${name}`, kind, name);
 };
 
-/** Whether a service of the user has this version of a secret or config. Its id does not show whose version it is. */
+/** Whether a service or release of the user has this version of a secret or config. Its id does not show whose version it is. */
 const wasUsed = (scope: Scope, id: string): boolean =>
+  scope.committed.releasesWithConfig(id).some(({ stack }) => scope.hasStack(stack)) ||
   Iterator.from(scope.committed.all("service"))
     .filter((service) => scope.hasStack(stackOf(service)))
     .flatMap(specsOf)

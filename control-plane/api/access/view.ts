@@ -137,6 +137,8 @@ export class View {
     move: this.ofVolumes,
     backup: this.#ofVolume,
     restore: this.#ofVolume,
+    release: () => undefined,
+    revision: () => undefined,
     certificate: () => undefined,
     user: () => undefined,
   };

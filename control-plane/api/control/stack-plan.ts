@@ -21,7 +21,7 @@ export const planOf = (request: DeployStackRequest, actions: readonly StackActio
   }));
   const plan = { actions: changes, planId: "" };
   const digest = createHash("sha256")
-    .update(DeployStackRequest.encode({ ...request, planId: "" }).finish())
+    .update(DeployStackRequest.encode({ ...request, planId: "", message: undefined }).finish())
     .update(DeployStackResponse.encode({ ...plan, warnings: [] }).finish())
     .digest("hex");
   return { actions: [...actions], warnings: [], planId: digest.slice(0, ID_LENGTH) };

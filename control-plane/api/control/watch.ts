@@ -52,7 +52,7 @@ const matcherOf = (selectors: readonly WatchSelector[]): Matcher => {
 };
 
 /** These have keys and credentials, and clients of earlier versions don't know their tables. */
-const isForClients: Matcher = ({ table }) => table !== "certificate" && table !== "user";
+const isForClients: Matcher = ({ table }) => !["certificate", "user", "release", "revision"].includes(table);
 
 const toResponse = (batch: Pick<StateBatch, "index" | "events">, matches: Matcher): WatchResponse => ({
   version: batch.index,

@@ -696,6 +696,8 @@ export const EVENT_KINDS: { readonly [T in TableName]: readonly EventKind<T>[] }
   file: [...fileKinds("secret"), ...fileKinds("config")],
   cluster: [...CAPTURES, ...FAULTS],
   lease: [],
+  release: [],
+  revision: [],
   certificate: CERTIFICATE,
   move: MOVE,
   backup: BACKUP,

@@ -11,10 +11,13 @@ import type { Broker } from "#control-plane/nodes/dispatcher/broker.ts";
 import { avoidWarnings } from "#control-plane/operations/avoid-warnings.ts";
 import { backupWarnings } from "#control-plane/operations/backup-settings.ts";
 import { openPortWarnings } from "#control-plane/operations/host-binding.ts";
-import { imageWarnings } from "#control-plane/operations/images.ts";
+import { imageWarnings, type RegistryAnswers } from "#control-plane/operations/images.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { enforcementWarnings } from "#control-plane/operations/policy/enforceable.ts";
 import { policyWarnings } from "#control-plane/operations/policy/warnings.ts";
+import { historyOf } from "#control-plane/operations/releases/history.ts";
+import { recordRelease } from "#control-plane/operations/releases/record.ts";
+import { deploymentOfRelease, type Restored } from "#control-plane/operations/releases/restore.ts";
 import { updateWarnings } from "#control-plane/operations/replacement-warnings.ts";
 import { lostOptionWarnings, routeWarnings } from "#control-plane/operations/routes/checks.ts";
 import { secretWarnings } from "#control-plane/operations/secret-warnings.ts";
@@ -23,21 +26,90 @@ import { volumeWarnings } from "#control-plane/operations/volume-warnings.ts";
 import { openingWarnings, watchOpenings } from "#control-plane/orchestrator/rollout/openings.ts";
 import { createRoom } from "#control-plane/scheduler/replacement.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
+import { MAX_PROPOSAL_BYTES } from "#control-plane/store/log/limits.ts";
 import { type DeployStackRequest, type DeployStackResponse, ResolveImage } from "#proto/gen/control.ts";
+import type { Release, ServiceSpec } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
+import { checkReleaseMessage } from "#proto/model/release.ts";
+import { ROOT } from "#proto/model/user.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 import { limitsOf } from "./limits.ts";
 import { newSubnetWarnings } from "./networks.ts";
 import type { ControlHandlers, StateAccess } from "./state-access.ts";
 
+/** What a command needs besides the deployment and its release. */
+const SPARE_BYTES = 64 << 10;
+
+type Prepared = {
+  readonly services: readonly ServiceSpec[];
+  readonly answers?: RegistryAnswers;
+  readonly restored?: Restored;
+  readonly isPlan: boolean;
+};
+
+const withoutContent = (release: Release): Release => ({ ...release, services: [], networks: [], configs: {} });
+
 export const stackHandlers = (
-  { state, writeInSteps }: StateAccess,
+  { state, read, writeInSteps }: StateAccess,
   broker: Broker,
   clock: Clock,
   resolve: ImageResolver,
 ) => {
+  const deploy = function* (
+    tx: Tx,
+    ctx: WriteContext,
+    call: RpcContext,
+    request: DeployStackRequest,
+    { services, answers, restored, isPlan }: Prepared,
+  ): Steps<DeployStackResponse> {
+    const { name: stack, message = "" } = request;
+    checkReleaseMessage(message);
+    const openings = watchOpenings(tx, {
+      networks: request.networks.map(specName),
+      services: services.map(specName),
+    });
+    const plan = planOf(request, yield* ops.deployStack(tx, ctx, { ...request, services, answers, restored }));
+    checkPlan(request, plan);
+    const written = services.map((spec) => tx.serviceByName(specName(spec))!);
+    const specs = written.map(({ spec }) => spec!);
+    const warnings = [...openingWarnings("deployment", openings()), ...newSubnetWarnings(tx)];
+    const room = createRoom(tx);
+    yield* forEachInSteps(specs, (spec, i) => {
+      warnings.push(
+        ...imageWarnings(tx, spec.task!.container!, answers),
+        ...openPortWarnings(tx, spec),
+        ...enforcementWarnings(tx, spec.task).map((warning) => `${specName(spec)}: ${warning}`),
+        ...lostOptionWarnings(state.serviceByName(specName(spec))?.spec, spec),
+        ...volumeWarnings(tx, spec),
+        ...avoidWarnings(tx, spec),
+        ...backupWarnings(tx, spec),
+        ...updateWarnings(tx, written[i]!, room),
+      );
+    });
+    yield* forEachInSteps(request.files, (file) => void warnings.push(...secretWarnings(tx, file)));
+    const distinct = new Set([...warnings, ...silenceWarnings(tx, specs)]);
+    const all = [
+      ...(restored?.warnings ?? []),
+      ...distinct,
+      ...routeWarnings(tx, services),
+      ...policyWarnings(tx, written),
+    ];
+    const response = { ...plan, warnings: all, ...(restored && { restoredRelease: restored.number }) };
+    if (isPlan) return response;
+    const recorded = yield* recordRelease(tx, ctx, {
+      stack,
+      message,
+      user: call.account ?? (call.user || ROOT),
+      rollbackTo: restored?.number ?? 0,
+      actions: plan.actions,
+      before: state,
+      mostBytes: MAX_PROPOSAL_BYTES - SPARE_BYTES,
+    });
+    return { ...response, warnings: [...all, ...recorded.warnings], releaseId: recorded.release?.id };
+  };
+
   /** Looks up the images of a stack. Returns a function that writes the deployment, for `deployStack` and plans. */
-  const prepareStack = async (request: DeployStackRequest, call: RpcContext) => {
+  const prepareStack = async (request: DeployStackRequest, call: RpcContext, isPlan: boolean) => {
     const { resolveImage, registryAuth } = request;
     const auths = registryAuth?.items;
     const keepsDigests = resolveImage === ResolveImage.RESOLVE_CHANGED;
@@ -48,37 +120,23 @@ export const stackHandlers = (
     return function* (tx: Tx, ctx: WriteContext): Steps<DeployStackResponse> {
       const services = known.map((spec) => ops.withRegistryAuth(tx, ctx, spec, auths, limitsOf(call) && request.name));
       refuseLostSettings(call.clientVersion, replacedByStack(tx, { networks: request.networks, services }));
-      const openings = watchOpenings(tx, {
-        networks: request.networks.map(specName),
-        services: services.map(specName),
-      });
-      const plan = planOf(request, yield* ops.deployStack(tx, ctx, { ...request, services, answers }));
-      checkPlan(request, plan);
-      const written = services.map((spec) => tx.serviceByName(specName(spec))!);
-      const specs = written.map(({ spec }) => spec!);
-      const warnings = [...openingWarnings("deployment", openings()), ...newSubnetWarnings(tx)];
-      const room = createRoom(tx);
-      yield* forEachInSteps(specs, (spec, i) => {
-        warnings.push(
-          ...imageWarnings(tx, spec.task!.container!, answers),
-          ...openPortWarnings(tx, spec),
-          ...enforcementWarnings(tx, spec.task).map((warning) => `${specName(spec)}: ${warning}`),
-          ...lostOptionWarnings(state.serviceByName(specName(spec))?.spec, spec),
-          ...volumeWarnings(tx, spec),
-          ...avoidWarnings(tx, spec),
-          ...backupWarnings(tx, spec),
-          ...updateWarnings(tx, written[i]!, room),
-        );
-      });
-      yield* forEachInSteps(request.files, (file) => void warnings.push(...secretWarnings(tx, file)));
-      const distinct = new Set([...warnings, ...silenceWarnings(tx, specs)]);
-      return { ...plan, warnings: [...distinct, ...routeWarnings(tx, services), ...policyWarnings(tx, written)] };
+      return yield* deploy(tx, ctx, call, request, { services, answers, isPlan });
     };
   };
 
   return {
-    deployStack: async (request, call) => writeInSteps(call, await prepareStack(request, call)),
-    planStack: async (request, call) => writeInSteps(call, await prepareStack(request, call), { isPlan: true }),
+    deployStack: async (request, call) => writeInSteps(call, await prepareStack(request, call, false)),
+    planStack: async (request, call) => writeInSteps(call, await prepareStack(request, call, true), { isPlan: true }),
+    listReleases: ({ name }) => read((tx) => ({ releases: historyOf(tx, name, clock.now()).map(withoutContent) })),
+    restoreRelease(request, call) {
+      const { name, prune, message, plan: isPlan } = request;
+      const restore = (tx: Tx, ctx: WriteContext): Steps<DeployStackResponse> => {
+        const { restored, ...content } = deploymentOfRelease(tx, request, ctx.now);
+        const deployment = { ...content, name, prune, message, planId: "" };
+        return deploy(tx, ctx, call, deployment, { services: content.services, restored, isPlan });
+      };
+      return writeInSteps(call, restore, { isPlan });
+    },
     rollBackStack: (request, call) => writeInSteps(call, (tx, ctx) => ops.rollBackStack(tx, ctx, request)),
     removeStack: async ({ name }, call) => ({
       // All removed objects together may be larger than any request that has created them.

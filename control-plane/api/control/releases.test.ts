@@ -1,0 +1,208 @@
+import { expect } from "chai";
+import { finish } from "#base/steps.ts";
+import { deleteRetiredFiles } from "#control-plane/operations/files.ts";
+import * as ops from "#control-plane/operations/index.ts";
+import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
+import { DeployStackRequest, RestoreReleaseRequest } from "#proto/gen/control.ts";
+import { RestartCondition } from "#proto/gen/types.ts";
+import { updateState } from "#proto/model/service.ts";
+import { stackHandlers } from "./handlers/stacks.ts";
+
+describe("the releases of a stack", () => {
+  let c: ReturnType<typeof operatedCluster>;
+  let api: ReturnType<typeof stackHandlers>;
+  const CALL = { account: "ci" };
+  const service = (name, version, { task, ...more } = {}) =>
+    c.specOf(name, { ...more, task: { ...task, container: { env: { version }, ...task?.container } } });
+  const settle = () => {
+    c.settle();
+    c.run(deleteRetiredFiles);
+  };
+  const send = (services, more) =>
+    api.deployStack(DeployStackRequest.fromPartial({ name: "s", services, ...more }), CALL);
+  const deploy = async (version, { web, others = [], ...more } = {}) => {
+    const response = await send([service("web", version, web), ...others], more);
+    settle();
+    return response;
+  };
+  const rollBack = (more) => {
+    const { warnings } = api.restoreRelease(RestoreReleaseRequest.fromPartial({ name: "s", ...more }), CALL);
+    settle();
+    return warnings.join("\n");
+  };
+  const history = () => api.listReleases({ name: "s" }).releases;
+  const statuses = () => history().map(({ number, status }) => `${number} ${status}`);
+  const versions = (tasks) =>
+    tasks
+      .map(({ spec }) => spec.container.env.version)
+      .sort()
+      .join();
+  const seen = (name = "web") => versions(c.running(name));
+  const describeNode = (fields) =>
+    c.changeNode("n1", (node) => ({ ...node, description: { ...node.description, ...fields } }));
+  const withFiles = (config, secret = "x") => ({
+    web: {
+      task: { container: { configs: [{ name: "conf", target: "conf" }], secrets: [{ name: "key", target: "key" }] } },
+    },
+    files: [
+      { annotations: { name: "conf" }, data: Buffer.from(config) },
+      { annotations: { name: "key" }, data: Buffer.from(secret), secret: true },
+    ],
+  });
+  const files = () => {
+    const { configs, secrets } = c.running("web")[0].spec.container;
+    return [...configs, ...secrets].map(({ id }) => String(c.state.get("file", id).spec.data));
+  };
+
+  beforeEach(() => {
+    c = operatedCluster(1);
+    const writeInSteps = (_, operation, how) =>
+      how?.isPlan ? finish(operation(c.state.begin(), c.ctx)) : c.run((tx) => finish(operation(tx, c.ctx)));
+    const access = { state: c.state, read: (from) => from(c.state), writeInSteps };
+    api = stackHandlers(access, {}, { now: () => c.ctx.now }, async () => new Map());
+  });
+
+  it("are the deployments that have changed something, with their results and without values", async () => {
+    for (const version of ["a", "a", "bad"]) await deploy(version);
+    await send([service("web", "b")]);
+    await send([service("web", "hunter2")], { message: "Fix the cart" });
+    expect(statuses()).to.eql(["4 deploying", "3 superseded", "2 failed", "1 succeeded"]);
+    settle();
+    expect(history()[0]).to.deep.include({
+      status: "succeeded",
+      user: "ci",
+      message: "Fix the cart",
+      changes: ["web: environment"],
+    });
+    expect(JSON.stringify(history())).not.to.include("hunter2");
+  });
+
+  it("return to the last good one, and only once", async () => {
+    for (const version of ["a", "b", "bad", "c"]) await deploy(version);
+    rollBack({ plan: true });
+    expect([seen(), history().length]).to.eql(["c", 4]);
+    rollBack();
+    expect([seen(), history()[0].rollbackTo, statuses()[0]]).to.eql(["b", 2, "5 succeeded"]);
+    expect(rollBack).to.throw("already rolled back, to release 2");
+    rollBack({ number: 4 });
+    expect([seen(), c.state.count("revision")]).to.eql(["c", 4]);
+    expect(() => rollBack({ number: 9 })).to.throw("keeps no release 9");
+  });
+
+  it("don't count as good when their tests have failed", async () => {
+    await deploy("a");
+    const { releaseId, actions } = await deploy("b");
+    api.rollBackStack({ networks: [], services: { [actions[0].id]: actions[0].specVersion }, releaseId }, CALL);
+    await deploy("c");
+    rollBack();
+    expect([seen(), statuses()[2]]).to.eql(["a", "2 rolled back"]);
+  });
+
+  it("come back with their digest and config, but with today's replicas and secret", async () => {
+    await deploy("a", withFiles("first", "old"));
+    describeNode({
+      images: [
+        { digest: "sha256:new", names: ["localhost/web:1"], indexDigests: [] },
+        { digest: "sha256:web", names: [], indexDigests: [] },
+      ],
+    });
+    for (const version of ["b", "c", "d"]) await deploy(version, withFiles(version, "new"));
+    c.update("web", { ...c.service("web").spec, replicas: 2 });
+    const digest = () => c.running("web")[0].spec.container.imageDigest;
+    expect(digest()).to.equal("sha256:new");
+    rollBack({ number: 1 });
+    expect([seen(), digest(), files()]).to.eql(["a,a", "sha256:web", ["first", "new"]]);
+    expect(String(c.state.fileByName("config", "conf").spec.data)).to.equal("first");
+  });
+
+  it("come back without a canary, and leave replicas alone that have them", async () => {
+    const canary = { sharePercent: 0, forMs: 30_000, maxErrorsPercent: 1, promote: "manual" };
+    const tried = (more) => ({ ...more, web: { ...more.web, canary } });
+    await deploy("a", tried(withFiles("a")));
+    await deploy("b", withFiles("b"));
+    const [{ id }] = c.running("web");
+    await deploy("c", tried(withFiles("c", "typo")));
+    rollBack();
+    expect([c.running("web").map((task) => task.id), files()]).to.eql([[id], ["b", "x"]]);
+    rollBack({ number: 1 });
+    expect([seen(), updateState(c.service("web"))]).to.eql(["a", "completed"]);
+  });
+
+  it("don't come back without a secret that they need", async () => {
+    await deploy("a", withFiles("a"));
+    await deploy("b");
+    c.run((tx) => ops.removeFile(tx, { kind: "secret", ref: "key" }));
+    expect(rollBack).to.throw("needs the secret key, which was removed");
+  });
+
+  const once = { task: { restart: { condition: RestartCondition.RESTART_NONE } } };
+  for (const isAwaited of [true, false])
+    it(`run no earlier migration${isAwaited ? ", and don't wait for one that has failed" : ""}`, async () => {
+      const { fate } = c.cluster;
+      c.cluster.fate = (task) => (task.serviceName === "migrate" && fate(task) === "run" ? "complete" : fate(task));
+      const web = { dependsOn: isAwaited ? [{ service: "migrate", completed: true }] : [] };
+      for (const version of ["a", "b", "bad"])
+        await deploy(version, { web, others: [service("migrate", version, once)] });
+      expect(rollBack({ number: 1, prune: true })).to.include("migration migrate ran since, with releases 2, 3.");
+      expect([seen(), versions(c.tasks("migrate")), statuses()[0]]).to.eql(["a", "a,b,bad", "4 succeeded"]);
+    });
+
+  it("bring back a server that is not restarted", async () => {
+    for (const version of ["a", "bad"]) await deploy(version, { web: once });
+    rollBack();
+    expect(seen()).to.equal("a");
+  });
+
+  it("bring back removed services and networks, and remove later services only with prune", async () => {
+    const networks = [{ annotations: { name: "back" }, driver: "overlay", ipv4: true }];
+    await deploy("a", { networks, others: [service("old", "a", { task: { networks: [{ target: "back" }] } })] });
+    await deploy("b", { prune: true, others: [service("later", "b")] });
+    c.run((tx) => ops.removeNetwork(tx, c.ctx, { ref: "back" }));
+    expect(rollBack()).to.include("service later is not in release 1");
+    expect([seen("old"), seen("later")]).to.eql(["a", "b"]);
+    rollBack({ number: 1, prune: true });
+    expect(c.service("later")).to.equal(undefined);
+  });
+
+  it("include the services of other files", async () => {
+    await deploy("a");
+    await send([service("other", "x")]);
+    settle();
+    await deploy("b");
+    rollBack();
+    expect([seen(), history()[0].rollbackTo]).to.eql(["a", 2]);
+  });
+
+  it("begin when all nodes are upgraded, with the stack as it was", async () => {
+    describeNode({ clusterVersion: 18 });
+    await deploy("a");
+    expect(history()).to.eql([]);
+    describeNode({ clusterVersion: 19 });
+    await deploy("b");
+    rollBack();
+    expect([seen(), history().length]).to.eql(["a", 3]);
+  });
+
+  it("are bounded, keep the last good one, and end with the stack", async () => {
+    const counts = () => ["release", "revision", "file"].map((table) => c.state.count(table));
+    for (let i = 1; i <= 12; i++) await deploy(`v${i}`, withFiles(`c${i}`));
+    expect(counts()).to.eql([10, 10, 11]);
+    for (let i = 0; i < 12; i++) await deploy("bad", withFiles(`d${i}`));
+    expect(statuses().slice(9)).to.eql(["15 failed", "12 succeeded"]);
+    await api.removeStack({ name: "s" }, CALL);
+    settle();
+    expect(counts()).to.eql([0, 0, 0]);
+  });
+
+  it("are bounded in bytes", async () => {
+    c.run((tx) => tx.put("cluster", { ...tx.cluster(), spec: { ...tx.cluster().spec, releaseHistory: 100 } }));
+    for (let i = 0; i < 18; i++) await deploy("a", withFiles(String(i).padEnd(1_000_000)));
+    expect(history()).to.have.length(16);
+  });
+
+  it("keep no deployment from fitting into the log", async () => {
+    const { warnings } = await send(Array.from({ length: 40 }, (_, i) => service(`s${i}`, "x".repeat(30_000))));
+    expect([statuses(), c.state.count("revision")]).to.eql([["1 too large"], 0]);
+    expect(warnings.join()).to.include("too large for the history");
+  });
+});

@@ -1,0 +1,147 @@
+// `tsctl stack rollback`: turns a kept release into the input of a deployment.
+
+import { fieldError } from "#base/errors.ts";
+import { sameData } from "#base/same-data.ts";
+import { mayBeMigration } from "#control-plane/operations/migrations.ts";
+import {
+  removedSecretOfService,
+  withOwnSecrets,
+  withPresentSecrets,
+} from "#control-plane/scheduler/present-secrets.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
+import type { DeployStackRequest, RestoreReleaseRequest } from "#proto/gen/control.ts";
+import type { FileReference, PlatformList, Release, Service, ServiceSpec, SharedFileSpec } from "#proto/gen/types.ts";
+import { objectName, specName, stackOf } from "#proto/model/object-names.ts";
+import { migrationsOf } from "./content.ts";
+import { historyOf } from "./history.ts";
+
+/** In what the deployment of an earlier release differs from that of a file. */
+export type Restored = {
+  readonly number: number;
+  /** By the name of a service. Its images are pinned already. */
+  readonly imagePlatforms: ReadonlyMap<string, PlatformList[]>;
+  /** The names of the migrations of the release, which are neither deployed nor pruned. */
+  readonly migrations: ReadonlySet<string>;
+  readonly warnings: readonly string[];
+};
+
+const chooseRelease = (history: readonly Release[], { name, number }: RestoreReleaseRequest): Release => {
+  const choose = `Choose one from \`tsctl stack history ${name}\` with --to`;
+  const [latest, ...earlier] = history;
+  if (latest === undefined)
+    throw fieldError(
+      "conflict",
+      "stack",
+      `${name} has no releases, because \`tsctl stack deploy\` has not changed it since all nodes were upgraded`,
+      "Deploy its former file, or use `tsctl service rollback`",
+    );
+  if (number !== 0) {
+    const chosen = history.find((release) => release.number === number && release.status !== "too large");
+    if (chosen !== undefined) return chosen;
+    throw fieldError("not_found", "release", `stack ${name} keeps no release ${number}`, choose);
+  }
+  // A second rollback must not bring the bad release back: two people may react to the same alert.
+  if (latest.rollbackTo !== 0 && latest.status === "deploying") return latest;
+  if (latest.rollbackTo !== 0 && latest.status === "succeeded")
+    throw fieldError("conflict", "release", `${name} was already rolled back, to release ${latest.rollbackTo}`, choose);
+  const good = earlier.find(({ status }) => status === "succeeded");
+  if (good !== undefined) return good;
+  throw fieldError("conflict", "release", `no kept release of ${name} before ${latest.number} has succeeded`, choose);
+};
+
+/** The stack's own configs, by the id of their version. Of several versions with one name, only the first gets that name back. */
+const ownConfigs = (tx: ReadTx, { stack, configs }: Release): Map<string, SharedFileSpec> => {
+  const byName = new Map<string, [string, SharedFileSpec]>();
+  for (const [id, name] of Object.entries(configs)) {
+    const file = tx.get("file", id);
+    if (file !== undefined && stackOf(file) === stack && !byName.has(name))
+      byName.set(name, [id, { ...file.spec!, annotations: { ...file.spec!.annotations!, name } }]);
+  }
+  return new Map(byName.values());
+};
+
+const presentLogin = (tx: ReadTx, login: FileReference | undefined): FileReference | undefined => {
+  const file = login && tx.fileByName("secret", login.name);
+  return file && { ...login!, id: file.id };
+};
+
+/** The kept spec with today's secrets and number of replicas. Throws TswarmError `conflict` if a secret was removed. */
+const specToDeploy = (
+  tx: ReadTx,
+  kept: ServiceSpec,
+  present: Service | undefined,
+  deployedConfigs: ReadonlyMap<string, unknown>,
+): ServiceSpec => {
+  const spec = present ? withOwnSecrets(tx, present, kept) : { ...kept, task: withPresentSecrets(tx, kept.task) };
+  const removed = removedSecretOfService(tx, spec, present?.spec);
+  if (removed !== undefined)
+    throw fieldError(
+      "conflict",
+      "release",
+      `its service ${specName(kept)} needs the secret ${removed}, which was removed`,
+      `Create it again with \`tsctl secret create ${removed} FILE\``,
+    );
+  const container = spec.task!.container!;
+  const configs = container.configs.map((config) => (deployedConfigs.has(config.id) ? { ...config, id: "" } : config));
+  const registryAuth = presentLogin(tx, container.registryAuth);
+  const replicas = present?.spec?.serviceMode === spec.serviceMode ? present.spec.replicas : spec.replicas;
+  return { ...spec, replicas, task: { ...spec.task!, container: { ...container, configs, registryAuth } } };
+};
+
+/** Names each migration that later releases have run. @param history newest first, down to the restored release */
+const migrationWarnings = (tx: ReadTx, history: readonly Release[], present: ReadonlySet<string>): string[] => {
+  const runs = history.slice(0, -1).flatMap(({ number, services }, age) => {
+    const versions = new Map(history[age + 1]!.services.map(({ serviceId, specVersion }) => [serviceId, specVersion]));
+    return services
+      .filter(
+        (one) => (one.isMigration || present.has(one.serviceId)) && versions.get(one.serviceId) !== one.specVersion,
+      )
+      .map(({ revisionId }) => ({ name: specName(tx.get("revision", revisionId)?.spec), number }));
+  });
+  return [...Map.groupBy(runs.reverse(), ({ name }) => name)].map(([name, own]) => {
+    const numbers = `${own.length === 1 ? "release" : "releases"} ${own.map(({ number }) => number).join(", ")}`;
+    return `migration ${name} ran since, with ${numbers}. The rollback does not undo that, and runs no migration`;
+  });
+};
+
+/** Throws TswarmError: not_found (stack, release), conflict (no release to return to, removed secret). */
+export const deploymentOfRelease = (
+  tx: ReadTx,
+  request: RestoreReleaseRequest,
+  now: number,
+): Pick<DeployStackRequest, "networks" | "files" | "services"> & { readonly restored: Restored } => {
+  const history = historyOf(tx, request.name, now);
+  const release = chooseRelease(history, request);
+  const members = tx.servicesOfStack(request.name).filter(({ pendingDelete }) => !pendingDelete);
+  const byName = new Map(members.map((service) => [objectName(service), service]));
+  const migrationIds = migrationsOf(tx, members, history[0]);
+  const kept = release.services.map((one) => {
+    const { spec, imagePlatforms } = tx.get("revision", one.revisionId)!;
+    const name = specName(spec);
+    const isMigration = one.isMigration || (migrationIds.has(byName.get(name)?.id ?? "") && mayBeMigration(spec!));
+    return { name, spec: spec!, imagePlatforms, isMigration };
+  });
+  const migrations = new Set(kept.flatMap(({ name, isMigration }) => (isMigration ? name : [])));
+  const configs = ownConfigs(tx, release);
+  const services = kept.flatMap(({ name, spec, isMigration }) => {
+    if (isMigration) return [];
+    // A service that is created again would wait for a migration that has failed or was removed.
+    const dependsOn = spec.dependsOn.filter(({ service }) => byName.has(name) || !migrations.has(service));
+    return specToDeploy(tx, { ...spec, dependsOn }, byName.get(name), configs);
+  });
+  const imagePlatforms = new Map(kept.map((one) => [one.name, one.imagePlatforms]));
+  const later = request.prune ? [] : [...byName.keys()].filter((name) => !imagePlatforms.has(name));
+  const warnings = [
+    ...(release.status === "succeeded"
+      ? []
+      : [`release ${release.number} has not succeeded. Its status is: ${release.status}`]),
+    ...migrationWarnings(tx, history.slice(0, history.indexOf(release) + 1), migrationIds),
+    ...later.map((name) => `service ${name} is not in release ${release.number}, and stays. --prune removes it`),
+  ];
+  const networks = release.networks.filter((spec) => {
+    const present = tx.networkByName(specName(spec));
+    return present?.pendingDelete !== false || !sameData(present.spec, spec);
+  });
+  const restored = { number: release.number, imagePlatforms, migrations, warnings };
+  return { networks, files: [...configs.values()], services, restored };
+};

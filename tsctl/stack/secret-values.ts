@@ -1,0 +1,35 @@
+// After a failed deployment, its services may have different values of one secret.
+import { isSameName } from "#base/text/same-name.ts";
+import type { StackAction } from "#proto/gen/control.ts";
+import type { Service } from "#proto/gen/types.ts";
+import { objectName, STACK_LABEL } from "#proto/model/object-names.ts";
+import { stableSpecOf } from "#proto/model/revision.ts";
+import type { Cli } from "#tsctl/cli.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
+
+const warningAbout = ({ id, name, action }: StackAction, services: readonly Service[]): string[] => {
+  const { former, present } = Object.groupBy(services, (service) => {
+    const secret = stableSpecOf(service)?.task?.container?.secrets.find((used) => isSameName(used.name, name));
+    if (secret === undefined) return "none";
+    return secret.id === id ? "present" : "former";
+  });
+  if (former === undefined && (present === undefined || action !== "update")) return [];
+  const listed = (some: readonly Service[], verb: string): string =>
+    `${some.map(objectName).sort().join(", ")} ${some.length === 1 ? `${verb}s` : verb}`;
+  const parts = [
+    former && `${listed(former, "keep")} the former value`,
+    present && `${listed(present, "use")} the new value`,
+  ];
+  return [
+    `secret ${name}: ${parts.filter(Boolean).join(", and ")}. If the new value is wrong, correct its file and deploy again`,
+  ];
+};
+
+/** Says which services have which value of the deployment's secrets. */
+export const reportSecretValues = async (cli: Cli, stack: string, actions: readonly StackAction[]): Promise<void> => {
+  const secrets = actions.filter(({ kind }) => kind === "secret");
+  if (secrets.length === 0) return;
+  const filters = [{ key: "label", values: [`${STACK_LABEL}=${stack}`] }];
+  const services = (await (await cli.control()).listServices({ filters })).services.map(({ service }) => service!);
+  warn(cli, ...secrets.flatMap((secret) => warningAbout(secret, services)));
+};
