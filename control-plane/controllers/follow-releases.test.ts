@@ -7,7 +7,9 @@ describe("the leader's care for releases", () => {
   it("stores results, follows the limit, and forgets a stack that was removed piece by piece", async () => {
     const { replicated, state, clock, call, deploy } = await twoStacks();
     const stored = async () => {
-      await new Promise((resolve) => clock.after(10_000, resolve));
+      const passed = new Promise((resolve) => clock.after(10_010, resolve));
+      clock.skip(10_000);
+      await passed;
       return state.releasesOf("shop").map(({ number, status }) => `${number} ${status}`);
     };
     const follower = followReleases({ replicated, clock, logger: silentLogger });

@@ -46,7 +46,7 @@ export const createSession = (cluster: Cluster, user: "operator" | "viewer"): Se
     events: (until, selection, signal) => readPastEvents(cluster, until, selection, signal),
     logs: (selection, signal) =>
       readLogs(cluster, selection, feed.get("service", selection.service)?.desired ?? 1, signal),
-    requests: async (signal) => (await cluster.control()).getRouteStats({ host: "" }, { signal }),
+    requests: async (signal) => (await cluster.control()).getRouteStats({ host: "", stacks: [] }, { signal }),
     inventory: async (kind, signal) => readInventory(await cluster.control(), kind, signal),
     async releases(name, signal) {
       const { releases } = await (await cluster.control()).listReleases({ name }, { signal });

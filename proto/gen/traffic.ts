@@ -36,6 +36,8 @@ export interface CanaryStatus {
   undecided: string;
   /** the figures of an automatic promotion */
   verdict: string;
+  /** the requests of its routes before the update. Absent until the nodes were asked */
+  baseline?: Tally | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -107,6 +109,8 @@ export interface ServiceLoad {
     | undefined;
   /** why something is missing */
   error: string;
+  /** that the node's proxy has opened for requests with the preview header */
+  previewConnections: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -166,6 +170,18 @@ export interface RequestLogsResponse {
 
 export interface RouteStatsRequest {
   host: string;
+  /** as in RequestLogsRequest */
+  stacks: string[];
+  /** only from the leader to a node, which then answers with `earlier` alone */
+  earlier?: EarlierRequests | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The requests for the replicas of a service in periods that all ended `age_ms` ago. */
+export interface EarlierRequests {
+  serviceId: string;
+  ageMs: number;
+  periodsMs: number[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -191,6 +207,7 @@ export interface RouteTraffic_DurationsEntry {
 
 export interface NodeRouteStats {
   routes: RouteTraffic[];
+  earlier: Tally[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -343,6 +360,9 @@ export const CanaryStatus: MessageFns<CanaryStatus> = {
     if (message.verdict !== "") {
       writer.uint32(34).string(message.verdict);
     }
+    if (message.baseline !== undefined) {
+      Tally.encode(message.baseline, writer.uint32(42).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -399,6 +419,14 @@ export const CanaryStatus: MessageFns<CanaryStatus> = {
             message.verdict = reader.string();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.baseline = Tally.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -432,6 +460,9 @@ export const CanaryStatus: MessageFns<CanaryStatus> = {
     message.promotedAt = object.promotedAt ?? 0;
     message.undecided = object.undecided ?? "";
     message.verdict = object.verdict ?? "";
+    message.baseline = (object.baseline !== undefined && object.baseline !== null)
+      ? Tally.fromPartial(object.baseline)
+      : undefined;
     return message;
   },
 };
@@ -1086,7 +1117,15 @@ export const LoadReport: MessageFns<LoadReport> = {
 };
 
 function createBaseServiceLoad(): ServiceLoad {
-  return { serviceId: "", nanoCpus: {}, requestsPerSecond: 0, requests: undefined, connections: undefined, error: "" };
+  return {
+    serviceId: "",
+    nanoCpus: {},
+    requestsPerSecond: 0,
+    requests: undefined,
+    connections: undefined,
+    error: "",
+    previewConnections: 0,
+  };
 }
 
 export const ServiceLoad: MessageFns<ServiceLoad> = {
@@ -1108,6 +1147,9 @@ export const ServiceLoad: MessageFns<ServiceLoad> = {
     }
     if (message.error !== "") {
       writer.uint32(50).string(message.error);
+    }
+    if (message.previewConnections !== 0) {
+      writer.uint32(56).uint64(message.previewConnections);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1184,6 +1226,14 @@ export const ServiceLoad: MessageFns<ServiceLoad> = {
             message.error = reader.string();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.previewConnections = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1231,6 +1281,7 @@ export const ServiceLoad: MessageFns<ServiceLoad> = {
       ? Comparison.fromPartial(object.connections)
       : undefined;
     message.error = object.error ?? "";
+    message.previewConnections = object.previewConnections ?? 0;
     return message;
   },
 };
@@ -1800,13 +1851,19 @@ export const RequestLogsResponse: MessageFns<RequestLogsResponse> = {
 };
 
 function createBaseRouteStatsRequest(): RouteStatsRequest {
-  return { host: "" };
+  return { host: "", stacks: [] };
 }
 
 export const RouteStatsRequest: MessageFns<RouteStatsRequest> = {
   encode(message: RouteStatsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.host !== "") {
       writer.uint32(10).string(message.host);
+    }
+    for (const v of message.stacks) {
+      writer.uint32(18).string(v!);
+    }
+    if (message.earlier !== undefined) {
+      EarlierRequests.encode(message.earlier, writer.uint32(26).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1840,6 +1897,22 @@ export const RouteStatsRequest: MessageFns<RouteStatsRequest> = {
             message.host = reader.string();
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.stacks.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.earlier = EarlierRequests.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1870,6 +1943,123 @@ export const RouteStatsRequest: MessageFns<RouteStatsRequest> = {
   fromPartial(object: DeepPartial<RouteStatsRequest>): RouteStatsRequest {
     const message = createBaseRouteStatsRequest();
     message.host = object.host ?? "";
+    message.stacks = object.stacks?.map((e) => e) || [];
+    message.earlier = (object.earlier !== undefined && object.earlier !== null)
+      ? EarlierRequests.fromPartial(object.earlier)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseEarlierRequests(): EarlierRequests {
+  return { serviceId: "", ageMs: 0, periodsMs: [] };
+}
+
+export const EarlierRequests: MessageFns<EarlierRequests> = {
+  encode(message: EarlierRequests, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.serviceId !== "") {
+      writer.uint32(10).string(message.serviceId);
+    }
+    if (message.ageMs !== 0) {
+      writer.uint32(16).uint64(message.ageMs);
+    }
+    if (message.periodsMs.length !== 0) {
+      writer.uint32(26).fork();
+      for (const v of message.periodsMs) {
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): EarlierRequests {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseEarlierRequests();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.serviceId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.ageMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag === 24) {
+              message.periodsMs.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 26) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.periodsMs.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<EarlierRequests>): EarlierRequests {
+    return EarlierRequests.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<EarlierRequests>): EarlierRequests {
+    const message = createBaseEarlierRequests();
+    message.serviceId = object.serviceId ?? "";
+    message.ageMs = object.ageMs ?? 0;
+    message.periodsMs = object.periodsMs?.map((e) => e) || [];
     return message;
   },
 };
@@ -2120,13 +2310,16 @@ export const RouteTraffic_DurationsEntry: MessageFns<RouteTraffic_DurationsEntry
 };
 
 function createBaseNodeRouteStats(): NodeRouteStats {
-  return { routes: [] };
+  return { routes: [], earlier: [] };
 }
 
 export const NodeRouteStats: MessageFns<NodeRouteStats> = {
   encode(message: NodeRouteStats, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.routes) {
       RouteTraffic.encode(v!, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.earlier) {
+      Tally.encode(v!, writer.uint32(18).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2160,6 +2353,14 @@ export const NodeRouteStats: MessageFns<NodeRouteStats> = {
             message.routes.push(RouteTraffic.decode(reader, reader.uint32()));
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.earlier.push(Tally.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2190,6 +2391,7 @@ export const NodeRouteStats: MessageFns<NodeRouteStats> = {
   fromPartial(object: DeepPartial<NodeRouteStats>): NodeRouteStats {
     const message = createBaseNodeRouteStats();
     message.routes = object.routes?.map((e) => RouteTraffic.fromPartial(e)) || [];
+    message.earlier = object.earlier?.map((e) => Tally.fromPartial(e)) || [];
     return message;
   },
 };

@@ -1551,7 +1551,20 @@ export interface TaskStatus {
     | OomKills
     | undefined;
   /** only while the task waits for an image */
-  transfer?: ImageTransfer | undefined;
+  transfer?:
+    | ImageTransfer
+    | undefined;
+  /** only if a secret or config has a signal. Earlier agents don't report it */
+  files?: FilesStatus | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The secrets and configs that an agent replaces while the container runs. */
+export interface FilesStatus {
+  /** of the task when the agent last wrote them, or tried to */
+  specVersion: number;
+  /** why that has failed */
+  error: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1718,6 +1731,10 @@ export interface Task {
     | undefined;
   /** `tsctl service run`: the id of the service that this standalone container stands for in network policies */
   runsAs?:
+    | string
+    | undefined;
+  /** `tsctl service run` with a token: the container ends with this user's access */
+  userId?:
     | string
     | undefined;
   /** its slot is an additional one, and does not count as a replica */
@@ -13879,6 +13896,9 @@ export const TaskStatus: MessageFns<TaskStatus> = {
     if (message.transfer !== undefined) {
       ImageTransfer.encode(message.transfer, writer.uint32(202).fork()).join();
     }
+    if (message.files !== undefined) {
+      FilesStatus.encode(message.files, writer.uint32(210).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -14095,6 +14115,14 @@ export const TaskStatus: MessageFns<TaskStatus> = {
             message.transfer = ImageTransfer.decode(reader, reader.uint32());
             continue;
           }
+          case 26: {
+            if (tag !== 210) {
+              break;
+            }
+
+            message.files = FilesStatus.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -14160,6 +14188,96 @@ export const TaskStatus: MessageFns<TaskStatus> = {
     message.transfer = (object.transfer !== undefined && object.transfer !== null)
       ? ImageTransfer.fromPartial(object.transfer)
       : undefined;
+    message.files = (object.files !== undefined && object.files !== null)
+      ? FilesStatus.fromPartial(object.files)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseFilesStatus(): FilesStatus {
+  return { specVersion: 0, error: "" };
+}
+
+export const FilesStatus: MessageFns<FilesStatus> = {
+  encode(message: FilesStatus, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.specVersion !== 0) {
+      writer.uint32(8).uint64(message.specVersion);
+    }
+    if (message.error !== "") {
+      writer.uint32(18).string(message.error);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): FilesStatus {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFilesStatus();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.specVersion = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.error = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<FilesStatus>): FilesStatus {
+    return FilesStatus.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<FilesStatus>): FilesStatus {
+    const message = createBaseFilesStatus();
+    message.specVersion = object.specVersion ?? 0;
+    message.error = object.error ?? "";
     return message;
   },
 };
@@ -14988,6 +15106,9 @@ export const Task: MessageFns<Task> = {
     if (message.runsAs !== undefined) {
       writer.uint32(650).string(message.runsAs);
     }
+    if (message.userId !== undefined) {
+      writer.uint32(762).string(message.userId);
+    }
     if (message.isCanary !== undefined) {
       writer.uint32(656).bool(message.isCanary);
     }
@@ -15332,6 +15453,14 @@ export const Task: MessageFns<Task> = {
             message.runsAs = reader.string();
             continue;
           }
+          case 95: {
+            if (tag !== 762) {
+              break;
+            }
+
+            message.userId = reader.string();
+            continue;
+          }
           case 82: {
             if (tag !== 656) {
               break;
@@ -15472,6 +15601,7 @@ export const Task: MessageFns<Task> = {
     message.revocable = object.revocable ?? undefined;
     message.startRefusal = object.startRefusal ?? undefined;
     message.runsAs = object.runsAs ?? undefined;
+    message.userId = object.userId ?? undefined;
     message.isCanary = object.isCanary ?? undefined;
     message.serviceTraits = (object.serviceTraits !== undefined && object.serviceTraits !== null)
       ? ServiceTraits.fromPartial(object.serviceTraits)

@@ -49,7 +49,7 @@ export const routeStats: Verb = (noun, cli) =>
     .argument("[host]", "show only the routes of this host")
     .addHelpText("after", "\nErrors are statuses from 500. During a canary, each of the two versions has a line.")
     .action(async (host: string | undefined, options: ListOptions) => {
-      const { routes, warnings } = await (await cli.control()).getRouteStats({ host: host ?? "" });
+      const { routes, warnings } = await (await cli.control()).getRouteStats({ host: host ?? "", stacks: [] });
       warn(cli, ...warnings);
       const columns = routes.some(({ version }) => version)
         ? LAYOUT.columns.toSpliced(2, 0, "Version")

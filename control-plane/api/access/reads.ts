@@ -103,10 +103,7 @@ export const OBJECTS = {
     };
   },
   listFaults: async (request, next, { view }) => ({ faults: (await next(request)).faults.filter(view.hasFault) }),
-  async getRouteStats(request, next, { view }) {
-    const { routes, warnings } = await next(request);
-    return { routes: routes.filter(({ serviceId }) => view.hasEnd(serviceId)), warnings };
-  },
+  getRouteStats: (request, next, { scope }) => next({ ...request, stacks: scope.user.spec!.stacks }),
   async listRoutes(request, next, { view, scope }) {
     const serviceIds = request.serviceIds.map((id) => (view.hasEnd(id) ? id : ""));
     const answer = await next({ ...request, serviceIds });

@@ -1,6 +1,8 @@
 // `tsctl route logs` and `tsctl route stats`: the requests that the proxies of all nodes have logged.
+
 import { fieldError } from "#base/errors.ts";
 import { naturalOrder } from "#base/text/natural-order.ts";
+import { matchesWildcard } from "#base/text/wildcard.ts";
 import { askNodes, chosenNodes, type Question } from "#control-plane/nodes/dispatcher/ask-nodes.ts";
 import type { Broker } from "#control-plane/nodes/dispatcher/broker.ts";
 import { acceptRate, acceptTime } from "#control-plane/state/reports/node-report.ts";
@@ -13,18 +15,25 @@ import {
   type RouteStatsResponse,
   type RouteTraffic,
 } from "#proto/gen/traffic.ts";
+import type { Service } from "#proto/gen/types.ts";
 import { isObserved } from "#proto/model/canary.ts";
 import { wildcardOf } from "#proto/model/certificate.ts";
-import { objectName } from "#proto/model/object-names.ts";
+import { objectName, stackOf } from "#proto/model/object-names.ts";
 import { isNot } from "#proto/model/reasons.ts";
 import { isStatusPattern, percentile, REQUEST_LOG } from "#proto/model/requests.ts";
 import { routeKey, routesOf, routeUrl } from "#proto/model/route.ts";
 
 type Sources = { readonly state: ReadTx & Pick<State, "watch">; readonly broker: Pick<Broker, "follow" | "ask"> };
 
-/** The host of the routes that serve this one, which may be a wildcard. Throws `not_found`. */
-const routedHost = (state: ReadTx, host: string): string => {
-  const found = [host, wildcardOf(host) ?? host].find((each) => state.servicesByHost(each).length > 0);
+const isIn = (stacks: readonly string[], service: Service): boolean => {
+  const stack = stackOf(service);
+  return stacks.length === 0 || (stack !== "" && stacks.some((pattern) => matchesWildcard(pattern, stack)));
+};
+
+/** The host of the routes that serve this one, which may be a wildcard. Throws `not_found`, also for the hosts of other stacks. */
+const routedHost = (state: ReadTx, host: string, stacks: readonly string[]): string => {
+  const isRouted = (each: string): boolean => state.servicesByHost(each).some((service) => isIn(stacks, service));
+  const found = [host, wildcardOf(host) ?? host].find(isRouted);
   if (host === "" || found !== undefined) return found ?? "";
   throw fieldError(
     "not_found",
@@ -46,7 +55,7 @@ export async function* streamRequestLogs(
     throw fieldError("invalid", "--status", isNot(wrong, "a status"), "Write it like 404 or 5xx");
   if (request.tail > REQUEST_LOG.answered)
     throw fieldError("invalid", "--tail", `${request.tail} is too high`, `Use at most ${REQUEST_LOG.answered}`);
-  routedHost(state, request.host);
+  routedHost(state, request.host, request.stacks);
   const answered = new Set<string>();
   const question: Question<RequestLogsResponse> = {
     nodes: chosenNodes(state, []),
@@ -96,12 +105,12 @@ export const getRouteStats = async (
   request: RouteStatsRequest,
   signal: AbortSignal,
 ): Promise<RouteStatsResponse> => {
-  const host = routedHost(state, request.host.toLowerCase());
+  const host = routedHost(state, request.host.toLowerCase(), request.stacks);
   const question: Question<NodeAnswer> = {
     nodes: state.hasRoutes() ? chosenNodes(state, []) : [],
     watch: false,
     withNewNodes: false,
-    requestFor: () => ({ $case: "routeStats", value: { host } }),
+    requestFor: () => ({ $case: "routeStats", value: { host, stacks: [] } }),
     toAnswer: (frame, nodeId) =>
       frame?.$case === "routeStats" ? { nodeId, hostname: "", routes: frame.value.routes, error: "" } : undefined,
     toFailure: (error, nodeId) => ({ nodeId, hostname: "", routes: [], error }),
@@ -111,7 +120,8 @@ export const getRouteStats = async (
     answers.flatMap(({ routes }) => routes),
     ({ serviceId, route }) => `${serviceId} ${route}`,
   );
-  const routes = state.routedServices().flatMap((service) =>
+  const services = state.routedServices().filter((service) => isIn(request.stacks, service));
+  const routes = services.flatMap((service) =>
     routesOf(service)
       .filter((route) => route.scheme !== "tls" && (host === "" || route.host === host))
       .flatMap((route) => {

@@ -433,7 +433,7 @@ const acceptInfo = ({ code, args }: ErrorInfo): ErrorInfo => {
 const acceptStatus = (given: TaskStatus): TaskStatus | undefined => {
   if (!AGENT_STATES.has(given.state)) return undefined;
   const { state, at, exitCode, pid, containerId, health, run, restarts, startedAt, paused, postStart, preStop } = given;
-  const { nodeRestarted, attempts, oomKills, transfer } = given;
+  const { nodeRestarted, attempts, oomKills, transfer, files } = given;
   return {
     state,
     at: time(at),
@@ -457,6 +457,7 @@ const acceptStatus = (given: TaskStatus): TaskStatus | undefined => {
     nodeRestarted,
     draining: given.draining,
     oomKills: oomKills && { count: amount(oomKills.count), lastAt: time(oomKills.lastAt) },
+    files: files && { specVersion: amount(files.specVersion), error: oneLine(files.error, STATUS_BYTES) },
     transfer: transfer && acceptTransfer(transfer),
     attempts: attempts && { count: attempts.count, since: time(attempts.since) },
   };

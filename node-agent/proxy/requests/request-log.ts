@@ -86,7 +86,7 @@ export class RequestLog {
       [...(this.#view.backends.get(backendsKey(networkId, serviceId))?.values() ?? [])]
         .filter(isOfCanary)
         .map(({ taskId }) => taskId);
-    return { routes: this.#stats.lastMinute(host, this.#options.clock.now(), canariesOf) };
+    return { routes: this.#stats.lastMinute(host, this.#options.clock.now(), canariesOf), earlier: [] };
   }
 
   /** Sends the past requests, and with `follow` the new ones until `signal` is aborted. */
