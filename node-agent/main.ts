@@ -27,6 +27,7 @@ import { createFlowMeter } from "#node-agent/flows/flow-meter.ts";
 import type { ResolvedNames } from "#node-agent/flows/resolved-names.ts";
 import { createNodeHealth, type NodeHealth } from "#node-agent/health/node-health.ts";
 import { createRegistry } from "#node-agent/images/registry.ts";
+import { connectImages } from "#node-agent/images/reports/cluster-images.ts";
 import { openImageStore } from "#node-agent/images/store.ts";
 import { createImageSupply, type SupplyOptions } from "#node-agent/images/supply.ts";
 import { createLogForwarder } from "#node-agent/logs/forward-log.ts";
@@ -110,10 +111,17 @@ const createCore = (config: AgentConfig, logger: Logger) => {
 type Core = ReturnType<typeof createCore>;
 
 /** Opens the image store, and creates what adds images to it. */
-const openImages = async ({ config: { dataDir, runDir, cgroupParent }, logger, membership }: Core) => {
+const openImages = async ({
+  config: { dataDir, runDir, cgroupParent },
+  logger,
+  membership,
+  descriptionChanges,
+}: Core) => {
   const images = await openImageStore({ dir: join(dataDir, "images"), logger });
   const registry = createRegistry({ images, credentials: join(dataDir, "registry-auth.json"), runDir, logger });
   const fetch: SupplyOptions["fetch"] = (request, signal) => dispatcherOf(membership).fetchImage(request, { signal });
+  const supplyImage = createImageSupply({ images, registry, fetch, logger });
+  const { copies, tags, findBase } = connectImages(images, membership, descriptionChanges.publish, logger);
   const builder = createBuilders({
     dir: join(dataDir, "build"),
     runDir: join(runDir, "build"),
@@ -121,8 +129,9 @@ const openImages = async ({ config: { dataDir, runDir, cgroupParent }, logger, m
     logger,
     images,
     registry,
+    cluster: { findBase, supplyImage },
   });
-  return { images, registry, builder, supplyImage: createImageSupply({ images, registry, fetch, logger }) };
+  return { images, registry, builder, supplyImage, copies, tags };
 };
 type ImageParts = Awaited<ReturnType<typeof openImages>>;
 
@@ -282,7 +291,7 @@ const distributeViews = (
 /** Creates what the streams of the leader and of the local socket use. */
 const prepareStreams = (
   { config: { runDir }, logger, tasksDir, descriptionChanges, membership, kept }: Core,
-  { images, registry, builder, supplyImage }: ImageParts,
+  { images, registry, builder, supplyImage, tags }: ImageParts,
   { network, denials, flowMeter }: Traffic,
   { runtime, volumes, tasks, containers, meter }: TaskParts,
 ): StreamContext => {
@@ -312,7 +321,8 @@ const prepareStreams = (
       clock: realClock,
     },
     requests: network.requests,
-    disk: { images, builder, volumes, containers, tasksDir, neededByServices },
+    disk: { images, builder, volumes, containers, tasksDir, neededByServices, tags },
+    tags,
     supplyImage,
     describe: descriptionChanges.publish,
   };
@@ -333,11 +343,17 @@ const selfOf = ({ hostname, labels, transitRange }: AgentConfig, member: Member)
   ...(transitRange !== undefined && { transitRange }),
 });
 
-const acceptSessions = ({ config, logger }: Core, networking: Networking, managers: ManagerContact) => {
+const acceptSessions = (
+  { config, logger }: Core,
+  networking: Networking,
+  managers: ManagerContact,
+  { copies }: ImageParts,
+) => {
   const setPort = keepDataPathPort(join(config.dataDir, "data-path-port"), networking.setDataPathPort, logger);
-  return ({ dataPathPort }: SessionAccepted): void => {
+  return ({ dataPathPort, hasImageCopies = false }: SessionAccepted): void => {
     setPort(dataPathPort);
     managers.accepted();
+    copies.sessionAccepted(hasImageCopies);
   };
 };
 
@@ -398,7 +414,16 @@ const main = async (): Promise<void> => {
     logger,
     supervisor: { errors: () => [...supervisor.errors(), ...shutdown.errors()] },
     describe: () => ({
-      ...describeNode({ images, volumes, config, containers: containerPids(tasks), network, health, userNamespaces }),
+      ...describeNode({
+        images,
+        tasks,
+        volumes,
+        config,
+        containers: containerPids(tasks),
+        network,
+        health,
+        userNamespaces,
+      }),
       floating: floating.status(),
     }),
     onChange: () => membership.session()?.describe(),
@@ -414,7 +439,7 @@ const main = async (): Promise<void> => {
     session: {
       description: async () => described.description(),
       statuses: tasks.statuses,
-      onAccepted: acceptSessions(core, networking, managers),
+      onAccepted: acceptSessions(core, networking, managers, imageParts),
       onAssignments: views.apply,
       witness: new Witness(realClock, network.peerWatch),
       onStream: serveStreams(streams, logger),
@@ -427,8 +452,6 @@ const main = async (): Promise<void> => {
     return removeTasks(core, tasks, networking).then(() => runtime.teardown().then(() => process.exit(0)));
   descriptionChanges.subscribe(described.changed);
   const stopWatchingRoutes = watchLargeRoutes(null, described.changed);
-  let imagesReported = Promise.resolve();
-  images.onChange(() => (imagesReported = described.changed()));
   supervisor.keep("usage history", meter.keepHistory);
 
   await resumeNode(node, views, networking);
@@ -446,7 +469,8 @@ const main = async (): Promise<void> => {
     streams,
     disk: streams.disk,
     description: async () => described.latest(),
-    imagesReported: () => imagesReported,
+    imagesReported: () => imageParts.copies.reported(),
+    tags: imageParts.tags,
     dataDir: config.dataDir,
     logger,
   };

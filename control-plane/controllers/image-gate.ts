@@ -120,7 +120,7 @@ export const createImageGate = (
         // The orchestrator may stop a task although it waits, for example at a drain deadline.
         if (old === undefined || waits.has(old.id)) continue;
         const node = destinationOf(tx, task, old);
-        if (node === undefined || hasImages(node, task.spec!)) continue;
+        if (node === undefined || hasImages(tx, node, task.spec!)) continue;
         const transfer = transferFor(task, node);
         if (transfer.isDone) continue;
         transfer.held.add(old.id);

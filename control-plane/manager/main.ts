@@ -26,6 +26,7 @@ import { createQuorumService } from "#control-plane/api/quorum/quorum-service.ts
 import { followCertificates } from "#control-plane/controllers/certificates/follow-certificates.ts";
 import { followCaRotation } from "#control-plane/controllers/follow-ca-rotation.ts";
 import { followReleases } from "#control-plane/controllers/follow-releases.ts";
+import { followImages } from "#control-plane/controllers/image-upkeep.ts";
 import { createLeaderLoop } from "#control-plane/controllers/leader-loop.ts";
 import { followRekey } from "#control-plane/controllers/rekey.ts";
 import { followTraffic } from "#control-plane/controllers/traffic/follow-traffic.ts";
@@ -207,6 +208,7 @@ const main = async (): Promise<void> => {
       managerMembership({ log, state: replicated.state, dispatcher, clock: realClock, logger }),
       expireRegistrations({ log, replicated, clock: realClock, logger }),
       followCaRotation({ replicated, dispatcher, clock: realClock, logger }),
+      followImages({ replicated, dispatcher, clock: realClock, logger }),
       followRekey({ replicated, dispatcher, clock: realClock, logger }),
       followCertificates({ replicated, dispatcher, clock: realClock, logger }),
       followReleases({ replicated, clock: realClock, logger }),

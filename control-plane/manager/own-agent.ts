@@ -20,8 +20,8 @@ type Method = (request: unknown, options: RpcOptions) => unknown;
 export const ownAgentHandlers = (channel: () => Client): Handlers<NodeLocalDefinition> => {
   const entries = Object.entries(NodeLocalDefinition.methods).map(([name, { responseStream }]) => {
     const agent = () => createClient(NodeLocalDefinition, channel());
-    const call = (request: unknown, { signal }: RpcContext): unknown =>
-      (agent() as unknown as Readonly<Record<string, Method>>)[name]!(request, { signal });
+    const call = (request: unknown, { signal, user }: RpcContext): unknown =>
+      (agent() as unknown as Readonly<Record<string, Method>>)[name]!(request, { signal, user });
     const report = async ({ signal }: RpcContext): Promise<void> => {
       if (CHANGES_IMAGES.includes(name)) await agent().reportImages({}, { signal });
     };

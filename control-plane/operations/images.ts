@@ -1,19 +1,24 @@
 import { fieldError, type Problem, type TswarmError } from "#base/errors.ts";
+import { canonicalName, hasCopy, imagesOn, isOnAnyNode } from "#control-plane/state/node-images.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import {
   type ContainerSpec,
   type Node,
-  type NodeDescription,
   type NodeImage,
+  type Placement,
   type Platform,
   PullPolicy,
   type SharedFile,
+  type TaggedImage,
 } from "#proto/gen/types.ts";
-import { isLocalImage } from "#proto/model/image.ts";
+import { isLocalImage, pinOf } from "#proto/model/image.ts";
 import { isManager } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { type UsedImage, usedImages, withoutDigest } from "#proto/model/used-images.ts";
+import { matchesPlacement } from "#specs/constraint.ts";
 import { listSome } from "./list-some.ts";
+import { currentImages, isCurrent, isForeign, latestFor, successorOn, taggedAs, taggedOn, tagOf } from "./tags/read.ts";
+import { mayFetch } from "./tags/uses.ts";
 
 /**
  * What registries know of images, by the names that the user wrote: a digest, an error, or "" if they should not be
@@ -25,6 +30,8 @@ export type RegistryAnswers = ReadonlyMap<string, string | TswarmError> & {
   /** The images that were loaded on a manager, each with the build on the user's node if it has one. */
   readonly loaded?: ReadonlyMap<string, string | undefined>;
   readonly limits?: ImageLimits | undefined;
+  /** Of the services that get the images. It decides whether the tag of a deployer counts. */
+  readonly stack?: string | undefined;
 };
 
 /** A deployer has other images only if a registry gives them to it, without the credentials of others. */
@@ -37,51 +44,30 @@ export type ImageLimits = {
 
 export const isOffLimits = (image: string, limits: ImageLimits | undefined): boolean => limits?.mayUse(image) === false;
 
-/**
- * A common form for the names of one image: "web", "web:latest", "localhost/web:latest" and "docker.io/library/web" are
- * equal. A reference with a digest is reduced to the digest.
- */
-export const canonicalName = (image: string): string => {
-  const [name = "", digest] = image.split("@");
-  if (digest !== undefined) return digest;
-  const tagged = /:[^/]+$/.test(name) ? name : `${name}:latest`;
-  return tagged.replace(/^localhost\//, "").replace(/^((index\.)?docker\.io\/)?(library\/)?/, "");
-};
-
 /** Whether the container uses this image: a name, or an image ID as `tsctl image ls` prints it. */
 export const usesImage = ({ image, imageDigest }: ContainerSpec, wanted: string): boolean =>
   canonicalName(image) === canonicalName(wanted) ||
   (/^[0-9a-f]{12,}$/.test(wanted) && imageDigest.startsWith(`sha256:${wanted}`));
 
-/** Canonical name or digest → the digests that it refers to on a node. Descriptions are immutable. */
-const digestsByName = new WeakMap<NodeDescription, Map<string, Set<string>>>();
-
 /**
- * The digest that a service is pinned to. Of an image for several platforms, nodes have different parts, but the same
- * index.
+ * The digests that `image` refers to on the nodes, each with the nodes that have it. Leaves out those that have lost the name
+ * according to its tag and, with `stack`, those that don't count there.
  */
-const pinOf = ({ digest, indexDigests }: NodeImage): string => indexDigests.at(-1) ?? digest;
-
-const digestsOn = ({ description }: Node): Map<string, Set<string>> => {
-  const known = description === undefined ? new Map<string, Set<string>>() : digestsByName.get(description);
-  if (known !== undefined) return known;
-  const digests = new Map<string, Set<string>>();
-  for (const image of description!.images) {
-    // A given digest is kept.
-    for (const own of [image.digest, ...image.indexDigests]) digests.set(own, new Set([own]));
-    for (const name of image.names.map(canonicalName))
-      digests.set(name, (digests.get(name) ?? new Set()).add(pinOf(image)));
-  }
-  digestsByName.set(description!, digests);
-  return digests;
-};
-
-/** The digests that `image` refers to on the nodes, each with the nodes that have it. */
-const buildsOf = (nodes: Iterable<Node>, image: string): Map<string, Node[]> => {
+const buildsOf = (tx: ReadTx, nodes: Iterable<Node>, image: string, stack?: string): Map<string, Node[]> => {
   const wanted = canonicalName(image);
+  const isHidden = (tagged: TaggedImage): boolean =>
+    tagged.isSuperseded || tagged.isDiscarded || (stack !== undefined && isForeign(tagged, image, stack));
+  const hidden = new Set(
+    tagOf(tx, image)
+      ?.images.filter(isHidden)
+      .map(({ digest }) => digest),
+  );
+  // A given digest is kept.
+  const digestOf = (own: NodeImage): string => (wanted.startsWith("sha256:") ? wanted : pinOf(own));
   const builds = new Map<string, Node[]>();
   for (const node of nodes)
-    for (const digest of digestsOn(node).get(wanted) ?? []) {
+    for (const digest of new Set(imagesOn(tx, node, wanted).map(digestOf))) {
+      if (hidden.has(digest)) continue;
       const having = builds.get(digest);
       if (having === undefined) builds.set(digest, [node]);
       else having.push(node);
@@ -103,33 +89,33 @@ const majorityOf = (builds: ReadonlyMap<string, readonly Node[]>, isVoter: (node
 };
 
 /** The digests on the nodes that begin with an image ID as `tsctl image ls` prints it: hexadecimal digits. */
-const digestsWithId = (nodes: Iterable<Node>, id: string): string[] => {
+const digestsWithId = (tx: ReadTx, nodes: Iterable<Node>, id: string): string[] => {
   if (!/^(sha256:)?[0-9a-f]+$/.test(id)) return [];
   const start = `sha256:${id.replace("sha256:", "")}`;
-  const digests = [...nodes].flatMap(({ description }) => description?.images.map(({ digest }) => digest) ?? []);
+  const digests = [...nodes].flatMap((node) => imagesOn(tx, node).map(({ digest }) => digest));
   return [...new Set(digests)].filter((digest) => digest.startsWith(start));
 };
 
 /** The nodes that have the image. With `digest`, those on which it is this build. */
 export const having = (tx: ReadTx, image: string, digest?: string): Node[] => {
-  const builds = buildsOf(tx.all("node"), image);
+  const builds = buildsOf(tx, tx.all("node"), image);
   return digest === undefined ? [...builds.values()].flat() : (builds.get(digest) ?? []);
 };
 
-const hasName = ({ description }: Node, kind: "pulledNames" | "pushedNames", image: string): boolean => {
+const hasName = (tx: ReadTx, node: Node, kind: "pulledNames" | "pushedNames", image: string): boolean => {
   const name = canonicalName(image);
-  return description!.images.some((own) => own[kind].some((other) => canonicalName(other) === name));
+  return imagesOn(tx, node, name).some((own) => own[kind].some((other) => canonicalName(other) === name));
 };
 
 /** Whether the node has pulled or pushed the name, so that a registry may have a newer version. */
-const isCopyOn = (node: Node, image: string): boolean =>
-  hasName(node, "pulledNames", image) || hasName(node, "pushedNames", image);
+const isCopyOn = (tx: ReadTx, node: Node, image: string): boolean =>
+  hasName(tx, node, "pulledNames", image) || hasName(tx, node, "pushedNames", image);
 
 /** The image that was built or loaded under this name on a manager. Other managers may still have an earlier build. */
-export const buildOn = (tx: ReadTx, image: string, nodeId: string): string | undefined => {
+export const buildOn = (tx: ReadTx, image: string, nodeId: string, stack = ""): string | undefined => {
   const node = tx.get("node", nodeId);
-  if (node?.description === undefined || !isManager(node) || hasName(node, "pulledNames", image)) return undefined;
-  return majorityOf(buildsOf([node], image), isManager);
+  if (node?.description === undefined || !isManager(node) || hasName(tx, node, "pulledNames", image)) return undefined;
+  return majorityOf(buildsOf(tx, [node], image, stack), isManager);
 };
 
 /**
@@ -141,15 +127,20 @@ export const presentDigest = (
   image: string,
   container: ContainerSpec | undefined,
   { code }: TswarmError,
+  stack = "",
 ): string | undefined => {
   const name = canonicalName(image);
   const used = (container === undefined ? [] : usedImages(container)).find(
     (known) => known.image === image || canonicalName(withoutDigest(known.image)) === name,
   );
   if (used === undefined || used.image.includes("@")) return used?.imageDigest;
+  // The deployer may have built the next version.
+  if (taggedAs(tx, image, used.imageDigest)?.byDeployer) return undefined;
   const isAway = code === "unavailable";
-  const isCopy = (node: Node): boolean => (isAway ? isCopyOn(node, image) : hasName(node, "pulledNames", image));
-  const isKept = having(tx, image).every(isCopy) || (isAway && having(tx, image, used.imageDigest).some(isCopy));
+  const isCopy = (node: Node): boolean =>
+    isAway ? isCopyOn(tx, node, image) : hasName(tx, node, "pulledNames", image);
+  const holders = [...buildsOf(tx, tx.all("node"), image, stack).values()].flat();
+  const isKept = holders.every(isCopy) || (isAway && having(tx, image, used.imageDigest).some(isCopy));
   return isKept ? used.imageDigest : undefined;
 };
 
@@ -164,22 +155,30 @@ const digestOfServices = (tx: ReadTx, image: string, failure: TswarmError): stri
  * worker can replace its image by one from a registry. A worker is not enough, because a compromised one could claim to
  * have any image, and all nodes would get it from there.
  */
-export const isLoaded = (tx: ReadTx, image: string): boolean =>
-  having(tx, image).some((node) => isManager(node) && !isCopyOn(node, image)) || isId(tx, image);
+export const isLoaded = (tx: ReadTx, image: string, stack = ""): boolean => {
+  if (image.includes("@")) return tx.managers().some((node) => hasCopy(tx, node, canonicalName(image)));
+  return isLoadedName(tx, image, stack) || isId(tx, image);
+};
 
 /** Whether a name, with or without a digest, is that of an image that was loaded on a manager. */
-export const isLoadedName = (tx: ReadTx, image: string): boolean => {
+export const isLoadedName = (tx: ReadTx, image: string, stack = ""): boolean => {
   const [name = "", digest] = image.split("@");
-  const builds = [...buildsOf(tx.managers(), name)].filter(([own]) => own !== name && own === (digest ?? own));
-  return builds.some(([, nodes]) => nodes.some((node) => !isCopyOn(node, name)));
+  const tagged = digest === undefined ? currentImages(tx, name, stack)[0] : taggedAs(tx, name, digest);
+  if (tagged !== undefined) return !tagged.inRegistry;
+  const builds = [...buildsOf(tx, tx.managers(), name, stack)].filter(
+    ([own]) => own !== name && own === (digest ?? own),
+  );
+  return builds.some(([, nodes]) => nodes.some((node) => !isCopyOn(tx, node, name)));
 };
 
 /** Whether a manager has the image, or the node that should run it. */
-export const isPresent = (tx: ReadTx, image: string, nodeId: string): boolean =>
-  having(tx, image).some((node) => isManager(node) || node.id === nodeId) || isId(tx, image);
+export const isPresent = (tx: ReadTx, image: string, nodeId: string): boolean => {
+  const nodes = tx.managers().concat(tx.get("node", nodeId) ?? []);
+  return buildsOf(tx, nodes, image, "").size > 0 || isLoaded(tx, image);
+};
 
 /** Whether the text is the ID of an image on a node. */
-const isId = (tx: ReadTx, image: string): boolean => digestsWithId(tx.all("node"), image).length > 0;
+const isId = (tx: ReadTx, image: string): boolean => digestsWithId(tx, tx.all("node"), image).length > 0;
 
 const MOST_NAMED = 5;
 
@@ -211,28 +210,71 @@ const missing = (image: string, field: string, answer: string | TswarmError | un
 };
 
 /** The build that the managers have. Usually they have one, so that the other nodes need not be searched. */
-const buildOfManagers = (tx: ReadTx, image: string): string | undefined =>
-  canonicalName(image).startsWith("sha256:") ? undefined : majorityOf(buildsOf(tx.managers(), image), () => true);
+const buildOfManagers = (tx: ReadTx, image: string, stack: string): string | undefined =>
+  canonicalName(image).startsWith("sha256:")
+    ? undefined
+    : majorityOf(buildsOf(tx, tx.managers(), image, stack), () => true);
 
 /** Finds an image on the nodes, see `pinImage`. */
-const findImage = (nodes: readonly Node[], image: string, field: string): string | undefined => {
+const findImage = (
+  tx: ReadTx,
+  nodes: readonly Node[],
+  image: string,
+  field: string,
+  stack?: string,
+): string | undefined => {
   const given = canonicalName(image);
-  const builds = buildsOf(nodes, image);
+  const builds = buildsOf(tx, nodes, image, stack);
   // Check digests first, because another image may have this digest in its name.
   if (builds.has(given)) return given;
   const pinned = majorityOf(builds, isManager) ?? majorityOf(builds, () => true);
   if (pinned !== undefined) return pinned;
   if (builds.size > 0) throw ambiguous(image, field, builds);
-  const [found, ...others] = digestsWithId(nodes, image);
+  const [found, ...others] = digestsWithId(tx, nodes, image);
   if (others.length === 0) return found;
   const reason = `${others.length + 1} images have an ID that begins with ${image}`;
   throw fieldError("conflict", field, reason, "Give more digits: tsctl image ls --no-trunc");
 };
 
+/** Where a container will run: on this node, or on one that fits the placement. */
+type Destination = { readonly on?: Node | undefined; readonly placement?: Placement | undefined };
+
+/** A worker keeps what it has under a name, unless that was superseded by an image which it may get. */
+const ownImageOf = (tx: ReadTx, image: string, field: string, node: Node): string | undefined => {
+  const successor = successorOn(tx, image, node);
+  if (successor !== undefined && mayFetch(tx, node, successor.digest)) return successor.digest;
+  return findImage(tx, [node], image, field) ?? taggedOn(tx, image, node)[0]?.digest;
+};
+
+/** Throws `not_found` if the image is lost: an earlier one must not take its place. */
+const digestOfTag = (tx: ReadTx, image: string, field: string, tagged: TaggedImage | undefined): string | undefined => {
+  if (tagged === undefined || isOnAnyNode(tx, tagged.digest)) return tagged?.digest;
+  if (tagged.inRegistry) return undefined;
+  const origin = `${tagged.digest.slice(0, 19)}, named by ${tagged.user} at ${new Date(tagged.at).toISOString()}`;
+  throw fieldError(
+    "not_found",
+    field,
+    `no node has the image ${image} (${origin})`,
+    "Build, load or pull it again on a manager",
+  );
+};
+
+/** The image of a deployer counts for others only if the registry has none. Unpinned, a node would find it by its name. */
+const digestOfDeployer = (tx: ReadTx, image: string, field: string, answers: RegistryAnswers): string | undefined => {
+  const tagged = tagOf(tx, image)?.images.find((one) => isCurrent(one) && isForeign(one, image, answers.stack ?? ""));
+  if (tagged === undefined) return undefined;
+  const answer = answers.get(image);
+  if (answer instanceof Error && answer.code === "not_found") return digestOfTag(tx, image, field, tagged);
+  const registry =
+    answer instanceof Error ? `can't be used: ${answer.issues[0]?.reason ?? answer.message}` : "was not asked";
+  const reason = `${image} of the nodes was built by ${tagged.user} for other stacks, and its registry ${registry}`;
+  throw fieldError("not_found", field, reason, `To use that build, write localhost/${canonicalName(image)}`);
+};
+
 /**
  * Resolves an image name, digest or ID to a digest. A name takes precedence over an ID. If the registry was asked, its
- * answer counts. Otherwise the image is looked up on the nodes, first on the node `on`. If the nodes have several
- * builds under one name, the majority of the managers decides, then the majority of all nodes. Without a majority the
+ * answer counts, and otherwise the recorded tag. A name without a tag is looked up on the nodes, first on the node `on`. If they
+ * have several builds under it, the majority of the managers decides, then the majority of all nodes. Without a majority the
  * user has to choose; otherwise a single worker could replace an image by its own build. Returns "" if no node has the
  * image and its registry should not be asked. Throws TswarmError: not_found, conflict, or the error of the registry.
  * @param field the place of the image in the spec, for errors
@@ -242,7 +284,7 @@ export const pinImage = (
   image: string,
   field: string,
   answers: RegistryAnswers = new Map(),
-  on?: Node,
+  { on, placement }: Destination = {},
 ): string => {
   const answer = answers.get(image);
   if (typeof answer === "string" && answer !== "") return answer;
@@ -251,11 +293,17 @@ export const pinImage = (
     const cause = answer instanceof Error ? `: ${answer.issues[0]?.reason ?? answer.message}` : "";
     throw fieldError("forbidden", field, `${reason}, and no registry has given it to this user${cause}`, remedy);
   }
+  const { stack = "" } = answers;
+  const nodes = (): Node[] => (on ? [on] : [...tx.all("node")].filter((node) => matchesPlacement(node, placement)));
+  const tagged = latestFor(currentImages(tx, image, stack), nodes);
+  const prefersOwn = on !== undefined && (!isManager(on) || tagged === undefined || tagged.inRegistry);
   const found =
-    (on && findImage([on], image, field)) ??
+    (prefersOwn ? ownImageOf(tx, image, field, on) : undefined) ??
+    digestOfTag(tx, image, field, tagged) ??
     answers.loaded?.get(image) ??
-    buildOfManagers(tx, image) ??
-    findImage([...tx.all("node")], image, field) ??
+    buildOfManagers(tx, image, stack) ??
+    findImage(tx, [...tx.all("node")], image, field, stack) ??
+    digestOfDeployer(tx, image, field, answers) ??
     (answer instanceof Error ? digestOfServices(tx, image, answer) : answer);
   if (typeof found === "string") return found;
   throw missing(image, field, answer);
@@ -275,11 +323,13 @@ export const allowMissingImages = (
     platforms: given.platforms,
     loaded: given.loaded,
     limits: given.limits,
+    stack: given.stack,
   });
   const warnings: string[] = [];
   for (const { image, imageDigest } of container === undefined ? [] : usedImages(container)) {
     const answer = answers.get(image);
     if (typeof answer === "string" || isId(tx, image) || having(tx, image).length > 0) continue;
+    if (tagOf(tx, image)?.images.some(isCurrent)) continue;
     if (before !== undefined && imageDigest !== "") continue;
     if (answer && (presentDigest(tx, image, before, answer) || digestOfServices(tx, image, answer))) continue;
     answers.set(image, "");
@@ -295,7 +345,7 @@ const warningsOf = (tx: ReadTx, { image, imageDigest, pullPolicy }: UsedImage, a
   const warnings: string[] = [];
   const answer = answers.get(image) ?? answers.get(withoutDigest(image));
   if (imageDigest === answer) return warnings;
-  const hasPinned = (node: Node): boolean => digestsOn(node).has(imageDigest);
+  const hasPinned = (node: Node): boolean => hasCopy(tx, node, imageDigest);
   // A node with a join key has registered but not opened a session yet, so its images are unknown.
   const nodes = [...tx.all("node")].filter(({ joinKey }) => joinKey === "");
   const holders = namesOf(nodes.filter(hasPinned));
@@ -304,7 +354,7 @@ const warningsOf = (tx: ReadTx, { image, imageDigest, pullPolicy }: UsedImage, a
     warnings.push(`${withoutDigest(image)} was loaded or built on a manager, so no registry was asked: ${used}`);
   if (answer !== undefined && typeof answer !== "string")
     warnings.push(`failed to look for a newer version of ${image}, so ${used}: ${answer.message}`);
-  const others = [...buildsOf(nodes, image)]
+  const others = [...buildsOf(tx, nodes, image)]
     .filter(([digest]) => digest !== imageDigest)
     .flatMap(([, having]) => having);
   const different = [...new Set(others)].filter((node) => !hasPinned(node));

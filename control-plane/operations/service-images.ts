@@ -10,7 +10,9 @@ import { type UsedImage, usedImages, withDigests, withoutDigest } from "#proto/m
 import { versionOfField } from "#proto/versions.ts";
 import { matchesPlatforms } from "#specs/constraint.ts";
 import { splitName } from "#specs/image-filters.ts";
-import { having, isOffLimits, pinImage, presentDigest, type RegistryAnswers } from "./images.ts";
+import { checkGivenDigest } from "./given-digest.ts";
+import { having, pinImage, presentDigest, type RegistryAnswers } from "./images.ts";
+import { taggedAs } from "./tags/read.ts";
 
 /**
  * The digest that needs no lookup, if there is one. If registries should not or could not be asked, an image that was not
@@ -18,21 +20,21 @@ import { having, isOffLimits, pinImage, presentDigest, type RegistryAnswers } fr
  */
 const keptDigest = (
   tx: ReadTx,
-  { image, imageDigest }: UsedImage,
+  wanted: UsedImage,
+  field: string,
   before: Service | undefined,
   answers: RegistryAnswers,
 ): string | undefined => {
+  const { image, imageDigest } = wanted;
   const container = before?.spec?.task?.container;
   const used = container === undefined ? [] : usedImages(container);
   const digests = used.filter((known) => known.image === image).map((known) => known.imageDigest);
   if (imageDigest !== "") {
-    // A client may name one of several builds. It may also have left the digest of another image in the spec.
     const isUsed = used.some((known) => withoutDigest(known.image) === image && known.imageDigest === imageDigest);
-    const isOnNode = (): boolean => !isOffLimits(image, answers.limits) && having(tx, image, imageDigest).length > 0;
-    return digests.includes(imageDigest) || isUsed || isOnNode() ? imageDigest : undefined;
+    return digests.includes(imageDigest) || isUsed ? imageDigest : checkGivenDigest(tx, wanted, field, answers);
   }
   const answer = answers.get(image);
-  if (answer instanceof Error) return presentDigest(tx, image, container, answer);
+  if (answer instanceof Error) return presentDigest(tx, image, container, answer, answers.stack);
   return answer === "" ? digests[0] : undefined;
 };
 
@@ -52,7 +54,8 @@ const platformsOfImage = (tx: ReadTx, spec: ServiceSpec, answers: RegistryAnswer
   const { image, imageDigest } = spec.task!.container!;
   const listed = answers.platforms?.get(image);
   if (listed === undefined) {
-    if (!isLocalImage(image) && !answers.loaded?.has(image)) return undefined;
+    const isBuilt = taggedAs(tx, image, imageDigest)?.inRegistry === false;
+    if (!isLocalImage(image) && !answers.loaded?.has(image) && !isBuilt) return undefined;
     // Without a registry, an image only gets to nodes with the architecture of one that has it.
     const architectures = new Set(having(tx, `@${imageDigest}`).map(({ description }) => description!.arch));
     const isMixed = Iterator.from(tx.all("node")).some(
@@ -110,7 +113,9 @@ export const pinImages = (
 ): PinnedSpec => {
   const container = withDigests(
     given.task!.container!,
-    (used, field) => keptDigest(tx, used, before, answers) ?? pinImage(tx, used.image, field, answers),
+    (used, field) =>
+      keptDigest(tx, used, field, before, answers) ??
+      pinImage(tx, used.image, field, answers, { placement: given.task!.placement }),
   );
   const former = before?.spec?.task?.container;
   const isKept = answers.get(container.image) instanceof Error && former?.imageDigest === container.imageDigest;

@@ -3,6 +3,8 @@
 // depend on earlier placements and run again for every task.
 
 import { naturalOrder } from "#base/text/natural-order.ts";
+import { canonicalName, hasCopy, imagesOn } from "#control-plane/state/node-images.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
 import { bridgeOptions, parentFor } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { vlanOf } from "#net/model/ifname.ts";
@@ -18,7 +20,7 @@ import { DEBUG_LABEL } from "#proto/model/container.ts";
 import { isLocalImage } from "#proto/model/image.ts";
 import { isReady } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
-import { type UsedImage, usedImages } from "#proto/model/used-images.ts";
+import { type UsedImage, usedImages, withoutDigest } from "#proto/model/used-images.ts";
 import { matchesConstraints, matchesPlatforms, platformsText } from "#specs/constraint.ts";
 import { encryptionObstacle, isEncrypted } from "#specs/network/encrypted-network.ts";
 import { hasAddress } from "#specs/network/ports.ts";
@@ -26,6 +28,14 @@ import type { Candidate } from "./candidate.ts";
 import { missingCapability } from "./capabilities.ts";
 import { onlyLacksAddress } from "./degraded.ts";
 import { portsText } from "./host-ports.ts";
+
+type MissingImage = {
+  readonly name: string;
+  readonly digest: string;
+  /** The ids of the nodes that have it, but are not ready. */
+  readonly holders: ReadonlySet<string>;
+  readonly otherBuildOn: Node | undefined;
+};
 
 /** The requirements of a group of tasks. */
 export type Wanted = {
@@ -39,7 +49,7 @@ export type Wanted = {
   readonly userNamespace?: boolean;
   readonly networks: readonly Network[];
   /** The images that nodes can't get, see `missingImages`. */
-  readonly missingImages: readonly string[];
+  readonly missingImages: readonly MissingImage[];
   /** The ids of nodes that have another standalone container with the name of this one. */
   readonly namesakes: ReadonlySet<string>;
   /** The ids of nodes that have a network of their own with the bridge name of one of the networks. */
@@ -91,9 +101,16 @@ const healthy: Filter = {
 
 const image: Filter = {
   name: "image",
-  accepts: ({ node }, { spec, missingImages }) => missingImages.length === 0 || hasImages(node, spec),
-  explain: (refused, { missingImages }) =>
-    `image ${missingImages.join(", ")} is missing on ${nodes(refused)}: load it there with tsctl image load`,
+  accepts: ({ node }, { missingImages }) => missingImages.every(({ holders }) => holders.has(node.id)),
+  explain(refused, { missingImages, serviceName }) {
+    const names = missingImages.map(({ name }) => name).join(", ");
+    const { name = "", digest = "", otherBuildOn } = missingImages.find((missing) => missing.otherBuildOn) ?? {};
+    if (otherBuildOn === undefined)
+      return `image ${names} is missing on ${nodes(refused)}: load it there with tsctl image load`;
+    const update = `tsctl stack deploy or tsctl service update --image ${withoutDigest(name)} ${serviceName}`;
+    const remedy = serviceName === "" ? "create the container again" : `use that one with ${update}`;
+    return `no ready node has the build ${digest.slice(0, 19)} of ${name}, but ${nodeName(otherBuildOn)} has another build: ${remedy}`;
+  },
 };
 
 const constraint: Filter = {
@@ -308,27 +325,47 @@ export const countingFilters: readonly Filter[] = [resources, genericResources, 
 export const allFilters: readonly Filter[] = [...fixedFilters, ...countingFilters];
 
 /** Whether the node has all images of a task. */
-export const hasImages = (node: Node, { container }: TaskSpec): boolean =>
-  container === undefined || usedImages(container).every((image) => hasImage(node, image));
+export const hasImages = (tx: ReadTx, node: Node, { container }: TaskSpec): boolean =>
+  container === undefined || usedImages(container).every((image) => hasImage(tx, node, image));
 
-/** The images of a task that nodes can get neither from one of these nodes nor from a registry. */
-export const missingImages = (nodes: Iterable<Node>, { container }: TaskSpec): string[] => {
-  const used = container === undefined ? [] : usedImages(container);
-  let missing = used.filter(({ image, pullPolicy }) => isLocalImage(image) || pullPolicy === PullPolicy.PULL_NEVER);
-  for (const node of nodes) {
-    if (missing.length === 0) break;
-    if (isReady(node)) missing = missing.filter((image) => !hasImage(node, image));
-  }
-  return missing.map(({ image }) => image);
+/** The images of a task that nodes can get neither from a ready node nor from a registry. */
+export const missingImages = (tx: ReadTx, { container }: TaskSpec): MissingImage[] => {
+  const nodes = (): IteratorObject<Node> => Iterator.from(tx.all("node"));
+  const isOnlyOnNodes = ({ image, imageDigest, pullPolicy }: UsedImage): boolean =>
+    isLocalImage(image) ||
+    pullPolicy === PullPolicy.PULL_NEVER ||
+    (tx.get("tag", canonicalName(image))?.images ?? []).some(
+      ({ digest, isCollectable, inRegistry }) => digest === imageDigest && isCollectable && !inRegistry,
+    );
+  const isAvailable = (used: UsedImage): boolean => nodes().some((node) => isReady(node) && hasImage(tx, node, used));
+  return (container === undefined ? [] : usedImages(container))
+    .filter((used) => isOnlyOnNodes(used) && !isAvailable(used))
+    .map((used) => ({
+      name: used.image,
+      digest: used.imageDigest,
+      holders: new Set(
+        nodes()
+          .filter((node) => hasImage(tx, node, used))
+          .map(({ id }) => id),
+      ),
+      otherBuildOn: nodes().find(
+        (node) => isReady(node) && hasImage(tx, node, { image: withoutDigest(used.image), imageDigest: "" }),
+      ),
+    }));
 };
 
 /**
  * Checks whether the node has the image. It compares the digest that was pinned when the service was created, or the
  * name if there is none. The default tag is "latest".
  */
-const hasImage = ({ description }: Node, { image: name, imageDigest: digest }: UsedImage): boolean => {
-  const images = description?.images ?? [];
-  if (digest !== "") return images.some((found) => found.digest === digest || found.indexDigests.includes(digest));
+const hasImage = (
+  tx: ReadTx,
+  node: Node,
+  { image: name, imageDigest: digest }: Pick<UsedImage, "image" | "imageDigest">,
+): boolean => {
+  if (digest !== "") return hasCopy(tx, node, digest);
   const tagged = /:[^/]*$/.test(name) ? name : `${name}:latest`;
-  return images.some((found) => found.names.includes(tagged) || found.names.includes(name) || found.digest === name);
+  return imagesOn(tx, node, canonicalName(name)).some(
+    (found) => found.names.includes(tagged) || found.names.includes(name) || found.digest === name,
+  );
 };

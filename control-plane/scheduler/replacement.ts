@@ -14,7 +14,7 @@ import { hostPorts } from "#specs/network/ports.ts";
 import { withLiveSettings } from "#specs/policy/live-settings.ts";
 import { type Candidate, candidateOf, countLive, reserve } from "./candidate.ts";
 import { missingCapability } from "./capabilities.ts";
-import { countingFilters, fixedFilters, hasImages, isActive, lacksNetwork, type Wanted } from "./filters.ts";
+import { countingFilters, fixedFilters, isActive, lacksNetwork, type Wanted } from "./filters.ts";
 import { rivalsOf } from "./rivals.ts";
 import { nodeGroupOf } from "./same-node.ts";
 import { type Allowed, refusalText, requirementsOf, withData, withGroup } from "./schedule.ts";
@@ -68,8 +68,8 @@ const commonReason = (all: readonly Node[], wanted: Wanted): string | undefined 
   if (impossible.length > 0) return `no suitable node supports network ${impossible.map(objectName).join(", ")}`;
   if (nodes.every((node) => missingCapability(node, wanted) !== ""))
     return `the suitable nodes ${missingCapability(nodes[0]!, wanted)}`;
-  const lacksImages = missingImages.length > 0 && !nodes.some((node) => hasImages(node, spec));
-  return lacksImages ? `no suitable node has the image ${missingImages.join(", ")}` : undefined;
+  const lacksImages = !nodes.some(({ id }) => missingImages.every(({ holders }) => holders.has(id)));
+  return lacksImages ? `no suitable node has the image ${missingImages.map(({ name }) => name).join(", ")}` : undefined;
 };
 
 /** The ids of the old tasks whose replacements have a node, and these replacements by node. */

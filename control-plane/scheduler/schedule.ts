@@ -191,7 +191,7 @@ export const requirementsOf = (
     serviceName,
     ports,
     networks,
-    missingImages: missingImages(tx.all("node"), spec),
+    missingImages: missingImages(tx, spec),
     userNamespace: getsUserNamespace(tx, spec),
     namesakes: NONE,
     withSameBridge: nodesWithSameBridge(tx, networks),

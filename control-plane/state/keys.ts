@@ -18,6 +18,7 @@ import {
 import { specName, stackOf } from "#proto/model/object-names.ts";
 import { isRouted, routeKey, routesOf, secretIdsOf } from "#proto/model/route.ts";
 import { avoidedBy, hasEnded, isLeaving, isStandalone, isUnplaced, needsDrain, observed } from "#proto/model/task.ts";
+import { imageKeys } from "./node-images.ts";
 import type { FileKind, TableName, Tables } from "./types.ts";
 
 /**
@@ -70,6 +71,7 @@ export const groupKey = {
   newReplacements: "new/replacements",
   changingTasks: (slot: string): string => `changing/${slot}`,
   leasesOfSlot: (slot: string): string => `leases/${slot}`,
+  copiesOfNode: (nodeId: string, key: string): string => `copies/${nodeId}/${key}`,
   unplacedTasks: "unplaced",
   drainingTasks: "draining",
   nodesByAddress: (address: string): string => `nodes/address/${address}`,
@@ -286,6 +288,9 @@ const fileGroups = ({ spec, retired }: SharedFile): string[] => [
 
 const leaseGroups = ({ slot }: Tables["lease"]): string[] => (slot === undefined ? [] : [groupKey.leasesOfSlot(slot)]);
 
+const copyGroups = ({ nodeId, image }: Tables["copy"]): string[] =>
+  ["", ...(image ? imageKeys(image) : [])].map((key) => groupKey.copiesOfNode(nodeId, key));
+
 /** The groups that list this object, see `groupKey`. The same group may be in the result several times. */
 const groupsOf = <T extends TableName>(table: T, object: Tables[T]): string[] => {
   if (table === "task") return taskGroups(object as Task);
@@ -293,6 +298,7 @@ const groupsOf = <T extends TableName>(table: T, object: Tables[T]): string[] =>
   if (table === "release") return releaseGroups(object as Tables["release"]);
   if (table === "network") return networkGroups(object as Network);
   if (table === "node") return nodeGroups(object as Node);
+  if (table === "copy") return copyGroups(object as Tables["copy"]);
   if (table === "lease") return leaseGroups(object as Tables["lease"]);
   if (table === "backup") return (object as Tables["backup"]).holdsTasks ? [groupKey.holdingBackups] : [];
   return table === "file" ? fileGroups(object as SharedFile) : [];

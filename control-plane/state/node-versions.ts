@@ -24,7 +24,7 @@ export const nodesBehind = (state: Pick<ReadTx, "all">, version: number): Node[]
   [...state.all("node")].filter((node) => versionOfMember(node) < version);
 
 /** Whether the cluster refuses nodes that don't know the table. */
-const requiresTable = (state: Pick<ReadTx, "cluster">, table: TableName): boolean =>
+export const requiresTable = (state: Pick<ReadTx, "cluster">, table: TableName): boolean =>
   (state.cluster()?.requiredVersion ?? 0) >= versionOfTable(table);
 
 /** Whether all nodes know the table. */

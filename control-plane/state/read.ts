@@ -200,6 +200,10 @@ export class TableReader implements ReadTx {
     return this.get("user", this.holder("credential", credential) ?? "");
   }
 
+  copiesOfNode(nodeId: string, key = ""): readonly Tables["copy"][] {
+    return this.group<Tables["copy"]>(groupKey.copiesOfNode(nodeId, key));
+  }
+
   retiredFiles(): readonly SharedFile[] {
     return this.group<SharedFile>(groupKey.retiredFiles);
   }

@@ -18,6 +18,9 @@ export const TABLE_NAMES = [
   "release",
   "revision",
   "user",
+  "tag",
+  "copy",
+  "external",
 ] as const satisfies readonly TableName[];
 
 export const isTableName = (name: string): name is TableName => (TABLE_NAMES as readonly string[]).includes(name);

@@ -14,6 +14,7 @@ const tableOfGroup = (key: string): TableName => {
   if (key.startsWith("networks/")) return "network";
   if (key.startsWith("leases/")) return "lease";
   if (key.startsWith("backups/")) return "backup";
+  if (key.startsWith("copies/")) return "copy";
   if (key.startsWith("files/")) return "file";
   return key.startsWith("nodes/") ? "node" : "task";
 };

@@ -6,7 +6,10 @@ import type { Change, Command } from "#proto/gen/store.ts";
 import type {
   BackupSeries,
   Cluster,
+  ExternalVolume,
   HostCertificate,
+  ImageCopy,
+  ImageTag,
   Lease,
   Network,
   Node,
@@ -42,6 +45,9 @@ export type Tables = {
   release: Release;
   revision: Revision;
   user: User;
+  tag: ImageTag;
+  copy: ImageCopy;
+  external: ExternalVolume;
 };
 export type TableName = keyof Tables;
 export type FileKind = "secret" | "config";
@@ -132,6 +138,8 @@ export interface ReadTx {
   userByCredential(credential: string): User | undefined;
   /** Secrets and configs without a name, which are deleted when nothing uses them. */
   retiredFiles(): readonly SharedFile[];
+  /** Only nodes with many images have such records, so use node-images.ts. `key` is one of `imageKeys`. */
+  copiesOfNode(nodeId: string, key?: string): readonly ImageCopy[];
   /** Networks that are being removed. */
   leavingNetworks(): readonly Network[];
   /**

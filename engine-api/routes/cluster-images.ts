@@ -9,9 +9,20 @@ import { isLocalImage, registryOf } from "#proto/model/image.ts";
 /** Pulls must also work without managers. */
 const ANSWER_MS = 3_000;
 
-/** Returns the error if no node has the image, if this node is a worker, or if the managers can't be asked. */
+/** Returns the error if no node has the image, if this worker may not get it, or if the managers can't be asked. */
 export const findOnNodes = ({ control }: Api, image: string): Promise<FindImageResponse | TswarmError> =>
   control.findImage({ image, copy: false }, { deadlineMs: ANSWER_MS }).catch(TswarmError.from);
+
+/** Replaces an image that this node has received from another one, if its name has gone to a later build. Returns whether it did. */
+export const updateCopy = async ({ control, local }: Api, image: string): Promise<boolean> => {
+  const found = await control
+    .findImage({ image, copy: false, onlyNewer: true }, { deadlineMs: ANSWER_MS })
+    .catch(TswarmError.from);
+  if (found instanceof TswarmError || !found.isNewer) return false;
+  const { digest } = await control.findImage({ image, copy: true });
+  await local.tagImage({ source: digest, target: image, isCopy: true });
+  return true;
+};
 
 /**
  * Yields the progress of a pull. An image that this node lacks comes from another node if it was loaded there, or if
@@ -24,8 +35,10 @@ export async function* pullOrCopy(
 ): AsyncGenerator<object> {
   const mayCopy = (await readImage(api, image)) === undefined;
   const found = mayCopy ? await findOnNodes(api, image) : undefined;
-  const isAmbiguous = found instanceof TswarmError && found.code === "conflict";
-  if (isAmbiguous && isLocalImage(image)) throw found;
+  if (!mayCopy && isLocalImage(image) && (await updateCopy(api, image)))
+    return yield { status: `Status: Copied ${image} from another node` };
+  const isRefused = found instanceof TswarmError && ["conflict", "forbidden"].includes(found.code);
+  if (isRefused && isLocalImage(image)) throw found;
   if (found === undefined || found instanceof TswarmError) return yield* fromRegistry;
   let failure: TswarmError | undefined;
   if (!found.isLoaded || image.includes("@") || platform !== "")
@@ -43,7 +56,7 @@ export async function* pullOrCopy(
     throw failure ?? new TswarmError("not_found", `No such image: ${image}`);
   // The node may have had the image under another name.
   if (!image.includes("@") && (await readImage(api, image)) === undefined)
-    await api.local.tagImage({ source: digest, target: image });
+    await api.local.tagImage({ source: digest, target: image, isCopy: true });
   if (!found.isLoaded) yield { status: `Warning: the registry may have a newer version: ${failure!.message}` };
   yield { status: `Digest: ${digest}` };
   yield { status: `Status: Copied ${image} from another node` };

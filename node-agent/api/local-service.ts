@@ -2,15 +2,15 @@
 
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { fieldError } from "#base/errors.ts";
 import { createQueue } from "#base/queue.ts";
 import { VERSION } from "#base/version.ts";
 import { inPieces } from "#client/archives.ts";
+import { namingCalls } from "#node-agent/api/naming-calls.ts";
 import type { Builder } from "#node-agent/build/build-image.ts";
 import type { BuildNetworks } from "#node-agent/build/build-network.ts";
-import { importImage } from "#node-agent/images/import-image.ts";
 import { checkPlatform } from "#node-agent/images/platform.ts";
 import type { Registry } from "#node-agent/images/registry.ts";
+import type { TagReports } from "#node-agent/images/reports/tag-reports.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
 import type { ClusterNode } from "#node-agent/membership/cluster-node.ts";
 import type { ContainerFeed } from "#node-agent/reconcile/container-feed.ts";
@@ -19,12 +19,7 @@ import { detectCgroups } from "#node-agent/runtime/cgroup.ts";
 import { type DiskOptions, imageUse, manageDisk } from "#node-agent/usage/disk.ts";
 import { writtenBytes } from "#node-agent/usage/written-bytes.ts";
 import type { Volumes } from "#node-agent/volumes/volumes.ts";
-import {
-  type LoadImageRequest,
-  type NodeLocalDefinition,
-  type PullImageRequest,
-  PullImageResponse,
-} from "#proto/gen/node.ts";
+import { type NodeLocalDefinition, type PullImageRequest, PullImageResponse } from "#proto/gen/node.ts";
 import type { NodeDescription } from "#proto/gen/types.ts";
 import { TaskState } from "#proto/gen/types.ts";
 import type { RpcClient } from "#proto/rpc/client.ts";
@@ -37,6 +32,7 @@ export type LocalOptions = {
   readonly images: ImageStore;
   readonly registry: Registry;
   readonly builder: Builder;
+  readonly tags: TagReports;
   readonly volumes: Pick<Volumes, "list" | "create" | "fill" | "remove" | "watch">;
   readonly description: () => Promise<NodeDescription>;
   readonly tasks: Pick<TaskRunner, "running">;
@@ -82,7 +78,7 @@ export const createLocalReads = ({
   tasks,
   containers,
   dataDir,
-}: Omit<LocalOptions, "registry" | "builder" | "volumes" | "disk" | "imagesReported">): Pick<
+}: Omit<LocalOptions, "registry" | "builder" | "volumes" | "disk" | "imagesReported" | "tags">): Pick<
   RpcClient<NodeLocalDefinition>,
   "info" | "listContainers" | "inspectImage"
 > => ({
@@ -107,13 +103,9 @@ export const createLocalReads = ({
   },
 });
 
-async function* bytesOf(requests: AsyncIterable<LoadImageRequest>): AsyncGenerator<Uint8Array> {
-  for await (const { data } of requests) yield data;
-}
-
 /** Implements the service NodeLocal of proto/v1/node.proto. */
 export const createLocalService = (
-  { node, images, registry, builder, volumes, containers, disk, dataDir, ...rest }: LocalOptions,
+  { node, images, registry, builder, volumes, containers, disk, dataDir, tags, ...rest }: LocalOptions,
   buildNetworks: BuildNetworks,
 ): Handlers<NodeLocalDefinition> => ({
   init: (request) => node.init(request),
@@ -143,9 +135,7 @@ export const createLocalService = (
     await volumes.remove(name);
     return {};
   },
-  loadImage: async (requests, { signal }) => ({ loaded: await images.load(bytesOf(requests), undefined, signal) }),
-  buildImage: (requests, { signal }) => builder.build(requests, buildNetworks, signal),
-  importImage: (requests, { signal }) => importImage(requests, images, signal),
+  ...namingCalls({ images, builder, tags }, buildNetworks),
   diskUsage: async () => ({
     containers: await writtenBytes(join(dataDir, "tasks")),
     buildCacheBytes: await builder.cacheBytes(),
@@ -160,12 +150,7 @@ export const createLocalService = (
       inUse: imageUse({ tasks }),
       isProtected: imageUse({ tasks: running }),
     });
-    return { untagged: [...untagged], deleted: [...deleted] };
-  },
-  async tagImage({ source, target }) {
-    if (target === "") throw fieldError("invalid", "target", "it is empty", "Use `tsctl image tag SOURCE TARGET`");
-    await images.tag(source, target);
-    return {};
+    return { untagged: [...untagged], deleted: [...deleted], warning: await tags.removed(untagged) };
   },
   async reportImages() {
     await rest.imagesReported();
@@ -177,9 +162,18 @@ export const createLocalService = (
   listTags: async ({ repository, auth, onNode }) => ({
     tags: onNode ? registry.ownTags(repository) : await registry.tags(repository, auth),
   }),
-  pullImage: (request, { signal }) => pullImage(request, registry, signal),
+  async *pullImage(request, { signal, user }) {
+    yield* pullImage(request, registry, signal);
+    await tags.inRegistry(request.image, user);
+  },
   getManifest: ({ image, auth }) => registry.manifest(image, auth),
-  pushImage: ({ image, auth }, { signal }) => registry.push(image, { auth, signal }),
+  async pushImage({ image, auth }, { signal, user }) {
+    const before = images.resolve(image)?.digest;
+    const pushed = await registry.push(image, { auth, signal });
+    // A build may have taken the name meanwhile.
+    if (before !== undefined && images.resolve(image)?.digest === before) await tags.inRegistry(image, user);
+    return pushed;
+  },
   async login({ registry: host, username, password, checkOnly }) {
     await registry.login(host, username, password, { checkOnly });
     return {};

@@ -1,15 +1,23 @@
 // Finds the images that a Dockerfile is based on.
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { withoutStoredCredentials } from "#base/registry-credentials.ts";
+import { architectureOf } from "#node-agent/images/platform.ts";
 import { remoteReference } from "#node-agent/images/reference.ts";
 import type { Registry } from "#node-agent/images/registry.ts";
+import type { ClusterImages } from "#node-agent/images/reports/cluster-images.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
+import type { ImageSupply } from "#node-agent/images/supply.ts";
 import type { BuildStart } from "#proto/gen/node.ts";
+import { PullPolicy } from "#proto/gen/types.ts";
 import { isLocalImage, registryOf } from "#proto/model/image.ts";
 import { isGrantedImage } from "#specs/grants.ts";
 import type { BuildClient } from "./build-client.ts";
 
-export type ImageSources = { readonly images: ImageStore; readonly registry: Pick<Registry, "pull" | "resolve"> };
+export type ImageSources = {
+  readonly images: ImageStore;
+  readonly registry: Pick<Registry, "pull" | "resolve">;
+  readonly cluster: Pick<ClusterImages, "findBase"> & { readonly supplyImage: ImageSupply };
+};
 
 /** The registry must give the image to the deployer itself, even if the node has it. No name on the node changes. */
 const pullForUser = async (
@@ -41,13 +49,19 @@ export const findBase = async (
   client: BuildClient,
   signal: AbortSignal,
 ): Promise<string> => {
-  const { images, registry } = sources;
+  const { images, registry, cluster } = sources;
   // The store finds an image by its digest, whatever its name is.
   if (start.limits && (image.includes("@") || !isGrantedImage(start.limits.images, image)))
     return pullForUser(sources, image, start, await client.registryAuth(registryOf(image)), signal);
-  const present = images.resolve(image);
-  if (present !== undefined && (!start.pull || isLocalImage(image))) return present.digest;
+  const wanted = { image, architecture: architectureOf(start.platform), stack: start.stack ?? "" };
+  const { digest = "", isForeign = false } = (await cluster.findBase(wanted)) ?? {};
+  if (!isForeign && (!start.pull || isLocalImage(image))) {
+    if (digest !== "" && images.resolve(digest) === undefined)
+      await cluster.supplyImage({ image, imageDigest: digest, pullPolicy: PullPolicy.PULL_NEVER }, undefined, signal);
+    const present = images.resolve(digest || image);
+    if (present !== undefined) return present.digest;
+  }
   const auth = await client.registryAuth(registryOf(image));
-  const keepsLoaded = start.limits !== undefined;
+  const keepsLoaded = start.limits !== undefined || isForeign || digest !== "";
   return (await registry.pull(image, "", { platform: start.platform, auth, signal, keepsLoaded })).image.digest;
 };

@@ -9,7 +9,7 @@ import { createQueue, type Queue } from "#base/queue.ts";
 import { unpackFiles } from "#node-agent/container-files/unpack-files.ts";
 import { createWriteGuard } from "#node-agent/images/layers/write-guard.ts";
 import { architectureOf, nodeArchitecture } from "#node-agent/images/platform.ts";
-import { requireName } from "#node-agent/images/reference.ts";
+import { repositoryOf, requireName } from "#node-agent/images/reference.ts";
 import { type BuildImageRequest, BuildImageResponse, type BuildStart } from "#proto/gen/node.ts";
 import { firstInput, inputData } from "#proto/rpc/inputs.ts";
 import { decodeBuildText } from "#specs/build-text.ts";
@@ -23,6 +23,7 @@ import { storeResults } from "./build-results.ts";
 import { BUILD_RUNTIME } from "./build-runtime.ts";
 import { secretFlags } from "./build-secrets.ts";
 import { type BaseImage, openBuildStore } from "./build-store.ts";
+import { openCacheLimit } from "./cache-limit.ts";
 import { contextDigests } from "./context-digest.ts";
 import { readContextFile } from "./context-file.ts";
 import { defaultUlimitFlags } from "./default-ulimits.ts";
@@ -123,7 +124,8 @@ const flagsOf = (start: BuildStart): string[] => {
 export const createBuilder = (options: BuilderOptions): Builder => {
   const { dir, runDir, images } = options;
   const store = openBuildStore(join(dir, "storage"), join(runDir, "storage"), join(dir, "tmp"), images);
-  const workspaces = openWorkspaces(options, store);
+  const cacheLimit = openCacheLimit(join(dir, "results.json"), store.removeResults);
+  const workspaces = openWorkspaces(options, store, cacheLimit.trim);
 
   const build = async (
     start: BuildStart,
@@ -186,6 +188,10 @@ export const createBuilder = (options: BuilderOptions): Builder => {
     });
     if (signal.aborted) throw new TswarmError("cancelled", "the build was cancelled");
     if (code !== 0) throw output.error(code);
+    if (start.stack) {
+      const ofStages = output.stageIds().flatMap((prefix) => store.completeId(prefix) ?? []);
+      cacheLimit.add({ name: repositoryOf(names[0] ?? "") ?? "", ids: [output.imageId(), ...ofStages.reverse()] });
+    }
     const finished = { start: { ...start, names }, dockerfile, stages, bases, output };
     const { image, earlier } = await storeResults(store, images, finished);
     for (const value of earlier) responses.push(BuildImageResponse.fromPartial({ output: { $case: "stage", value } }));

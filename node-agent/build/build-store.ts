@@ -63,9 +63,15 @@ export type BuildStore = {
   bytes(): Promise<number>;
   /** Removes the containers in which buildah runs the steps. No build may be running. */
   removeContainers(): Promise<void>;
+  /** Removes these images, with the steps that led only to them. Those on which others are based stay. */
+  removeResults(ids: readonly string[]): Promise<void>;
   /** Removes all images. Without `force`, those that a container uses stay. */
   removeImages(force: boolean): Promise<void>;
 };
+
+/** Base images have names. */
+const namelessOf = (ids: readonly string[], listed: readonly ListedImage[]): string[] =>
+  ids.filter((wanted) => listed.some(({ id, names = [] }) => id === wanted && names.length === 0));
 
 const describeLayer = (folders: ReceivingFolders, { digest }: Descriptor): Descriptor => {
   const path = blobFile(folders, digest);
@@ -159,6 +165,12 @@ export const openBuildStore = (dir: string, runDir: string, tmp: string, images:
       const removed = join(tmp, "removed");
       renameSync(dir, removed);
       await removeFolders(runDir, removed);
+    },
+
+    async removeResults(ids) {
+      const removed = namelessOf(ids, listImages());
+      // It fails for a stage that went with its successor, and goes on with the others.
+      if (removed.length > 0) await captureProgram(["buildah", ...flags, "rmi", ...removed], { env });
     },
 
     async removeImages(force) {

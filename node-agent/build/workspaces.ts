@@ -42,6 +42,7 @@ const entriesOf = (folder: string, isWanted: (name: string) => boolean): string[
 export const openWorkspaces = (
   { dir, runDir, cgroupParent, logger }: WorkspaceOptions,
   store: Pick<BuildStore, "tmp" | "removeContainers" | "removeImages">,
+  trimCache: () => Promise<void>,
 ) => {
   const cgroups = detectCgroups();
   const cgroupOf = (work: string): string => `/${cgroupParent}/${basename(work)}`;
@@ -78,7 +79,10 @@ export const openWorkspaces = (
     running--;
     hasRemains ||= isInterrupted;
     cleanIfIdle();
-    return cleaning;
+    const cleaned = cleaning;
+    if (running === 0)
+      cleaning = cleaned.then(trimCache).catch((error) => logger.warn("failed to trim the build cache", { error }));
+    return cleaned;
   };
 
   return {

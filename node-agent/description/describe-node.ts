@@ -8,12 +8,14 @@ import { isOurHostName } from "#net/model/ifname.ts";
 import { appArmorProblem } from "#node-agent/apparmor/profiles.ts";
 import type { AgentConfig } from "#node-agent/config.ts";
 import { hostRoutes } from "#node-agent/description/host-routes.ts";
-import { limitLists } from "#node-agent/description/limit-lists.ts";
+import { byImportance, limitLists } from "#node-agent/description/limit-lists.ts";
 import type { NodeHealth } from "#node-agent/health/node-health.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
 import type { NetworkParts } from "#node-agent/networking/parts.ts";
+import type { TaskRunner } from "#node-agent/reconcile/task-runner.ts";
 import { cgroupFeatures, detectCgroups } from "#node-agent/runtime/cgroup.ts";
 import type { View } from "#node-agent/session/view.ts";
+import { imageUse } from "#node-agent/usage/disk.ts";
 import type { Volumes } from "#node-agent/volumes/volumes.ts";
 import { type HostPort, type NodeDescription, PortProtocol } from "#proto/gen/types.ts";
 import { CLUSTER_VERSION } from "#proto/versions.ts";
@@ -43,6 +45,7 @@ export type SystemDescription = Omit<NodeDescription, "componentErrors">;
 
 export type DescribeNodeOptions = {
   readonly images: ImageStore;
+  readonly tasks: Pick<TaskRunner, "holders">;
   readonly volumes: Pick<Volumes, "names" | "uses" | "owners" | "traits">;
   readonly config: Pick<AgentConfig, "hostname" | "labels" | "genericResources" | "transitRange">;
   /** The pid of the first process of each container. */
@@ -57,6 +60,7 @@ export type DescribeNodeOptions = {
  * because it searches all of them for listening sockets.
  */
 export const describeNode = ({
+  tasks,
   images,
   volumes,
   config,
@@ -81,7 +85,7 @@ export const describeNode = ({
     clusterVersion: CLUSTER_VERSION,
     kernel: release(),
     engineLabels: { ...config.labels },
-    images: images.describe(),
+    images: byImportance(images.describe(), imageUse({ tasks: [...tasks.holders()] })),
     volumes: volumeNames,
     volumeUses: volumes.uses(volumeNames),
     // Managers keep networks out of the default transit range by themselves.

@@ -26,6 +26,8 @@ export type IndexedImage = {
   readonly repoDigests?: readonly string[];
   /** Where it was last pulled from, by this node or by the one that sent it. Stays when its name goes to a newer version. */
   readonly origin?: ImageSource;
+  /** Another node has sent it. */
+  readonly isReceived?: true;
   /** It was removed by force, and is only kept for the containers that were created from it. */
   readonly isRemoved?: true;
 };
@@ -99,9 +101,10 @@ export const withNames = (image: IndexedImage, isKept: (name: string) => boolean
   pulled: image.pulled.filter(isKept),
 });
 
-/** Removes an image from the index, with the layers that no other image uses. */
-export const withoutImage = (index: ImageIndex, digest: string): ImageIndex => {
-  const images = index.images.filter((image) => image.digest !== digest);
+/** Removes images from the index, with the layers that no other image uses. */
+export const withoutImages = (index: ImageIndex, digests: readonly string[]): ImageIndex => {
+  const removed = new Set(digests);
+  const images = index.images.filter(({ digest }) => !removed.has(digest));
   const kept = new Set(images.flatMap((image) => image.layers));
   return { ...index, images, layers: Object.fromEntries(Object.entries(index.layers).filter(([id]) => kept.has(id))) };
 };

@@ -32,6 +32,7 @@ import {
   dockerArchive,
   type Entry,
   inPieces,
+  manyImages,
   ociLayout,
   tar,
 } from "./testing/testdata-archives.ts";
@@ -70,6 +71,17 @@ describe("image store", () => {
     mkdirSync(join(root, "box"), { recursive: true });
     return mountRootfs({ image: store.resolve(ref)!, dir: join(root, "box") }).merged;
   };
+
+  it("removes 700 images in one change, except those that have got a name or a container", async () => {
+    const all = await load(await manyImages(700));
+    await store.tag(all[0]!.digest, "new:1");
+    let changes = 0;
+    store.onChange(() => changes++);
+    const removals = all.map(({ digest, names }) => ({ digest, names, isUnused: true }));
+    const { deleted } = await store.removeMany(removals, () => (digest) => digest === all[1]!.digest);
+    expect([changes, deleted.length]).to.deep.equal([1, 698]);
+    expect(store.describe().flatMap(({ names }) => names)).to.have.members(["new:1", ...all[1]!.names]);
+  });
 
   it("knows the last use of an image after a restart, and is busy while it sends one", async () => {
     const [image] = await load(await dockerArchive(["web:1"], [await tar([file("a", "1")])]));

@@ -43,17 +43,19 @@ export const createImageSupply = ({ images, registry, fetch, logger }: SupplyOpt
     report: (progress: SupplyProgress) => void,
   ): Promise<void> => {
     let isPulled = false;
+    let takesName = false;
     let receivedBytes = 0;
     report({ ...NOTHING, fromNode: true, source: "" });
     const bytes = async function* () {
-      for await (const piece of fetch({ digest, present: [...images.blobs()] }, signal)) {
+      for await (const piece of fetch({ digest, image, present: [...images.blobs()] }, signal)) {
         isPulled = piece.isPulled;
+        takesName = piece.takesName ?? false;
         receivedBytes += piece.data.length;
         report({ fromNode: true, source: piece.sender ?? "", receivedBytes, totalBytes: 0 });
         yield piece.data;
       }
     };
-    await images.load(bytes(), { digest, names: [], isPulled: false }, signal);
+    await images.load(bytes(), { digest, names: [], isPulled: false, isReceived: true }, signal);
     const { repository = "", tag = "" } = remoteReference(image) ?? {};
     // Services can name an image by the beginning of its digest.
     const isDigestOnly = !image.includes("@") && digest.startsWith(`sha256:${digestPrefix(image)}`);
@@ -62,8 +64,8 @@ export const createImageSupply = ({ images, registry, fetch, logger }: SupplyOpt
     if (tag === "" || isDigestOnly) return;
     const name = `${repository}:${tag}`;
     const holder = images.resolve(name);
-    // The name of a loaded image stays there. That of a pulled one goes to the newer version.
-    if (holder === undefined || (isPulled && holder.pulled.includes(name)))
+    // The name of a loaded image stays there, unless the leader knows that it was superseded. That of a pulled one goes to the newer version.
+    if (holder === undefined || takesName || (isPulled && holder.pulled.includes(name)))
       await images.tag(digest, name, { isPulled });
   };
 
@@ -79,6 +81,7 @@ export const createImageSupply = ({ images, registry, fetch, logger }: SupplyOpt
   return async ({ image, imageDigest, pullPolicy }, auth, signal, onProgress) => {
     if (await restore(imageDigest || image)) return;
     let noNode = "";
+    let isRefused = false;
     if (imageDigest !== "")
       try {
         await share(
@@ -91,6 +94,7 @@ export const createImageSupply = ({ images, registry, fetch, logger }: SupplyOpt
       } catch (error) {
         signal.throwIfAborted();
         noNode = TswarmError.from(error).message;
+        isRefused = TswarmError.from(error).code === "forbidden";
         logger.debug("image not available from another node", { image, digest: imageDigest, error });
       }
     if (pullPolicy === PullPolicy.PULL_NEVER || isLocalImage(image))
@@ -98,7 +102,9 @@ export const createImageSupply = ({ images, registry, fetch, logger }: SupplyOpt
         "not_found",
         "image",
         `${image} is not on this node, and no other node has sent it${noNode && ` (${noNode})`}`,
-        "Load it on a node: tsctl image load -i FILE",
+        isRefused
+          ? "Use `tsctl run --node NODE` on a manager, or load the image on this node"
+          : "Load it on a node: tsctl image load -i FILE",
       );
     try {
       onProgress?.({ ...NOTHING, fromNode: false, source: registryOf(image) });

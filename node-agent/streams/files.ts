@@ -153,7 +153,7 @@ const serveVolume = async (
 /** Resolves when everything was sent. */
 export const serveFiles = async (
   { taskId, start }: AgentFilesRequest,
-  { tasks, images, volumes }: Pick<StreamContext, "tasks" | "images" | "volumes">,
+  { tasks, images, volumes, tags, describe }: Pick<StreamContext, "tasks" | "images" | "volumes" | "tags" | "describe">,
   out: Queue<AgentFrame>,
   input: AsyncIterable<ClientFrame>,
   signal: AbortSignal,
@@ -187,8 +187,12 @@ export const serveFiles = async (
         const changes = await listChanges({ upper, layers: image.layers, mountPoints: mountPointsOf(task) });
         return send({ $case: "changes", value: { changes } });
       }
-      case "commit":
-        return send({ $case: "image", value: await commitPaused(files, request.value, tasks, images) });
+      case "commit": {
+        const digest = await commitPaused(files, request.value, tasks, images);
+        await tags.named([{ digest, names: [request.value.image] }], {});
+        await describe();
+        return send({ $case: "image", value: digest });
+      }
     }
   } catch (error) {
     const path = request.$case === "write" ? request.value.path : String(request.value);

@@ -1,6 +1,7 @@
-// Serves requests of the leader about images: resolves a name at its registry, and sends an image for another node.
+// Serves requests of the leader about images: resolves a name at its registry, sends an image for another node, or removes images.
 import type { Queue } from "#base/queue.ts";
 import { MAX_WAITING_BYTES, type StreamContext } from "#node-agent/streams/stream-context.ts";
+import { imageUse } from "#node-agent/usage/disk.ts";
 import type { AgentFrame, AgentImageRequest } from "#proto/gen/dispatcher.ts";
 
 /** Larger messages would delay others on the same connection. */
@@ -8,13 +9,18 @@ const MAX_PIECE = 256 << 10;
 
 export const serveImage = async (
   { request }: AgentImageRequest,
-  { images, registry }: Pick<StreamContext, "images" | "registry">,
+  { images, registry, disk }: Pick<StreamContext, "images" | "registry" | "disk">,
   out: Queue<AgentFrame>,
   signal: AbortSignal,
 ): Promise<void> => {
   if (request?.$case === "resolve") {
     const { digest, platforms } = await registry.describe(request.value.image, request.value.auth);
     out.push({ frame: { $case: "image", value: { result: { $case: "digest", value: digest }, platforms } } });
+    return;
+  }
+  if (request?.$case === "remove") {
+    await disk.images.removeMany(request.value.items, () => imageUse(disk.containers.list("")));
+    out.push({ frame: { $case: "done", value: true } });
     return;
   }
   const { digest = "", present = [] } = request?.value ?? {};

@@ -3,6 +3,7 @@ import type { Queue } from "#base/queue.ts";
 import type { FaultInjector } from "#node-agent/faults/injector.ts";
 import type { FlowMeter } from "#node-agent/flows/flow-meter.ts";
 import type { Registry } from "#node-agent/images/registry.ts";
+import type { TagReports } from "#node-agent/images/reports/tag-reports.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
 import type { ImageSupply } from "#node-agent/images/supply.ts";
 import type { Doctor } from "#node-agent/networking/doctor.ts";
@@ -38,6 +39,7 @@ export type StreamContext = {
   readonly runtime: Runtime;
   readonly volumes: Pick<Volumes, "list" | "create" | "fill" | "remove" | "moves" | "save" | "restore">;
   readonly images: Pick<ImageStore, "save" | "inspect" | "receive" | "resolve">;
+  readonly tags: Pick<TagReports, "named">;
   readonly supplyImage: ImageSupply;
   readonly registry: Pick<Registry, "describe">;
   readonly doctor: Pick<Doctor, "examine" | "follow">;

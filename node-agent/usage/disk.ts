@@ -1,7 +1,6 @@
-// Serves `tsctl system df` and the pruning of images and of the build cache, for clients of this node and for the managers.
-import { TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
 import type { Builder } from "#node-agent/build/build-image.ts";
+import type { TagReports } from "#node-agent/images/reports/tag-reports.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
 import type { ContainerFeed } from "#node-agent/reconcile/container-feed.ts";
 import { writtenBytes } from "#node-agent/usage/written-bytes.ts";
@@ -14,7 +13,8 @@ import { usedImages } from "#proto/model/used-images.ts";
 import { filterImages } from "#specs/image-filters.ts";
 
 export type DiskOptions = {
-  readonly images: Pick<ImageStore, "list" | "remove">;
+  readonly images: Pick<ImageStore, "list" | "remove" | "removeMany">;
+  readonly tags: Pick<TagReports, "removed">;
   readonly builder: Pick<Builder, "cacheBytes" | "pruneCache">;
   readonly volumes: Pick<Volumes, "list">;
   readonly containers: Pick<ContainerFeed, "list">;
@@ -78,25 +78,21 @@ const measure = async ({ images, builder, volumes, containers, tasksDir }: DiskO
 
 const digestsOf = ({ digest, indexDigests }: Image): string[] => [digest, ...indexDigests];
 
-const pruneImages = async ({ images, containers, neededByServices }: DiskOptions, { named, filters }: DiskPruning) => {
+const pruneImages = async (
+  { images, containers, neededByServices, tags }: DiskOptions,
+  { named, filters }: DiskPruning,
+) => {
   const inUse = () => imageUse(containers.list(""));
   const before = images.list(inUse());
   const selected = filterImages(before, filters, Date.now(), () => 0);
   const unused = selected.filter(({ inUse, names }) => !inUse && (named || names.length === 0));
   const kept = new Set(unused.length === 0 ? [] : (await neededByServices(unused.flatMap(digestsOf))).digests);
-  const deletedImages: string[] = [];
-  for (const image of unused) {
-    if (digestsOf(image).some((digest) => kept.has(digest))) continue;
-    try {
-      const isUsed = inUse();
-      const { deleted } = await images.remove(image.digest, { force: true, inUse: isUsed, isProtected: isUsed });
-      deletedImages.push(...deleted);
-    } catch (error) {
-      // A container has begun to use it, or somebody else has removed it.
-      if (!(error instanceof TswarmError && ["conflict", "not_found"].includes(error.code))) throw error;
-    }
-  }
-  return { deletedImages, bytes: imageBytes(before) - imageBytes(images.list(inUse())) };
+  const removals = unused
+    .filter((image) => !digestsOf(image).some((digest) => kept.has(digest)))
+    .map(({ digest, names }) => ({ digest, names, isUnused: true }));
+  const { untagged, deleted } = await images.removeMany(removals, inUse);
+  await tags.removed(untagged);
+  return { deletedImages: [...deleted], bytes: imageBytes(before) - imageBytes(images.list(inUse())) };
 };
 
 const pruneBuildCache = async ({ builder }: DiskOptions): Promise<number> => {

@@ -683,10 +683,14 @@ export interface FollowServiceRequest {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** Looks for an image on the nodes, as for a service. No registry is asked. `copy`: the caller's node gets the image. */
+/**
+ * Looks for an image on the nodes, as for a service. No registry is asked. `copy`: the caller's node gets the image.
+ * `only_newer`: only find out whether the caller has received an image under this name that was superseded since.
+ */
 export interface FindImageRequest {
   image: string;
   copy: boolean;
+  onlyNewer?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -694,6 +698,7 @@ export interface FindImageRequest {
 export interface FindImageResponse {
   digest: string;
   isLoaded: boolean;
+  isNewer?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1094,6 +1099,24 @@ export interface RemoveStackRequest {
 
 export interface RemoveStackResponse {
   actions: StackAction[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Removes what a removed stack has left on the nodes. It can be repeated. */
+export interface RemoveStackDataRequest {
+  name: string;
+  volumes: boolean;
+  images: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RemoveStackDataResponse {
+  /** of the kinds "volume" and "image" */
+  actions: StackAction[];
+  /** about what stays on purpose */
+  warnings: string[];
+  /** about what a repetition may remove */
+  errors: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -8571,6 +8594,9 @@ export const FindImageRequest: MessageFns<FindImageRequest> = {
     if (message.copy !== false) {
       writer.uint32(16).bool(message.copy);
     }
+    if (message.onlyNewer !== undefined) {
+      writer.uint32(24).bool(message.onlyNewer);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -8611,6 +8637,14 @@ export const FindImageRequest: MessageFns<FindImageRequest> = {
             message.copy = reader.bool();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.onlyNewer = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8642,6 +8676,7 @@ export const FindImageRequest: MessageFns<FindImageRequest> = {
     const message = createBaseFindImageRequest();
     message.image = object.image ?? "";
     message.copy = object.copy ?? false;
+    message.onlyNewer = object.onlyNewer ?? undefined;
     return message;
   },
 };
@@ -8657,6 +8692,9 @@ export const FindImageResponse: MessageFns<FindImageResponse> = {
     }
     if (message.isLoaded !== false) {
       writer.uint32(16).bool(message.isLoaded);
+    }
+    if (message.isNewer !== undefined) {
+      writer.uint32(24).bool(message.isNewer);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -8698,6 +8736,14 @@ export const FindImageResponse: MessageFns<FindImageResponse> = {
             message.isLoaded = reader.bool();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.isNewer = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8729,6 +8775,7 @@ export const FindImageResponse: MessageFns<FindImageResponse> = {
     const message = createBaseFindImageResponse();
     message.digest = object.digest ?? "";
     message.isLoaded = object.isLoaded ?? false;
+    message.isNewer = object.isNewer ?? undefined;
     return message;
   },
 };
@@ -13808,6 +13855,204 @@ export const RemoveStackResponse: MessageFns<RemoveStackResponse> = {
   fromPartial(object: DeepPartial<RemoveStackResponse>): RemoveStackResponse {
     const message = createBaseRemoveStackResponse();
     message.actions = object.actions?.map((e) => StackAction.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseRemoveStackDataRequest(): RemoveStackDataRequest {
+  return { name: "", volumes: false, images: false };
+}
+
+export const RemoveStackDataRequest: MessageFns<RemoveStackDataRequest> = {
+  encode(message: RemoveStackDataRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.volumes !== false) {
+      writer.uint32(16).bool(message.volumes);
+    }
+    if (message.images !== false) {
+      writer.uint32(24).bool(message.images);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemoveStackDataRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemoveStackDataRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.volumes = reader.bool();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.images = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RemoveStackDataRequest>): RemoveStackDataRequest {
+    return RemoveStackDataRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RemoveStackDataRequest>): RemoveStackDataRequest {
+    const message = createBaseRemoveStackDataRequest();
+    message.name = object.name ?? "";
+    message.volumes = object.volumes ?? false;
+    message.images = object.images ?? false;
+    return message;
+  },
+};
+
+function createBaseRemoveStackDataResponse(): RemoveStackDataResponse {
+  return { actions: [], warnings: [], errors: [] };
+}
+
+export const RemoveStackDataResponse: MessageFns<RemoveStackDataResponse> = {
+  encode(message: RemoveStackDataResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.actions) {
+      StackAction.encode(v!, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.warnings) {
+      writer.uint32(18).string(v!);
+    }
+    for (const v of message.errors) {
+      writer.uint32(26).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemoveStackDataResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemoveStackDataResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.actions.push(StackAction.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.warnings.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.errors.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RemoveStackDataResponse>): RemoveStackDataResponse {
+    return RemoveStackDataResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RemoveStackDataResponse>): RemoveStackDataResponse {
+    const message = createBaseRemoveStackDataResponse();
+    message.actions = object.actions?.map((e) => StackAction.fromPartial(e)) || [];
+    message.warnings = object.warnings?.map((e) => e) || [];
+    message.errors = object.errors?.map((e) => e) || [];
     return message;
   },
 };
@@ -25759,6 +26004,14 @@ export const ControlDefinition = {
       requestType: RemoveStackRequest as typeof RemoveStackRequest,
       requestStream: false,
       responseType: RemoveStackResponse as typeof RemoveStackResponse,
+      responseStream: false,
+      options: {},
+    },
+    removeStackData: {
+      name: "RemoveStackData",
+      requestType: RemoveStackDataRequest as typeof RemoveStackDataRequest,
+      requestStream: false,
+      responseType: RemoveStackDataResponse as typeof RemoveStackDataResponse,
       responseStream: false,
       options: {},
     },

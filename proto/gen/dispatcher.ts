@@ -63,6 +63,7 @@ import {
   EncryptionKey,
   Network,
   NodeDescription,
+  NodeImage,
   NodeSpec,
   PlatformList,
   PortConfig,
@@ -81,6 +82,16 @@ export const protobufFileName = "dispatcher.proto";
  * heartbeats and statuses. For logs, exec and the network doctor, the manager asks the agent to open another stream
  * (Serve). All connections are opened by agents, so managers don't need to be able to connect to nodes.
  */
+
+export const TagAction = { TAG_NAMED: 0, TAG_REMOVED: 1, TAG_IN_REGISTRY: 2 } as const;
+
+export type TagAction = typeof TagAction[keyof typeof TagAction];
+
+export namespace TagAction {
+  export type TAG_NAMED = typeof TagAction.TAG_NAMED;
+  export type TAG_REMOVED = typeof TagAction.TAG_REMOVED;
+  export type TAG_IN_REGISTRY = typeof TagAction.TAG_IN_REGISTRY;
+}
 
 /**
  * The first message is `start`. Then the agent sends one `heartbeat` per period, and `statuses` and `description` when
@@ -186,7 +197,11 @@ export interface SessionAccepted {
   heartbeatMs: number;
   clusterId: string;
   dataPathPort: number;
-  node: NodeSpec | undefined;
+  node:
+    | NodeSpec
+    | undefined;
+  /** the state has an ImageCopy of this node */
+  hasImageCopies?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -600,7 +615,75 @@ export interface AgentImageRequest {
     | //
     /** sends an image */
     { $case: "send"; value: FetchImageRequest }
+    | //
+    /** answered with `done` */
+    { $case: "remove"; value: ImageRemovals }
     | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface ImageRemovals {
+  items: ImageRemoval[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Takes these names from the image. `is_unused`: also deletes it, unless it has other names or a container. */
+export interface ImageRemoval {
+  digest: string;
+  names: string[];
+  isUnused: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** `age_ms`: for how long the change has waited for a leader */
+export interface TagChange {
+  action: TagAction;
+  name: string;
+  digest: string;
+  architecture: string;
+  ageMs: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** `deployer_id`, `stack`: of a build */
+export interface RecordTagsRequest {
+  changes: TagChange[];
+  user: string;
+  deployerId: string;
+  stack: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RecordTagsResponse {
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface FindBaseRequest {
+  image: string;
+  architecture: string;
+  stack: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** `digest`: empty if the node's own image or the registry's counts. `is_foreign`: the node's own image is a deployer's for other stacks. */
+export interface FindBaseResponse {
+  digest: string;
+  isForeign: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** `list`: the answer has the digests of all copies of the node. */
+export interface RecordCopiesRequest {
+  images: NodeImage[];
+  removed: string[];
+  list: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Not `is_recorded`: the cluster does not use the table yet. */
+export interface RecordCopiesResponse {
+  isRecorded: boolean;
+  digests: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -619,11 +702,12 @@ export interface AgentImage {
 
 /**
  * A node needs an image for one of its tasks. The leader requests it from another node that has it, and passes it on as an
- * OCI layout (tar). `present`: digests of blobs that the node has already; they are left out.
+ * OCI layout (tar). `present`: digests of blobs that the node has already; they are left out. `image`: the name in the task
  */
 export interface FetchImageRequest {
   digest: string;
   present: string[];
+  image?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -637,11 +721,12 @@ export interface ServiceImages {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** `is_pulled`: that node has the image from a registry. `sender`: its name */
+/** `is_pulled`: that node has the image from a registry. `sender`: its name. `takes_name`: it supersedes the receiver's image with that name */
 export interface ImagePiece {
   data: Buffer;
   isPulled: boolean;
   sender?: string | undefined;
+  takesName?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1992,6 +2077,9 @@ export const SessionAccepted: MessageFns<SessionAccepted> = {
     if (message.node !== undefined) {
       NodeSpec.encode(message.node, writer.uint32(42).fork()).join();
     }
+    if (message.hasImageCopies !== undefined) {
+      writer.uint32(48).bool(message.hasImageCopies);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -2056,6 +2144,14 @@ export const SessionAccepted: MessageFns<SessionAccepted> = {
             message.node = NodeSpec.decode(reader, reader.uint32());
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.hasImageCopies = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2090,6 +2186,7 @@ export const SessionAccepted: MessageFns<SessionAccepted> = {
     message.clusterId = object.clusterId ?? "";
     message.dataPathPort = object.dataPathPort ?? 0;
     message.node = (object.node !== undefined && object.node !== null) ? NodeSpec.fromPartial(object.node) : undefined;
+    message.hasImageCopies = object.hasImageCopies ?? undefined;
     return message;
   },
 };
@@ -6000,6 +6097,9 @@ export const AgentImageRequest: MessageFns<AgentImageRequest> = {
       case "send":
         FetchImageRequest.encode(message.request.value, writer.uint32(18).fork()).join();
         break;
+      case "remove":
+        ImageRemovals.encode(message.request.value, writer.uint32(26).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -6039,6 +6139,14 @@ export const AgentImageRequest: MessageFns<AgentImageRequest> = {
             }
 
             message.request = { $case: "send", value: FetchImageRequest.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.request = { $case: "remove", value: ImageRemovals.decode(reader, reader.uint32()) };
             continue;
           }
         }
@@ -6083,7 +6191,856 @@ export const AgentImageRequest: MessageFns<AgentImageRequest> = {
         }
         break;
       }
+      case "remove": {
+        if (object.request?.value !== undefined && object.request?.value !== null) {
+          message.request = { $case: "remove", value: ImageRemovals.fromPartial(object.request.value) };
+        }
+        break;
+      }
     }
+    return message;
+  },
+};
+
+function createBaseImageRemovals(): ImageRemovals {
+  return { items: [] };
+}
+
+export const ImageRemovals: MessageFns<ImageRemovals> = {
+  encode(message: ImageRemovals, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.items) {
+      ImageRemoval.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ImageRemovals {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseImageRemovals();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.items.push(ImageRemoval.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ImageRemovals>): ImageRemovals {
+    return ImageRemovals.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ImageRemovals>): ImageRemovals {
+    const message = createBaseImageRemovals();
+    message.items = object.items?.map((e) => ImageRemoval.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseImageRemoval(): ImageRemoval {
+  return { digest: "", names: [], isUnused: false };
+}
+
+export const ImageRemoval: MessageFns<ImageRemoval> = {
+  encode(message: ImageRemoval, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.digest !== "") {
+      writer.uint32(10).string(message.digest);
+    }
+    for (const v of message.names) {
+      writer.uint32(18).string(v!);
+    }
+    if (message.isUnused !== false) {
+      writer.uint32(24).bool(message.isUnused);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ImageRemoval {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseImageRemoval();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.digest = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.names.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.isUnused = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ImageRemoval>): ImageRemoval {
+    return ImageRemoval.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ImageRemoval>): ImageRemoval {
+    const message = createBaseImageRemoval();
+    message.digest = object.digest ?? "";
+    message.names = object.names?.map((e) => e) || [];
+    message.isUnused = object.isUnused ?? false;
+    return message;
+  },
+};
+
+function createBaseTagChange(): TagChange {
+  return { action: 0, name: "", digest: "", architecture: "", ageMs: 0 };
+}
+
+export const TagChange: MessageFns<TagChange> = {
+  encode(message: TagChange, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.action !== 0) {
+      writer.uint32(8).int32(message.action);
+    }
+    if (message.name !== "") {
+      writer.uint32(18).string(message.name);
+    }
+    if (message.digest !== "") {
+      writer.uint32(26).string(message.digest);
+    }
+    if (message.architecture !== "") {
+      writer.uint32(34).string(message.architecture);
+    }
+    if (message.ageMs !== 0) {
+      writer.uint32(40).uint64(message.ageMs);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TagChange {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTagChange();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.action = reader.int32() as any;
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.digest = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.architecture = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.ageMs = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TagChange>): TagChange {
+    return TagChange.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TagChange>): TagChange {
+    const message = createBaseTagChange();
+    message.action = object.action ?? 0;
+    message.name = object.name ?? "";
+    message.digest = object.digest ?? "";
+    message.architecture = object.architecture ?? "";
+    message.ageMs = object.ageMs ?? 0;
+    return message;
+  },
+};
+
+function createBaseRecordTagsRequest(): RecordTagsRequest {
+  return { changes: [], user: "", deployerId: "", stack: "" };
+}
+
+export const RecordTagsRequest: MessageFns<RecordTagsRequest> = {
+  encode(message: RecordTagsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.changes) {
+      TagChange.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.user !== "") {
+      writer.uint32(18).string(message.user);
+    }
+    if (message.deployerId !== "") {
+      writer.uint32(26).string(message.deployerId);
+    }
+    if (message.stack !== "") {
+      writer.uint32(34).string(message.stack);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RecordTagsRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRecordTagsRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.changes.push(TagChange.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.user = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.deployerId = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.stack = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RecordTagsRequest>): RecordTagsRequest {
+    return RecordTagsRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RecordTagsRequest>): RecordTagsRequest {
+    const message = createBaseRecordTagsRequest();
+    message.changes = object.changes?.map((e) => TagChange.fromPartial(e)) || [];
+    message.user = object.user ?? "";
+    message.deployerId = object.deployerId ?? "";
+    message.stack = object.stack ?? "";
+    return message;
+  },
+};
+
+function createBaseRecordTagsResponse(): RecordTagsResponse {
+  return {};
+}
+
+export const RecordTagsResponse: MessageFns<RecordTagsResponse> = {
+  encode(message: RecordTagsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RecordTagsResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRecordTagsResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RecordTagsResponse>): RecordTagsResponse {
+    return RecordTagsResponse.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<RecordTagsResponse>): RecordTagsResponse {
+    const message = createBaseRecordTagsResponse();
+    return message;
+  },
+};
+
+function createBaseFindBaseRequest(): FindBaseRequest {
+  return { image: "", architecture: "", stack: "" };
+}
+
+export const FindBaseRequest: MessageFns<FindBaseRequest> = {
+  encode(message: FindBaseRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.image !== "") {
+      writer.uint32(10).string(message.image);
+    }
+    if (message.architecture !== "") {
+      writer.uint32(18).string(message.architecture);
+    }
+    if (message.stack !== "") {
+      writer.uint32(26).string(message.stack);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): FindBaseRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFindBaseRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.image = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.architecture = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.stack = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<FindBaseRequest>): FindBaseRequest {
+    return FindBaseRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<FindBaseRequest>): FindBaseRequest {
+    const message = createBaseFindBaseRequest();
+    message.image = object.image ?? "";
+    message.architecture = object.architecture ?? "";
+    message.stack = object.stack ?? "";
+    return message;
+  },
+};
+
+function createBaseFindBaseResponse(): FindBaseResponse {
+  return { digest: "", isForeign: false };
+}
+
+export const FindBaseResponse: MessageFns<FindBaseResponse> = {
+  encode(message: FindBaseResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.digest !== "") {
+      writer.uint32(10).string(message.digest);
+    }
+    if (message.isForeign !== false) {
+      writer.uint32(16).bool(message.isForeign);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): FindBaseResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFindBaseResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.digest = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.isForeign = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<FindBaseResponse>): FindBaseResponse {
+    return FindBaseResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<FindBaseResponse>): FindBaseResponse {
+    const message = createBaseFindBaseResponse();
+    message.digest = object.digest ?? "";
+    message.isForeign = object.isForeign ?? false;
+    return message;
+  },
+};
+
+function createBaseRecordCopiesRequest(): RecordCopiesRequest {
+  return { images: [], removed: [], list: false };
+}
+
+export const RecordCopiesRequest: MessageFns<RecordCopiesRequest> = {
+  encode(message: RecordCopiesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.images) {
+      NodeImage.encode(v!, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.removed) {
+      writer.uint32(18).string(v!);
+    }
+    if (message.list !== false) {
+      writer.uint32(24).bool(message.list);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RecordCopiesRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRecordCopiesRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.images.push(NodeImage.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.removed.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.list = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RecordCopiesRequest>): RecordCopiesRequest {
+    return RecordCopiesRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RecordCopiesRequest>): RecordCopiesRequest {
+    const message = createBaseRecordCopiesRequest();
+    message.images = object.images?.map((e) => NodeImage.fromPartial(e)) || [];
+    message.removed = object.removed?.map((e) => e) || [];
+    message.list = object.list ?? false;
+    return message;
+  },
+};
+
+function createBaseRecordCopiesResponse(): RecordCopiesResponse {
+  return { isRecorded: false, digests: [] };
+}
+
+export const RecordCopiesResponse: MessageFns<RecordCopiesResponse> = {
+  encode(message: RecordCopiesResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.isRecorded !== false) {
+      writer.uint32(8).bool(message.isRecorded);
+    }
+    for (const v of message.digests) {
+      writer.uint32(18).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RecordCopiesResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRecordCopiesResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.isRecorded = reader.bool();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.digests.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RecordCopiesResponse>): RecordCopiesResponse {
+    return RecordCopiesResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RecordCopiesResponse>): RecordCopiesResponse {
+    const message = createBaseRecordCopiesResponse();
+    message.isRecorded = object.isRecorded ?? false;
+    message.digests = object.digests?.map((e) => e) || [];
     return message;
   },
 };
@@ -6302,6 +7259,9 @@ export const FetchImageRequest: MessageFns<FetchImageRequest> = {
     for (const v of message.present) {
       writer.uint32(18).string(v!);
     }
+    if (message.image !== undefined) {
+      writer.uint32(26).string(message.image);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -6342,6 +7302,14 @@ export const FetchImageRequest: MessageFns<FetchImageRequest> = {
             message.present.push(reader.string());
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.image = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6373,6 +7341,7 @@ export const FetchImageRequest: MessageFns<FetchImageRequest> = {
     const message = createBaseFetchImageRequest();
     message.digest = object.digest ?? "";
     message.present = object.present?.map((e) => e) || [];
+    message.image = object.image ?? undefined;
     return message;
   },
 };
@@ -6479,6 +7448,9 @@ export const ImagePiece: MessageFns<ImagePiece> = {
     if (message.sender !== undefined) {
       writer.uint32(26).string(message.sender);
     }
+    if (message.takesName !== undefined) {
+      writer.uint32(32).bool(message.takesName);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -6527,6 +7499,14 @@ export const ImagePiece: MessageFns<ImagePiece> = {
             message.sender = reader.string();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.takesName = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6559,6 +7539,7 @@ export const ImagePiece: MessageFns<ImagePiece> = {
     message.data = object.data ?? Buffer.alloc(0);
     message.isPulled = object.isPulled ?? false;
     message.sender = object.sender ?? undefined;
+    message.takesName = object.takesName ?? undefined;
     return message;
   },
 };
@@ -8585,6 +9566,31 @@ export const DispatcherDefinition = {
       requestType: ServiceImages as typeof ServiceImages,
       requestStream: false,
       responseType: ServiceImages as typeof ServiceImages,
+      responseStream: false,
+      options: {},
+    },
+    recordCopies: {
+      name: "RecordCopies",
+      requestType: RecordCopiesRequest as typeof RecordCopiesRequest,
+      requestStream: false,
+      responseType: RecordCopiesResponse as typeof RecordCopiesResponse,
+      responseStream: false,
+      options: {},
+    },
+    /** These two are only for the agents of managers. FindBase says what a name in a Dockerfile means. */
+    recordTags: {
+      name: "RecordTags",
+      requestType: RecordTagsRequest as typeof RecordTagsRequest,
+      requestStream: false,
+      responseType: RecordTagsResponse as typeof RecordTagsResponse,
+      responseStream: false,
+      options: {},
+    },
+    findBase: {
+      name: "FindBase",
+      requestType: FindBaseRequest as typeof FindBaseRequest,
+      requestStream: false,
+      responseType: FindBaseResponse as typeof FindBaseResponse,
       responseStream: false,
       options: {},
     },

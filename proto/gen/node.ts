@@ -388,7 +388,11 @@ export interface BuildStart {
   cpusetCpus: string;
   cpusetMems: string;
   /** set by the manager through which a deployer builds */
-  limits?: BuildLimits | undefined;
+  limits?:
+    | BuildLimits
+    | undefined;
+  /** whose deployment follows. The image is removed once it is nameless and unused */
+  stack?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -584,11 +588,15 @@ export interface InspectImageRequest {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** `config`: the image's configuration as JSON. `warning`: no platform was requested, and the image is not for that of the node. */
+/**
+ * `config`: the image's configuration as JSON. `warning`: no platform was requested, and the image is not for that of the node.
+ * `is_received`: another node has sent it.
+ */
 export interface InspectImageResponse {
   digest: string;
   config: string;
   warning?: string | undefined;
+  isReceived?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -629,12 +637,15 @@ export interface RemoveImageRequest {
 export interface RemoveImageResponse {
   untagged: string[];
   deleted: string[];
+  warning?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** `is_copy`: the image has this name on other nodes, so its meaning in the cluster stays. */
 export interface TagImageRequest {
   source: string;
   target: string;
+  isCopy?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -4290,6 +4301,9 @@ export const BuildStart: MessageFns<BuildStart> = {
     if (message.limits !== undefined) {
       BuildLimits.encode(message.limits, writer.uint32(226).fork()).join();
     }
+    if (message.stack !== undefined) {
+      writer.uint32(234).string(message.stack);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -4547,6 +4561,14 @@ export const BuildStart: MessageFns<BuildStart> = {
             message.limits = BuildLimits.decode(reader, reader.uint32());
             continue;
           }
+          case 29: {
+            if (tag !== 234) {
+              break;
+            }
+
+            message.stack = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4630,6 +4652,7 @@ export const BuildStart: MessageFns<BuildStart> = {
     message.limits = (object.limits !== undefined && object.limits !== null)
       ? BuildLimits.fromPartial(object.limits)
       : undefined;
+    message.stack = object.stack ?? undefined;
     return message;
   },
 };
@@ -7029,6 +7052,9 @@ export const InspectImageResponse: MessageFns<InspectImageResponse> = {
     if (message.warning !== undefined) {
       writer.uint32(26).string(message.warning);
     }
+    if (message.isReceived !== undefined) {
+      writer.uint32(32).bool(message.isReceived);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -7077,6 +7103,14 @@ export const InspectImageResponse: MessageFns<InspectImageResponse> = {
             message.warning = reader.string();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.isReceived = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7109,6 +7143,7 @@ export const InspectImageResponse: MessageFns<InspectImageResponse> = {
     message.digest = object.digest ?? "";
     message.config = object.config ?? "";
     message.warning = object.warning ?? undefined;
+    message.isReceived = object.isReceived ?? undefined;
     return message;
   },
 };
@@ -7599,6 +7634,9 @@ export const RemoveImageResponse: MessageFns<RemoveImageResponse> = {
     for (const v of message.deleted) {
       writer.uint32(18).string(v!);
     }
+    if (message.warning !== undefined) {
+      writer.uint32(26).string(message.warning);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -7639,6 +7677,14 @@ export const RemoveImageResponse: MessageFns<RemoveImageResponse> = {
             message.deleted.push(reader.string());
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.warning = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7670,6 +7716,7 @@ export const RemoveImageResponse: MessageFns<RemoveImageResponse> = {
     const message = createBaseRemoveImageResponse();
     message.untagged = object.untagged?.map((e) => e) || [];
     message.deleted = object.deleted?.map((e) => e) || [];
+    message.warning = object.warning ?? undefined;
     return message;
   },
 };
@@ -7685,6 +7732,9 @@ export const TagImageRequest: MessageFns<TagImageRequest> = {
     }
     if (message.target !== "") {
       writer.uint32(18).string(message.target);
+    }
+    if (message.isCopy !== undefined) {
+      writer.uint32(24).bool(message.isCopy);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -7726,6 +7776,14 @@ export const TagImageRequest: MessageFns<TagImageRequest> = {
             message.target = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.isCopy = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7757,6 +7815,7 @@ export const TagImageRequest: MessageFns<TagImageRequest> = {
     const message = createBaseTagImageRequest();
     message.source = object.source ?? "";
     message.target = object.target ?? "";
+    message.isCopy = object.isCopy ?? undefined;
     return message;
   },
 };

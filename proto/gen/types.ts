@@ -522,6 +522,62 @@ export interface NodeImage {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** What the name of an image means, after a manager has given it to one. See docs/design/image-tags.md. */
+export interface ImageTag {
+  /** the name as nodes store it: "localhost/web:1" */
+  id: string;
+  meta:
+    | Meta
+    | undefined;
+  /** the latest first */
+  images: TaggedImage[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface TaggedImage {
+  /** to which services are pinned */
+  digest: string;
+  architecture: string;
+  user: string;
+  /** ms */
+  at: number;
+  /** the managers that gave it the name, and have not removed it */
+  nodeIds: string[];
+  /** the name has gone to a later image for this architecture */
+  isSuperseded: boolean;
+  /** it was pushed or pulled under this name */
+  inRegistry: boolean;
+  byDeployer: boolean;
+  /** the patterns of that deployer */
+  deployerStacks: string[];
+  /** to which it belongs, for `stack rm --images` */
+  stacks: string[];
+  /** `stack deploy --build` has made it */
+  isCollectable: boolean;
+  /** its builds whose deployment has not followed yet */
+  awaitedDeployments: number;
+  /** by `stack rm --images` */
+  isDiscarded: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** An image of a node that has too many for its description. */
+export interface ImageCopy {
+  id: string;
+  meta: Meta | undefined;
+  nodeId: string;
+  image: NodeImage | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** A volume that is named like those of a stack, but which that stack has used as an external one. `id`: its name */
+export interface ExternalVolume {
+  id: string;
+  meta: Meta | undefined;
+  stack: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 export interface NodeStatus {
   state: NodeState;
   message: string;
@@ -1700,7 +1756,7 @@ export interface Task {
   awaitAttach: boolean;
   /** standalone containers: `ports` has the numbers that the current run got */
   requestedPorts: PortConfig[];
-  /** A worker has created the standalone container on itself. The node gets no images of other nodes for it. */
+  /** A worker has created the standalone container on itself. That gives it no right to the images of other nodes. */
   byWorker: boolean;
   /**
    * Subnets of the encrypted networks from which it was disconnected while it ran. Its programs may still send to their
@@ -2100,6 +2156,15 @@ export interface StoreObject {
     | //
     /** never sent to clients */
     { $case: "user"; value: User }
+    | //
+    /** never sent to clients */
+    { $case: "tag"; value: ImageTag }
+    | //
+    /** never sent to clients */
+    { $case: "copy"; value: ImageCopy }
+    | //
+    /** never sent to clients */
+    { $case: "external"; value: ExternalVolume }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -4556,6 +4621,550 @@ export const NodeImage: MessageFns<NodeImage> = {
     message.indexDigests = object.indexDigests?.map((e) => e) || [];
     message.pulledNames = object.pulledNames?.map((e) => e) || [];
     message.pushedNames = object.pushedNames?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseImageTag(): ImageTag {
+  return { id: "", meta: undefined, images: [] };
+}
+
+export const ImageTag: MessageFns<ImageTag> = {
+  encode(message: ImageTag, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== "") {
+      writer.uint32(10).string(message.id);
+    }
+    if (message.meta !== undefined) {
+      Meta.encode(message.meta, writer.uint32(18).fork()).join();
+    }
+    for (const v of message.images) {
+      TaggedImage.encode(v!, writer.uint32(26).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ImageTag {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseImageTag();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.meta = Meta.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.images.push(TaggedImage.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ImageTag>): ImageTag {
+    return ImageTag.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ImageTag>): ImageTag {
+    const message = createBaseImageTag();
+    message.id = object.id ?? "";
+    message.meta = (object.meta !== undefined && object.meta !== null) ? Meta.fromPartial(object.meta) : undefined;
+    message.images = object.images?.map((e) => TaggedImage.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseTaggedImage(): TaggedImage {
+  return {
+    digest: "",
+    architecture: "",
+    user: "",
+    at: 0,
+    nodeIds: [],
+    isSuperseded: false,
+    inRegistry: false,
+    byDeployer: false,
+    deployerStacks: [],
+    stacks: [],
+    isCollectable: false,
+    awaitedDeployments: 0,
+    isDiscarded: false,
+  };
+}
+
+export const TaggedImage: MessageFns<TaggedImage> = {
+  encode(message: TaggedImage, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.digest !== "") {
+      writer.uint32(10).string(message.digest);
+    }
+    if (message.architecture !== "") {
+      writer.uint32(18).string(message.architecture);
+    }
+    if (message.user !== "") {
+      writer.uint32(26).string(message.user);
+    }
+    if (message.at !== 0) {
+      writer.uint32(32).uint64(message.at);
+    }
+    for (const v of message.nodeIds) {
+      writer.uint32(42).string(v!);
+    }
+    if (message.isSuperseded !== false) {
+      writer.uint32(48).bool(message.isSuperseded);
+    }
+    if (message.inRegistry !== false) {
+      writer.uint32(56).bool(message.inRegistry);
+    }
+    if (message.byDeployer !== false) {
+      writer.uint32(64).bool(message.byDeployer);
+    }
+    for (const v of message.deployerStacks) {
+      writer.uint32(74).string(v!);
+    }
+    for (const v of message.stacks) {
+      writer.uint32(82).string(v!);
+    }
+    if (message.isCollectable !== false) {
+      writer.uint32(88).bool(message.isCollectable);
+    }
+    if (message.awaitedDeployments !== 0) {
+      writer.uint32(96).uint32(message.awaitedDeployments);
+    }
+    if (message.isDiscarded !== false) {
+      writer.uint32(104).bool(message.isDiscarded);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TaggedImage {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTaggedImage();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.digest = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.architecture = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.user = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.at = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.nodeIds.push(reader.string());
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.isSuperseded = reader.bool();
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.inRegistry = reader.bool();
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.byDeployer = reader.bool();
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.deployerStacks.push(reader.string());
+            continue;
+          }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.stacks.push(reader.string());
+            continue;
+          }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.isCollectable = reader.bool();
+            continue;
+          }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.awaitedDeployments = reader.uint32();
+            continue;
+          }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.isDiscarded = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TaggedImage>): TaggedImage {
+    return TaggedImage.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TaggedImage>): TaggedImage {
+    const message = createBaseTaggedImage();
+    message.digest = object.digest ?? "";
+    message.architecture = object.architecture ?? "";
+    message.user = object.user ?? "";
+    message.at = object.at ?? 0;
+    message.nodeIds = object.nodeIds?.map((e) => e) || [];
+    message.isSuperseded = object.isSuperseded ?? false;
+    message.inRegistry = object.inRegistry ?? false;
+    message.byDeployer = object.byDeployer ?? false;
+    message.deployerStacks = object.deployerStacks?.map((e) => e) || [];
+    message.stacks = object.stacks?.map((e) => e) || [];
+    message.isCollectable = object.isCollectable ?? false;
+    message.awaitedDeployments = object.awaitedDeployments ?? 0;
+    message.isDiscarded = object.isDiscarded ?? false;
+    return message;
+  },
+};
+
+function createBaseImageCopy(): ImageCopy {
+  return { id: "", meta: undefined, nodeId: "", image: undefined };
+}
+
+export const ImageCopy: MessageFns<ImageCopy> = {
+  encode(message: ImageCopy, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== "") {
+      writer.uint32(10).string(message.id);
+    }
+    if (message.meta !== undefined) {
+      Meta.encode(message.meta, writer.uint32(18).fork()).join();
+    }
+    if (message.nodeId !== "") {
+      writer.uint32(26).string(message.nodeId);
+    }
+    if (message.image !== undefined) {
+      NodeImage.encode(message.image, writer.uint32(34).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ImageCopy {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseImageCopy();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.meta = Meta.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.image = NodeImage.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ImageCopy>): ImageCopy {
+    return ImageCopy.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ImageCopy>): ImageCopy {
+    const message = createBaseImageCopy();
+    message.id = object.id ?? "";
+    message.meta = (object.meta !== undefined && object.meta !== null) ? Meta.fromPartial(object.meta) : undefined;
+    message.nodeId = object.nodeId ?? "";
+    message.image = (object.image !== undefined && object.image !== null)
+      ? NodeImage.fromPartial(object.image)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseExternalVolume(): ExternalVolume {
+  return { id: "", meta: undefined, stack: "" };
+}
+
+export const ExternalVolume: MessageFns<ExternalVolume> = {
+  encode(message: ExternalVolume, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== "") {
+      writer.uint32(10).string(message.id);
+    }
+    if (message.meta !== undefined) {
+      Meta.encode(message.meta, writer.uint32(18).fork()).join();
+    }
+    if (message.stack !== "") {
+      writer.uint32(26).string(message.stack);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ExternalVolume {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseExternalVolume();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.meta = Meta.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.stack = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ExternalVolume>): ExternalVolume {
+    return ExternalVolume.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ExternalVolume>): ExternalVolume {
+    const message = createBaseExternalVolume();
+    message.id = object.id ?? "";
+    message.meta = (object.meta !== undefined && object.meta !== null) ? Meta.fromPartial(object.meta) : undefined;
+    message.stack = object.stack ?? "";
     return message;
   },
 };
@@ -18360,6 +18969,15 @@ export const StoreObject: MessageFns<StoreObject> = {
       case "user":
         User.encode(message.object.value, writer.uint32(98).fork()).join();
         break;
+      case "tag":
+        ImageTag.encode(message.object.value, writer.uint32(106).fork()).join();
+        break;
+      case "copy":
+        ImageCopy.encode(message.object.value, writer.uint32(130).fork()).join();
+        break;
+      case "external":
+        ExternalVolume.encode(message.object.value, writer.uint32(138).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -18497,6 +19115,30 @@ export const StoreObject: MessageFns<StoreObject> = {
             message.object = { $case: "user", value: User.decode(reader, reader.uint32()) };
             continue;
           }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.object = { $case: "tag", value: ImageTag.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.object = { $case: "copy", value: ImageCopy.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 17: {
+            if (tag !== 138) {
+              break;
+            }
+
+            message.object = { $case: "external", value: ExternalVolume.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -18608,6 +19250,24 @@ export const StoreObject: MessageFns<StoreObject> = {
       case "user": {
         if (object.object?.value !== undefined && object.object?.value !== null) {
           message.object = { $case: "user", value: User.fromPartial(object.object.value) };
+        }
+        break;
+      }
+      case "tag": {
+        if (object.object?.value !== undefined && object.object?.value !== null) {
+          message.object = { $case: "tag", value: ImageTag.fromPartial(object.object.value) };
+        }
+        break;
+      }
+      case "copy": {
+        if (object.object?.value !== undefined && object.object?.value !== null) {
+          message.object = { $case: "copy", value: ImageCopy.fromPartial(object.object.value) };
+        }
+        break;
+      }
+      case "external": {
+        if (object.object?.value !== undefined && object.object?.value !== null) {
+          message.object = { $case: "external", value: ExternalVolume.fromPartial(object.object.value) };
         }
         break;
       }

@@ -1,7 +1,7 @@
 // Questions about images.
 
 import type { Image } from "#proto/gen/node.ts";
-import type { Task } from "#proto/gen/types.ts";
+import type { NodeImage, Task } from "#proto/gen/types.ts";
 
 /** The host in the name of an image. As in Docker, the first part is one if it can't be a part of a name on Docker Hub. */
 export const registryOf = (image: string): string => {
@@ -48,3 +48,21 @@ export const imageSharing = (images: readonly Image[], tasks: readonly Task[]) =
     };
   });
 };
+
+/**
+ * The digest that a service is pinned to. Of an image for several platforms, nodes have different parts, but the same
+ * index.
+ */
+export const pinOf = ({ digest, indexDigests }: Pick<Image, "digest" | "indexDigests">): string =>
+  indexDigests.at(-1) ?? digest;
+
+/** The most images or names in one message between an agent and the leader. */
+export const IMAGES_PER_CALL = 200;
+
+export const inCalls = <T>(items: readonly T[]): T[][] => [
+  ...Map.groupBy(items, (_, i) => Math.floor(i / IMAGES_PER_CALL)).values(),
+];
+
+/** About the size of an image in the report of a node. */
+export const reportedBytes = ({ names, pulledNames, pushedNames, indexDigests }: NodeImage): number =>
+  [...names, ...pulledNames, ...pushedNames, ...indexDigests].reduce((sum, { length }) => sum + length + 8, 170);

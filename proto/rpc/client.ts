@@ -22,6 +22,7 @@ import {
   type Request,
   type Response,
   type RpcDefinition,
+  USER_HEADER,
 } from "#proto/rpc/definition.ts";
 import { errorOfCall } from "#proto/rpc/lost-connection.ts";
 import { NO_PROXY } from "#proto/rpc/no-proxy.ts";
@@ -34,6 +35,8 @@ export type RpcOptions = {
   readonly deadlineMs?: number;
   /** See REQUEST_ID_HEADER. */
   readonly requestId?: string;
+  /** For whom the call is made, see USER_HEADER. */
+  readonly user?: string | undefined;
   /** Called when a call with a response stream has ended, even if the caller is not reading from it at that moment. */
   readonly onOver?: () => void;
 };
@@ -166,6 +169,7 @@ const callerOf = (definition: RpcDefinition, method: MethodDefinition, channel: 
   return (input: unknown, options: RpcOptions = {}): unknown => {
     const metadata = new Metadata();
     if (options.requestId !== undefined) metadata.set(REQUEST_ID_HEADER, options.requestId);
+    if (options.user) metadata.set(USER_HEADER, encodeURIComponent(options.user));
     const limits: CallOptions = options.deadlineMs === undefined ? {} : { deadline: Date.now() + options.deadlineMs };
     let sendError: unknown;
     /** If sending fails, `pump` cancels the call, and the reader gets that error. */

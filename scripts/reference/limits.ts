@@ -14,8 +14,10 @@ import { CLUSTER_DEFAULTS } from "#control-plane/operations/cluster.ts";
 import { MOST_BYTES as MAX_FILE_SIZES } from "#control-plane/operations/files.ts";
 import { MAX_FLOATING_ADDRESSES } from "#control-plane/operations/floating-addresses.ts";
 import { MAX_DRAIN_MS } from "#control-plane/operations/nodes.ts";
+import { MOST_COPY_BYTES } from "#control-plane/operations/record-copies.ts";
 import { ACME_LIMITS } from "#control-plane/operations/routes/acme.ts";
 import { ACME_SECRET_LIMITS } from "#control-plane/operations/routes/acme-secrets.ts";
+import { MOST_IMAGES_OF_TAG } from "#control-plane/operations/tags/record.ts";
 import { USER_LIMITS } from "#control-plane/operations/users.ts";
 import { WORKER_LIMITS } from "#control-plane/operations/worker-limits.ts";
 import { BROKEN_AFTER_MS } from "#control-plane/orchestrator/absence.ts";
@@ -256,7 +258,9 @@ ${HEAD}
 | time to mount [another filesystem](volumes.md#other-filesystems) | ${duration(MOUNT_LIMIT_MS)} | then the task is rejected |
 | recorded [owners](volumes.md#replicas) of a volume on a node | ${count(MAX_OWNERS)} | more replicas can share it |
 | time to copy the files of an image into an empty volume | ${duration(COPY_LIMIT_MS)} | \`volume-nocopy\` skips the copy |
-| images and volumes of a node that the managers know | ${count(MAX_REPORTED.images)} images and ${count(MAX_REPORTED.volumes)} volumes, fewer if their descriptions are long | the scheduler doesn't know the others. \`tsctl node inspect --pretty\` reports that under \`Not accepted\` |
+| images of a node that the managers know | ${MOST_COPY_BYTES >> 20} MiB of digests and names, about 20,000 images. \`node inspect\` and the dashboard show some hundred | the agent logs a warning, and only the used and the newest of the others are known |
+| images that a tag remembers | ${count(MOST_IMAGES_OF_TAG)} | older ones are not removed automatically |
+| volumes of a node that the managers know | ${count(MAX_REPORTED.volumes)} volumes, fewer if their descriptions are long | the scheduler doesn't know the others. \`tsctl node inspect --pretty\` reports that under \`Not accepted\` |
 
 ## Logs and events
 

@@ -114,6 +114,7 @@ describe("unauthorized calls", () => {
       "Dispatcher/Session",
       "Dispatcher/Serve",
       "Dispatcher/FindServiceImages",
+      "Dispatcher/RecordCopies",
       "Dispatcher/MoveTasks",
       "Dispatcher/ReportDenial",
     ];

@@ -19,7 +19,7 @@ import { startWaiting, type TimeoutOption } from "#tsctl/waiting.ts";
 const CONCURRENTLY = { concurrency: 20 };
 
 /**
- * Returns when all objects are removed, after Ctrl-C, or after the timeout. Does not wait for tasks on nodes that are
+ * Returns true when all objects are removed, and false after Ctrl-C or the timeout. Does not wait for tasks on nodes that are
  * down, because these may never return. Prints them to stderr instead.
  * @param ids services or standalone containers, depending on `table`
  * @param networks networks that the managers remove after the last of these tasks has ended
@@ -29,8 +29,8 @@ export const waitUntilRemoved = async (
   table: "service" | "task",
   ids: readonly string[],
   { timeout, networks = [] }: TimeoutOption & { readonly networks?: readonly string[] },
-): Promise<void> => {
-  if (ids.length + networks.length === 0) return;
+): Promise<boolean> => {
+  if (ids.length + networks.length === 0) return true;
   const left = new Set(ids);
   const leftNetworks = new Set(networks);
   const tasks = new Map<string, Task>();
@@ -93,11 +93,12 @@ export const waitUntilRemoved = async (
     [leftNetworks.size, "network"],
   ] as const;
   const awaited = counts.filter(([size]) => size > 0).map(([size, what]) => count(size, what));
-  if (awaited.length > 0 && waiting.reportEarlyEnd(`${awaited.join(" and ")} to be removed`, "tsctl ps")) return;
+  if (awaited.length > 0 && waiting.reportEarlyEnd(`${awaited.join(" and ")} to be removed`, "tsctl ps")) return false;
   for (const [nodeId, lost] of Map.groupBy([...left].flatMap(tasksOf), (task) => task.nodeId)) {
     const name = nodeNameOf({ node: nodes.get(nodeId) });
     const what = count(lost.length, "task is", "tasks are");
     const remedy = `If the node will not come back: tsctl node rm --force ${name}`;
     cli.err.write(`${what} on node ${name}, which is down, and will be removed when it is back. ${remedy}\n`);
   }
+  return true;
 };

@@ -13,7 +13,8 @@ export const imageRm: Verb = (noun, cli) =>
       const local = await cli.local();
       await forEachName(cli, refs, async (ref) => {
         await checkPlatform(cli, ref, options);
-        const { untagged, deleted } = await local.removeImage({ ref, force: options.force ?? false });
+        const { untagged, deleted, warning } = await local.removeImage({ ref, force: options.force ?? false });
+        if (warning) cli.err.write(`warning: ${warning}\n`);
         for (const name of untagged) cli.out.write(`Untagged: ${name}\n`);
         for (const digest of deleted) cli.out.write(`Deleted: ${digest}\n`);
       });

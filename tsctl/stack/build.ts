@@ -38,7 +38,9 @@ export const buildStack = async (cli: Cli, stack: Stack, isQuiet: boolean): Prom
   const byImage = new Map<string, string>();
   for (const [build, input] of prepared) {
     if (!isQuiet) cli.out.write(`Building ${build.service}\n`);
-    const digest = await runBuild(cli, input, isQuiet).catch(failureOf(build));
+    const digest = await runBuild(cli, { ...input, start: { ...input.start, stack: stack.name } }, isQuiet).catch(
+      failureOf(build),
+    );
     for (const name of build.start.names) byImage.set(name, digest);
   }
   return stack.services.map((spec) => {

@@ -135,6 +135,9 @@ const WRITES: { readonly [T in TableName]?: (scope: Scope, write: Write<T>) => I
   },
   release: ofHistory,
   revision: ofHistory,
+  // Its calls only change what these say about the stack that they deploy or remove. Agents record the names of builds.
+  tag: () => [],
+  external: () => [],
   // Released addresses.
   lease: () => [],
   backup: ofVolume,

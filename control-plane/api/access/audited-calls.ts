@@ -5,6 +5,7 @@ import type {
   DiskRequest,
   FilesStart,
   KillContainerRequest,
+  RemoveStackDataRequest,
   RestoreVolumeRequest,
   RunInServiceRequest,
 } from "#proto/gen/control.ts";
@@ -42,6 +43,10 @@ const AUDITED: Readonly<Record<string, Audited>> = {
   backup: access(() => "a backup of the cluster"),
   createVolume: change(({ name }: { name: string }) => `create volume ${name}`),
   removeVolume: change(({ name }: { name: string }) => `remove volume ${name}`),
+  removeStackData: change(
+    ({ name, volumes, images }: RemoveStackDataRequest) =>
+      `remove the ${[volumes && "volumes", images && "images"].filter(Boolean).join(" and ")} of stack ${name}`,
+  ),
   startBackups: change(({ volumes }: { volumes: string[] }) => `back up ${volumes.join(", ") || "everything"}`),
   restoreVolume: change(({ name, snapshot, cancel }: RestoreVolumeRequest) =>
     cancel ? `cancel the restore of volume ${name}` : `restore volume ${name} from snapshot ${snapshot}`,

@@ -1,6 +1,6 @@
 // Limits the calls about the node of the manager to which a user is connected. A deployer may build images there.
 import { type Issue, issueOf } from "#base/errors.ts";
-import { canonicalName } from "#control-plane/operations/images.ts";
+import { canonicalName, imagesOn } from "#control-plane/state/node-images.ts";
 import { type BuildStart, InfoResponse, type NodeLocalDefinition } from "#proto/gen/node.ts";
 import { ServiceSpec } from "#proto/gen/types.ts";
 import { objectName, stackOf } from "#proto/model/object-names.ts";
@@ -8,15 +8,25 @@ import { usedImages, withoutDigest } from "#proto/model/used-images.ts";
 import { withStart } from "#proto/rpc/inputs.ts";
 import { refuseIssues } from "./admit.ts";
 import { needsGrant, needsRole } from "./refusal.ts";
-import type { Asking, Limits } from "./rules.ts";
+import { type Asking, type Limits, requireStack } from "./rules.ts";
 import { settingIssues } from "./settings.ts";
 
-/** An image on a manager takes precedence over the registries for all stacks. So a grant does not allow to build it. */
+const overlapIssue = ({ scope }: Pick<Asking, "scope">, name: string): Issue | undefined => {
+  const overlap = scope.overlapOf(name);
+  if (overlap === undefined) return undefined;
+  const { own, other } = overlap;
+  const rest = canonicalName(name).slice(own.length + 1);
+  const free = [`${own}_${rest}`, `${own}-${rest.replace(/[_-]+(?=.*:)/g, ".")}`].find((one) => scope.ownsImage(one));
+  const reason = `user ${scope.name} may not build ${name}, because that name also fits the stacks ${other} of others`;
+  return issueOf("image", reason, `Give the image another name${free ? `, such as localhost/${free}` : ""}`);
+};
+
+/** A build takes the name from the image that others may use. So a grant does not allow to build it. */
 const nameIssues = ({ scope, state }: Asking, name: string): Issue[] => {
   const own = scope.user.spec!.stacks[0]!.replaceAll("*", "1").toLowerCase();
   if (!scope.ownsImage(name)) {
     const remedy = `Its images begin with one of its stacks, as ${own}-web does. Check the name of the stack, and leave out \`image\` in the stack file`;
-    return [issueOf("image", `user ${scope.name} may not build ${name}`, remedy)];
+    return [overlapIssue({ scope }, name) ?? issueOf("image", `user ${scope.name} may not build ${name}`, remedy)];
   }
   const isSame = (image: string): boolean => canonicalName(withoutDigest(image)) === canonicalName(name);
   const other = Iterator.from(state.all("service"))
@@ -37,6 +47,7 @@ const networkIssues = ({ scope }: Asking, network: string): Issue[] => {
 
 const limitBuild = (asking: Asking, start: BuildStart): BuildStart => {
   const { scope, state } = asking;
+  if (start.stack) requireStack(asking, start.stack);
   const spec = ServiceSpec.fromPartial({ task: { container: { ulimits: start.ulimits } } });
   refuseIssues("The build", [
     ...start.names.flatMap((name) => nameIssues(asking, name)),
@@ -45,7 +56,8 @@ const limitBuild = (asking: Asking, start: BuildStart): BuildStart => {
   ]);
   const names = state
     .managers()
-    .flatMap(({ description }) => description?.images.flatMap((image) => image.names) ?? []);
+    .flatMap((node) => imagesOn(state, node).flatMap((image) => image.names))
+    .concat([...state.all("tag")].map(({ id }) => id));
   const images = [...scope.grants("image"), ...new Set(names.filter((name) => scope.ownsImage(name)))];
   return { ...start, limits: { userId: scope.user.id, userName: scope.name, images } };
 };

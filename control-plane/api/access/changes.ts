@@ -53,6 +53,10 @@ export const STACKS = {
     for (const object of named) if (object !== undefined) requireStack(asking, stackOf(object));
     return next(request);
   },
+  async removeStackData(request, next, asking) {
+    requireStack(asking, request.name);
+    return next(request);
+  },
   async removeStack(request, next, asking) {
     requireStack(asking, request.name);
     return next(request);

@@ -46,6 +46,7 @@ const limitsFor = (state: State, clock: Clock, scope: Scope): Limits => ({
     refusal: (image) => needsGrant(scope, `use ${image} of the nodes`, "image", image.split("@", 1)[0]!),
   },
   ownsVolume: (name) => scope.ownsVolume(name),
+  ownsImage: (name) => scope.ownsImage(name),
 });
 
 /** A scope remembers who owns which name, and a stream may last for days. */

@@ -49,6 +49,7 @@ const requestsAbout = (stack, state) => {
     restoreRelease: { name: stack, number: 1 },
     rollBackStack: { services: { [service.id]: 1 } },
     removeStack: { name: stack },
+    removeStackData: { name: stack },
     createService: { spec: webOf(stack, {}, { annotations }) },
     updateService: { id: service.id, version: service.meta.version, spec: { ...service.spec, replicas: 2 } },
     promoteService: { id: service.id },

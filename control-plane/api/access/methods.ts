@@ -47,6 +47,7 @@ export const CONTROL_METHODS: Rows<ControlDefinition> = {
   restoreRelease: ["deployer", STACKS.restoreRelease],
   rollBackStack: ["deployer", STACKS.rollBackStack],
   removeStack: ["deployer", STACKS.removeStack],
+  removeStackData: ["deployer", STACKS.removeStackData],
   createService: ["deployer", SERVICES.createService],
   updateService: ["deployer", SERVICES.updateService],
   promoteService: ["deployer", SERVICES.promoteService],

@@ -1,7 +1,9 @@
 // What belongs to a user: the objects of its stacks, and the names that only these stacks can have.
 import { nameKey } from "#base/text/same-name.ts";
 import { matchesWildcard } from "#base/text/wildcard.ts";
-import { canonicalName, having } from "#control-plane/operations/images.ts";
+import { having } from "#control-plane/operations/images.ts";
+import { taggedAs } from "#control-plane/operations/tags/read.ts";
+import { canonicalName, imagesOn } from "#control-plane/state/node-images.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Mount, User } from "#proto/gen/types.ts";
 import { formerName } from "#proto/model/backup.ts";
@@ -101,6 +103,14 @@ export class Scope {
     return !repository.includes("/") && this.#owns(repository, /[_-]/g, this.#imageStacks().get(repository));
   }
 
+  /** If an image begins with one of the user's stacks: that stack, and the stack or pattern of others that has a longer part of it. */
+  overlapOf(image: string): { readonly own: string; readonly other: string } | undefined {
+    const prefixes = prefixesOf(repositoryOf(image), /[_-]/g);
+    const own = this.#ownPrefix(prefixes);
+    const other = own && this.#rivalOf(prefixes, own);
+    return own && other ? { own, other } : undefined;
+  }
+
   /** Whether it may come from the nodes, or from a registry with the credentials of the nodes. */
   mayUseImage(image: string): boolean {
     const [name = "", digest] = image.split("@");
@@ -121,11 +131,10 @@ export class Scope {
 
   #hasDigest(name: string, digest: string): boolean {
     const repository = repositoryOf(name);
-    return having(this.committed, `@${digest}`).some(({ description }) =>
-      description!.images.some(
-        (image) =>
-          [image.digest, ...image.indexDigests].includes(digest) &&
-          (image.names.length === 0 || image.names.some((other) => repositoryOf(other) === repository)),
+    if (taggedAs(this.committed, name, digest) !== undefined) return true;
+    return having(this.committed, `@${digest}`).some((node) =>
+      imagesOn(this.committed, node, digest).some(
+        (image) => image.names.length === 0 || image.names.some((other) => repositoryOf(other) === repository),
       ),
     );
   }
@@ -140,16 +149,23 @@ export class Scope {
     const holder = prefixes.flatMap((prefix) => [...holders].filter((stack) => nameKey(stack) === nameKey(prefix)))[0];
     if (holder !== undefined) return this.hasStack(holder);
     if ([...holders].some((stack) => !this.hasStack(stack))) return false;
+    const own = this.#ownPrefix(prefixes);
+    return own !== undefined && this.#rivalOf(prefixes, own) === undefined;
+  }
+
+  #ownPrefix(prefixes: readonly string[]): string | undefined {
     // The names of images are in lower case.
     const isOwn = (prefix: string): boolean =>
       this.#patterns.some((pattern) => matchesWildcard(nameKey(pattern), nameKey(prefix)));
-    const own = prefixes.find(isOwn);
-    if (own === undefined) return false;
+    return prefixes.find(isOwn);
+  }
+
+  #rivalOf(prefixes: readonly string[], own: string): string | undefined {
     const longer = prefixes.slice(0, prefixes.indexOf(own)).map(nameKey);
-    if (longer.length === 0) return true;
+    if (longer.length === 0) return undefined;
     // Somebody whose pattern includes the user's own stack can't lose anything to it.
     const others = [...this.#otherStacks()].map(nameKey).filter((other) => !matchesWildcard(other, nameKey(own)));
-    return !longer.some((prefix) => others.some((other) => matchesWildcard(other, prefix)));
+    return others.find((other) => longer.some((prefix) => matchesWildcard(other, prefix)));
   }
 
   /** The stacks that exist, and the patterns of other deployers. */

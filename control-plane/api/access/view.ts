@@ -140,6 +140,9 @@ export class View {
     release: () => undefined,
     revision: () => undefined,
     certificate: () => undefined,
+    tag: () => undefined,
+    copy: () => undefined,
+    external: () => undefined,
     user: () => undefined,
   };
 

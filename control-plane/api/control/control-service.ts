@@ -16,6 +16,7 @@ import { streamLogs } from "#control-plane/api/control/logs.ts";
 import { getRouteStats, streamRequestLogs } from "#control-plane/api/control/requests.ts";
 import type { ImageResolver } from "#control-plane/api/control/resolve-images.ts";
 import { resolveImages } from "#control-plane/api/control/resolve-images.ts";
+import { removeStackData } from "#control-plane/api/control/stack-data.ts";
 import { streamStats } from "#control-plane/api/control/stats.ts";
 import { traceHandler } from "#control-plane/api/control/trace.ts";
 import { createVolume, listVolumes, removeVolume } from "#control-plane/api/control/volumes.ts";
@@ -79,6 +80,7 @@ export const createControlService = (options: ControlOptions): Handlers<ControlD
     ...backupHandlers(access),
     ...userHandlers(access, replicated),
     findImage: async (request, context) => access.read((tx) => findImage(tx, dispatcher.prefetch, request, context)),
+    removeStackData: (request, call) => removeStackData({ access, broker, clock }, request, call),
     getRepeatWindow: async () => access.read(() => ({ windowMs: replicated.repeatWindowMs() })),
     listVolumes: (request) => listVolumes(state, broker, request),
     createVolume: (request) => createVolume(state, broker, request),

@@ -48,7 +48,7 @@ const resolveImage = async (
 export type ResolveOptions = {
   /** The node whose agent asks the registries. */
   readonly nodeId: string;
-  /** The node on which the user works. Its own build of a loaded image counts. */
+  /** The node on which the user works. Its own build of a loaded image counts, unless the name has a recorded tag. */
   readonly userNodeId?: string;
   /** As in `docker run`: don't look for a newer version of an image that this node or a manager has. */
   readonly runsOn?: string;
@@ -56,6 +56,8 @@ export type ResolveOptions = {
   readonly auths?: readonly RegistryAuth[] | undefined;
   /** Don't ask registries. Images that no node has are not pinned. */
   readonly isOff?: boolean;
+  /** Of the services that get the images. */
+  readonly stack?: string | undefined;
   readonly limits?: ImageLimits | undefined;
 };
 
@@ -74,12 +76,12 @@ export const resolveImages = async (
   state: ReadTx,
   broker: Pick<Broker, "ask">,
   containers: readonly (ContainerSpec | undefined)[],
-  { nodeId, userNodeId = "", runsOn, isOff = false, auths = [], limits }: ResolveOptions,
+  { nodeId, userNodeId = "", runsOn, isOff = false, auths = [], limits, stack }: ResolveOptions,
 ): Promise<RegistryAnswers> => {
   const isAsked = ({ image, imageDigest, pullPolicy }: UsedImage): boolean => {
     if (imageDigest !== "" || image === "" || isLocalImage(image) || pullPolicy === PullPolicy.PULL_NEVER) return false;
     if (pullPolicy === PullPolicy.PULL_ALWAYS || isOffLimits(image, limits)) return true;
-    return runsOn === undefined ? !isLoaded(state, image) : !isPresent(state, image, runsOn);
+    return runsOn === undefined ? !isLoaded(state, image, stack) : !isPresent(state, image, runsOn);
   };
   const authFor = ({ image, registryAuth }: UsedImage): Buffer => {
     const given = auths.find(({ registry }) => registry === registryOf(image))?.data;
@@ -104,9 +106,9 @@ export const resolveImages = async (
   const answers = [...byImage].map(async ([image, auth]) => [image, isOff ? "" : await ask(image, auth)] as const);
   const loaded = new Map<string, string | undefined>();
   for (const { image, imageDigest } of used)
-    if (imageDigest === "" && !byImage.has(image) && !loaded.has(image) && isLoadedName(state, image))
-      loaded.set(image, buildOn(state, image, userNodeId));
-  return Object.assign(new Map(await Promise.all(answers)), { platforms, loaded, ...(limits && { limits }) });
+    if (imageDigest === "" && !byImage.has(image) && !loaded.has(image) && isLoadedName(state, image, stack))
+      loaded.set(image, buildOn(state, image, userNodeId, stack));
+  return Object.assign(new Map(await Promise.all(answers)), { platforms, loaded, stack, ...(limits && { limits }) });
 };
 
 /**

@@ -28,7 +28,11 @@ type Asking = Pick<Broker, "ask">;
  * Sends the request to the node, and returns the volumes in its answer. Throws `unavailable` if the node does not
  * answer, and a retryable error if this manager no longer leads. Both are `unknown_outcome` after a change was sent.
  */
-const ask = async (broker: Asking, node: Node, request: AgentVolumesRequest["request"]): Promise<Volume[]> => {
+export const askVolumes = async (
+  broker: Asking,
+  node: Node,
+  request: AgentVolumesRequest["request"],
+): Promise<Volume[]> => {
   const controller = new AbortController();
   let lost = "";
   const onLost = ({ message }: TswarmError): void => {
@@ -63,7 +67,7 @@ const problemOf = ({ volume, error }: Found): string | undefined =>
 const findVolumes = async (state: ReadTx, broker: Asking, size: boolean): Promise<Found[]> => {
   const findOn = async (node: Node): Promise<Found[]> => {
     try {
-      const volumes = await ask(broker, node, { $case: "list", value: { filters: [], size } });
+      const volumes = await askVolumes(broker, node, { $case: "list", value: { filters: [], size } });
       return volumes.map((volume) => ({ volume }));
     } catch (thrown) {
       const error = TswarmError.from(thrown);
@@ -100,7 +104,7 @@ export const createVolume = async (
   request: CreateVolumeRequest,
 ): Promise<CreateVolumeResponse> => {
   checkVolume(request);
-  const [volume] = await ask(broker, resolveNode(state, request.node), { $case: "create", value: request });
+  const [volume] = await askVolumes(broker, resolveNode(state, request.node), { $case: "create", value: request });
   return { volume };
 };
 
@@ -136,6 +140,6 @@ export const removeVolume = async (
   if (users.length > 0)
     throw fieldError("conflict", "volume", `${name} is in use by ${users.join(", ")}`, "Remove the tasks first");
   const request: AgentVolumesRequest["request"] = { $case: "remove", value: { name, node: "" } };
-  await Promise.all(found.map(({ volume }) => ask(broker, state.get("node", volume.nodeId)!, request)));
+  await Promise.all(found.map(({ volume }) => askVolumes(broker, state.get("node", volume.nodeId)!, request)));
   return {};
 };

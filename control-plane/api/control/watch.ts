@@ -51,8 +51,17 @@ const matcherOf = (selectors: readonly WatchSelector[]): Matcher => {
   };
 };
 
-/** These have keys and credentials, and clients of earlier versions don't know their tables. */
-const isForClients: Matcher = ({ table }) => !["certificate", "user", "release", "revision"].includes(table);
+/** These have keys, credentials or the managers' own records, and clients of earlier versions don't know them. */
+const INTERNAL: ReadonlySet<string> = new Set([
+  "certificate",
+  "user",
+  "release",
+  "revision",
+  "tag",
+  "copy",
+  "external",
+]);
+const isForClients: Matcher = ({ table }) => !INTERNAL.has(table);
 
 const toResponse = (batch: Pick<StateBatch, "index" | "events">, matches: Matcher): WatchResponse => ({
   version: batch.index,

@@ -193,6 +193,7 @@ export class Connections {
       heartbeatMs: session.heartbeatMs,
       clusterId: cluster.id,
       dataPathPort: cluster.spec?.dataPathPort ?? 0,
+      ...(this.#state.copiesOfNode(nodeId).length > 0 && { hasImageCopies: true }),
       node: node?.spec,
     };
     session.out.put("accepted", () => ({ message: { $case: "accepted", value: accepted } }));

@@ -7,6 +7,7 @@ import { messageBytes } from "#base/message-bytes.ts";
 import { createAdmission } from "#control-plane/nodes/dispatcher/admission.ts";
 import { type Broker, createBroker } from "#control-plane/nodes/dispatcher/broker.ts";
 import { type ConnectionOptions, Connections } from "#control-plane/nodes/dispatcher/connections.ts";
+import { imageRecordHandlers } from "#control-plane/nodes/dispatcher/image-records.ts";
 import { createImageRelay } from "#control-plane/nodes/dispatcher/image-relay.ts";
 import { createMoveTasks } from "#control-plane/nodes/dispatcher/move-tasks.ts";
 import { createPrefetch, type Prefetch } from "#control-plane/nodes/dispatcher/prefetch.ts";
@@ -220,6 +221,7 @@ export const createDispatcher = (options: DispatcherOptions): Dispatcher => {
       serve: (frames, context) => broker.serve(frames, context),
       fetchImage: createImageRelay(state, broker, clock, prefetch),
       findServiceImages: createServiceImages(state, clock),
+      ...imageRecordHandlers(replicated, clock),
       reportDenial: createReportDenial(replicated, clock),
       moveTasks: createMoveTasks(replicated, clock, () => views.allCaughtUp(MOVED_VIEWS_MS)),
     },

@@ -5,9 +5,12 @@ import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
 import type { Broker } from "#control-plane/nodes/dispatcher/broker.ts";
 import type { Prefetch } from "#control-plane/nodes/dispatcher/prefetch.ts";
+import { successorOn } from "#control-plane/operations/tags/read.ts";
+import { mayFetch } from "#control-plane/operations/tags/uses.ts";
+import { imagesOn } from "#control-plane/state/node-images.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { FetchImageRequest, ImagePiece } from "#proto/gen/dispatcher.ts";
-import type { ContainerSpec, Node } from "#proto/gen/types.ts";
+import type { ContainerSpec, Node, NodeImage } from "#proto/gen/types.ts";
 import { isReady } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { usedImages } from "#proto/model/used-images.ts";
@@ -17,9 +20,6 @@ import type { RpcContext } from "#proto/rpc/server.ts";
 const MAX_TRANSFERS = 3;
 /** A transfer ends if no data arrives for this time, or if the receiver does not read. Otherwise others would wait. */
 const STILL_MS = 30_000;
-
-const imageOn = ({ description }: Node, digest: string) =>
-  description?.images.find((image) => image.digest === digest || image.indexDigests.includes(digest));
 
 const usesDigest = (container: ContainerSpec | undefined, digest: string): boolean =>
   container !== undefined && usedImages(container).some(({ imageDigest }) => imageDigest === digest);
@@ -68,6 +68,7 @@ export const createImageRelay = (
 ) => {
   const places = createPlaces();
   let started = 0;
+  const imageOn = (node: Node, digest: string): NodeImage | undefined => imagesOn(state, node, digest)[0];
 
   /**
    * The nodes with the image. Each call begins with another one, to share the load, and because a node may send data
@@ -104,12 +105,13 @@ export const createImageRelay = (
     const { digest } = request;
     const receiver = state.get("node", peer!.nodeId);
     // Nodes must not get images that they have no use for, because these may contain secrets. So a worker can't create the
-    // need itself.
+    // need itself. It could get the tasks of the services that `mayFetch` counts.
     const isNeeded = state
       .tasksOfNode(peer!.nodeId)
       .some(({ spec, byWorker }) => !byWorker && usesDigest(spec?.container, digest));
-    if (!isNeeded && !prefetch?.isRequested(peer!.nodeId, digest))
+    if (!isNeeded && !prefetch?.isRequested(peer!.nodeId, digest) && !(receiver && mayFetch(state, receiver, digest)))
       throw new TswarmError("forbidden", "no task that a manager has created on this node uses the image");
+    const isSuccessor = receiver !== undefined && successorOn(state, request.image ?? "", receiver)?.digest === digest;
     const senders = sendersOf(digest, receiver);
     const isPulled = senders.some((node) => imageOn(node, digest)!.pulledNames.length > 0);
     if (isPulled && places.areTaken()) throw new TswarmError("unavailable", "the leader is busy with other images");
@@ -135,7 +137,12 @@ export const createImageRelay = (
           if (isStill) break;
           expectMore();
           if (frame?.$case === "image" && frame.value.result?.$case === "data")
-            yield { data: frame.value.result.value, isPulled: isInRegistry, sender } satisfies ImagePiece;
+            yield {
+              data: frame.value.result.value,
+              isPulled: isInRegistry,
+              sender,
+              ...(isSuccessor && { takesName: true }),
+            } satisfies ImagePiece;
         }
         if (isStill) throw new TswarmError("unavailable", "the transfer of the image stood still");
       } finally {

@@ -146,6 +146,11 @@ export const controlForWorkers = (
       await admit(request, context);
       return control.getRepeatWindow(request, context);
     },
+    // The handler knows which images a worker may get.
+    async findImage(request, context) {
+      if (request.copy || !request.onlyNewer) await admit(request, context);
+      return control.findImage(request, context);
+    },
     async runContainer(request, context) {
       await admit(request, context);
       await barrier();

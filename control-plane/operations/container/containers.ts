@@ -111,7 +111,7 @@ export const runContainer = (
       // A client of the node knows its images before the managers do.
       container: withDigests(
         container,
-        ({ image, imageDigest }, field) => imageDigest || pinImage(tx, image, field, answers, node),
+        ({ image, imageDigest }, field) => imageDigest || pinImage(tx, image, field, answers, { on: node }),
       ),
     },
   });

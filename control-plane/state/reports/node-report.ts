@@ -229,7 +229,7 @@ class Reader {
 
 const isDigest = (text: string): boolean => text.length <= 256 && DIGEST.test(text);
 
-const readImage = ({
+export const readImage = ({
   digest,
   names,
   sizeBytes,

@@ -112,7 +112,9 @@ const awaitMoveTurn = (worker: Worker): Promise<void> => {
 const copyWhileRunning = async (worker: Worker): Promise<void> => {
   const { replicated, dispatcher, clock, move, signal } = worker;
   const to = replicated.state.get("node", move.toNodeId)!;
-  for (const { spec } of followersOf(replicated.state, move).filter((task) => !hasImages(to, task.spec!)))
+  for (const { spec } of followersOf(replicated.state, move).filter(
+    (task) => !hasImages(replicated.state, to, task.spec!),
+  ))
     for (const image of usedImages(spec!.container!)) await dispatcher.prefetch.fetch(to.id, image, signal);
   const problems: string[] = [];
   for (let isShort = false; !isShort && problems.length < MOST_PASSES; ) {

@@ -56,7 +56,10 @@ export const readImage = async (
   { local }: Api,
   ref: string,
   platform = "",
-): Promise<{ readonly digest: string; readonly config: ImageConfig; readonly warning?: string } | undefined> => {
+): Promise<
+  | { readonly digest: string; readonly config: ImageConfig; readonly warning?: string; readonly isReceived?: boolean }
+  | undefined
+> => {
   try {
     const image = await local.inspectImage({ ref, platform });
     return { ...image, config: parseImageConfig(image.config) };

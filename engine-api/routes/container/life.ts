@@ -9,6 +9,7 @@ import { untilTask } from "#client/watch.ts";
 import { ensureCluster } from "#engine-api/http/own-cluster.ts";
 import { flagOf, integerOf } from "#engine-api/http/query.ts";
 import { type Answer, type Api, type Call, managersOf, type Route } from "#engine-api/http/route.ts";
+import { updateCopy } from "#engine-api/routes/cluster-images.ts";
 import {
   findContainer,
   notRunning,
@@ -100,7 +101,8 @@ const createContainer = async (call: Call, api: Api): Promise<Answer> => {
   const image = body.text("Image");
   if (image === "") throw new TswarmError("invalid", "no command specified, and no image: set the field Image");
   const platform = call.query.get("platform") ?? "";
-  const found = await readImage(api, image, platform);
+  let found = await readImage(api, image, platform);
+  if (found?.isReceived && (await updateCopy(api, image))) found = await readImage(api, image, platform);
   // Exactly this status makes clients pull the image.
   if (found === undefined)
     throw new TswarmError("not_found", `No such image: ${image}${platform === "" ? "" : ` for ${platform}`}`);

@@ -27,6 +27,8 @@ export type WantedImage = {
   /** The names that it gets here. Names in the transferred data are ignored. */
   readonly names: readonly string[];
   readonly isPulled: boolean;
+  /** From another node. */
+  readonly isReceived?: true;
 };
 
 type ReceiveOptions = {
@@ -50,7 +52,7 @@ const addImages = async (
   disk: StoreDisk,
   images: readonly ArchivedImage[],
   folders: ReceivingFolders,
-  isPulled: boolean,
+  { isPulled = false, isReceived }: Partial<WantedImage>,
   signal: AbortSignal | undefined,
 ): Promise<NodeImage[]> => {
   const { fresh, keysOf } = await unpackMissing(disk.layerPath, images, disk.index, folders.layout, signal);
@@ -83,6 +85,7 @@ const addImages = async (
       blobs: layers.map((layer) => layer.digest),
       indexes: indexes.map((list) => list.digest),
       pulled: isPulled ? names : [],
+      ...(isReceived && { isReceived }),
     };
     next = withImage(next, entry, newLayers);
   }
@@ -130,7 +133,7 @@ export const imageAdding = (disk: StoreDisk, logger: Logger) => {
       const present = wanted && layoutFiles("", disk.paths.blobs);
       const archived = await readArchive({ get: (name) => spooled.get(name) ?? present?.get(name) }, nodeArchitecture);
       const images = wanted ? only(archived, wanted) : archived;
-      const added = await disk.serialize(() => addImages(disk, images, folders, wanted?.isPulled ?? false, signal));
+      const added = await disk.serialize(() => addImages(disk, images, folders, wanted ?? {}, signal));
       const loaded = wanted ? added : withArchivedNames(added, images);
       logger.info("images loaded", { images: loaded.map(({ digest, names }) => ({ digest, names })) });
       return loaded;
@@ -154,9 +157,7 @@ export const imageAdding = (disk: StoreDisk, logger: Logger) => {
     const receiveInto = async (folders: ReceivingFolders): Promise<NodeImage> => {
       await copy(folders);
       const images = await readArchive(layoutFiles(join(folders.layout, "index.json"), disk.paths.blobs), architecture);
-      const [added] = await disk.serialize(() =>
-        addImages(disk, only(images, wanted), folders, wanted.isPulled, signal),
-      );
+      const [added] = await disk.serialize(() => addImages(disk, only(images, wanted), folders, wanted, signal));
       logger.info("image received", { image: wanted.names, digest: wanted.digest });
       return added!;
     };

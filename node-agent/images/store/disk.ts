@@ -23,7 +23,7 @@ import {
   type ImageIndex,
   type IndexedImage,
   readIndex,
-  withoutImage,
+  withoutImages,
   writeIndex,
 } from "../image-index.ts";
 import type { ReceivingFolders } from "../layout.ts";
@@ -143,8 +143,8 @@ export class StoreDisk {
     succeeds(() => utimesSync(this.blobPath(digest), new Date(), new Date()));
   }
 
-  async deleteImage(digest: string): Promise<void> {
-    this.commit(withoutImage(this.#index, digest));
+  async deleteImages(digests: readonly string[], from = this.#index): Promise<void> {
+    this.commit(withoutImages(from, digests));
     this.#hasOrphans = true;
     await this.removeUnreferenced();
   }

@@ -4,8 +4,10 @@ import { attempt } from "#base/attempt.ts";
 import type { Logger } from "#base/log.ts";
 import { Image } from "#proto/gen/node.ts";
 import { NodeImage } from "#proto/gen/types.ts";
+import { pinOf } from "#proto/model/image.ts";
 import { type OciImageConfig, parseImageConfig } from "../image-config.ts";
 import { type ImageIndex, type IndexedImage, isUsed, sizeOf } from "../image-index.ts";
+import { nodeArchitecture } from "../platform.ts";
 import type { StoreDisk } from "./disk.ts";
 import { findImage, requireImage } from "./find.ts";
 
@@ -74,9 +76,16 @@ export const imageReading = (disk: StoreDisk, logger: Logger) => ({
   },
 
   /** The configuration of an image, as JSON. Throws `not_found`. */
-  inspect(ref: string): { readonly digest: string; readonly config: string } {
-    const { digest, configDigest } = requireImage(disk.index, ref);
-    return { digest, config: readFileSync(disk.blobPath(configDigest), "utf8") };
+  inspect(ref: string): { readonly digest: string; readonly config: string; readonly isReceived?: true } {
+    const { digest, configDigest, isReceived } = requireImage(disk.index, ref);
+    return { digest, config: readFileSync(disk.blobPath(configDigest), "utf8"), ...(isReceived && { isReceived }) };
+  },
+
+  /** The digest to which services are pinned, and the image's architecture. Throws `not_found`. */
+  identify(ref: string): { readonly digest: string; readonly architecture: string } {
+    const image = disk.index.images.find(({ digest }) => digest === ref) ?? requireImage(disk.index, ref);
+    const { architecture } = JSON.parse(readFileSync(disk.blobPath(image.configDigest), "utf8"));
+    return { digest: pinOf(describeImage(disk.index, image)), architecture: String(architecture || nodeArchitecture) };
   },
 
   list: (inUse: (digest: string) => boolean = () => false): Image[] =>

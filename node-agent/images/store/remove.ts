@@ -2,6 +2,7 @@
 import { rmSync, statSync } from "node:fs";
 import { fieldError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
+import type { ImageRemoval } from "#proto/gen/dispatcher.ts";
 import type { NodeImage } from "#proto/gen/types.ts";
 import { refersTo } from "#proto/model/used-images.ts";
 import {
@@ -12,7 +13,7 @@ import {
   isUsed,
   withChanged,
   withNames,
-  withoutImage,
+  withoutImages,
 } from "../image-index.ts";
 import { repositoryOf } from "../reference.ts";
 import { sourcesOf } from "../sources.ts";
@@ -53,7 +54,7 @@ const repoDigestsMeant = (image: IndexedImage, ref: string): readonly string[] =
 };
 
 const deleteImage = async (disk: StoreDisk, logger: Logger, { digest, names }: IndexedImage): Promise<void> => {
-  await disk.deleteImage(digest);
+  await disk.deleteImages([digest]);
   logger.info("image removed", { digest, names });
 };
 
@@ -100,6 +101,31 @@ const removeImage = async (
   return { untagged, deleted: [image.digest] };
 };
 
+const removeMany = async (
+  disk: StoreDisk,
+  logger: Logger,
+  removals: readonly ImageRemoval[],
+  inUse: (digest: string) => boolean,
+): Promise<RemovedImage> => {
+  const byDigest = Map.groupBy(removals, ({ digest }) => digest);
+  const untagged: string[] = [];
+  const deleted: string[] = [];
+  const images = disk.index.images.map((image) => {
+    const own = byDigest.get(image.digest) ?? [];
+    const isUnused = own.some((removal) => removal.isUnused);
+    if (own.length === 0 || (isUnused && isUsed(image, inUse))) return image;
+    const kept = withNames(image, (name) => !own.some(({ names }) => names.includes(name)));
+    untagged.push(...image.names.filter((name) => !kept.names.includes(name)));
+    if (isUnused && kept.names.length === 0) deleted.push(image.digest);
+    return kept;
+  });
+  if (untagged.length + deleted.length > 0) {
+    await disk.deleteImages(deleted, { ...disk.index, images });
+    logger.info("images removed", { images: deleted.length, names: untagged.length });
+  }
+  return { untagged, deleted };
+};
+
 export const imageRemoval = (disk: StoreDisk, logger: Logger) => ({
   /**
    * With a name, removes this name, and deletes the image if it was the last one. REPOSITORY@DIGEST stands for the names in that
@@ -111,6 +137,10 @@ export const imageRemoval = (disk: StoreDisk, logger: Logger) => ({
    */
   remove: (ref: string, options: RemoveOptions): Promise<RemovedImage> =>
     disk.serialize(() => removeImage(disk, logger, ref, options)),
+
+  /** Writes the index only once. An image that has got another name or a container meanwhile stays. */
+  removeMany: (removals: readonly ImageRemoval[], presentUse: () => RemoveOptions["inUse"]): Promise<RemovedImage> =>
+    disk.serialize(() => removeMany(disk, logger, removals, presentUse())),
 
   /**
    * Deletes an image with all its names if `mayRemove` agrees. Nothing can happen between the two. Also works on a full disk.
@@ -126,7 +156,7 @@ export const imageRemoval = (disk: StoreDisk, logger: Logger) => ({
       } catch (error) {
         if (disk.index !== before || (error as NodeJS.ErrnoException).code !== "ENOSPC") throw error;
         // The new index needs room. An image stays usable without the archives of its layers.
-        const shared = new Set(withoutImage(before, digest).images.flatMap(blobsOf));
+        const shared = new Set(withoutImages(before, [digest]).images.flatMap(blobsOf));
         for (const blob of image.blobs) if (!shared.has(blob)) rmSync(disk.blobPath(blob), { force: true });
         await deleteImage(disk, logger, image);
       }

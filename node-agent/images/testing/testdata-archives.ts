@@ -81,3 +81,18 @@ export const ociLayout = async (
 export async function* inPieces(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
   for (let at = 0; at < bytes.length; at += 1000) yield bytes.subarray(at, at + 1000);
 }
+
+/** An archive with the images localhost/old-0:1 and so on. They share one layer, and have the label `old`. */
+export const manyImages = async (count: number): Promise<Buffer> => {
+  const layer = await tar([{ name: "old", content: "old" }]);
+  const manifest = Array.from({ length: count }, (_, i) => ({
+    Config: `${i}.json`,
+    RepoTags: [`localhost/old-${i}:1`],
+    Layers: ["layer.tar"],
+  }));
+  return tar([
+    { name: "layer.tar", content: layer },
+    ...manifest.map(({ Config: name }) => ({ name, content: configOf([layer], { Labels: { old: name } }) })),
+    { name: "manifest.json", content: JSON.stringify(manifest) },
+  ]);
+};

@@ -8,6 +8,7 @@ export type Limits = {
   admit(tx: Tx): void;
   readonly images: ImageLimits;
   ownsVolume(name: string): boolean;
+  ownsImage(name: string): boolean;
 };
 
 export type LimitedCall = RpcContext & { readonly limits?: Limits };

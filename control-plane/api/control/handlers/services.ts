@@ -64,6 +64,7 @@ export const serviceHandlers = (
   ) => {
     const answers = await resolve(call, [container], {
       isOff: request.noResolveImage,
+      stack: request.spec?.annotations?.labels[STACK_LABEL],
       auths: request.registryAuth?.items,
     });
     return request.allowMissingImage

@@ -22,6 +22,8 @@ import { updateWarnings } from "#control-plane/operations/replacement-warnings.t
 import { lostOptionWarnings, routeWarnings } from "#control-plane/operations/routes/checks.ts";
 import { secretWarnings } from "#control-plane/operations/secret-warnings.ts";
 import { silenceWarnings } from "#control-plane/operations/silence-warnings.ts";
+import { recordExternalVolumes } from "#control-plane/operations/stack-volumes.ts";
+import { recordDeployment } from "#control-plane/operations/tags/record.ts";
 import { volumeWarnings } from "#control-plane/operations/volume-warnings.ts";
 import { openingWarnings, watchOpenings } from "#control-plane/orchestrator/rollout/openings.ts";
 import { createRoom } from "#control-plane/scheduler/replacement.ts";
@@ -96,6 +98,8 @@ export const stackHandlers = (
     ];
     const response = { ...plan, warnings: all, ...(restored && { restoredRelease: restored.number }) };
     if (isPlan) return response;
+    if (restored === undefined) recordDeployment(tx, stack, request.services, specs);
+    recordExternalVolumes(tx, stack, specs);
     const recorded = yield* recordRelease(tx, ctx, {
       stack,
       message,
@@ -115,7 +119,11 @@ export const stackHandlers = (
     const keepsDigests = resolveImage === ResolveImage.RESOLVE_CHANGED;
     const known = request.services.map((spec) => withKnownImage(state, spec, keepsDigests));
     const containers = known.map(({ task }) => task?.container);
-    const answers = await resolve(call, containers, { isOff: resolveImage === ResolveImage.RESOLVE_NEVER, auths });
+    const answers = await resolve(call, containers, {
+      isOff: resolveImage === ResolveImage.RESOLVE_NEVER,
+      auths,
+      stack: request.name,
+    });
     await refreshListeners(state, broker, clock, known);
     return function* (tx: Tx, ctx: WriteContext): Steps<DeployStackResponse> {
       const services = known.map((spec) => ops.withRegistryAuth(tx, ctx, spec, auths, limitsOf(call) && request.name));

@@ -1,8 +1,9 @@
 import { expect } from "chai";
 import fc from "fast-check";
 import { createManualClock } from "#base/testing/manual-clock.ts";
+import { keptElsewhere, ROLE_CHANGE_MS } from "#control-plane/nodes/dispatcher/image-copies.ts";
 import { createServiceImages } from "#control-plane/nodes/dispatcher/service-images.ts";
-import { keptElsewhere, ROLE_CHANGE_MS } from "#control-plane/state/reports/image-copies.ts";
+import { createState } from "#control-plane/state/state.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type DeepPartial, Node, NodeAvailability, NodeRole, NodeState, Service } from "#proto/gen/types.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
@@ -13,8 +14,15 @@ const WEB = { digest: "sha256:web", names: ["web:1"] };
 const holder = (id: string, fields: DeepPartial<Node> = {}): Node =>
   Node.fromPartial({ id, status: { state: NodeState.NODE_READY }, description: { images: [WEB] }, ...fields });
 
+const stateOf = (nodes: readonly Node[], services: readonly Service[] = []): ReadTx => {
+  const tx = createState().begin();
+  for (const node of nodes) tx.put("node", node);
+  for (const service of services) tx.put("service", service);
+  return tx;
+};
+
 const mayRemove = (node: Node, nodes: readonly Node[]): boolean =>
-  keptElsewhere(node, node.description!.images, nodes, NOW).length > 0;
+  keptElsewhere(stateOf(nodes), node, node.description!.images, NOW).length > 0;
 
 describe("copies of an image on other nodes", () => {
   it("let all nodes but one remove it at the same time, and a manager keep it", () => {
@@ -45,12 +53,12 @@ describe("copies of an image on other nodes", () => {
     const specWith = (container: object) => ({ task: { container } });
     const services = [
       Service.fromPartial({
+        id: "s",
         spec: specWith({ image: "web:1" }),
         previousSpec: specWith({ imageDigest: "sha256:old" }),
       }),
     ];
-    const state = { all: (table: string) => (table === "node" ? nodes : services), get: () => nodes[1] };
-    const find = createServiceImages(state as unknown as ReadTx, createManualClock(NOW));
+    const find = createServiceImages(stateOf(nodes, services), createManualClock(NOW));
     const request = { digests: [WEB.digest, "sha256:old", "sha256:other"], keptElsewhere: [] };
     expect(await find(request, { peer: { nodeId: "n2" } } as RpcContext)).to.deep.equal({
       digests: [WEB.digest, "sha256:old"],

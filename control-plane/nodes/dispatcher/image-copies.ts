@@ -4,6 +4,8 @@
 // all nodes ask at once, their descriptions are outdated, or different leaders answer. Managers come first, because their images
 // decide what a name means.
 
+import { imagesOn } from "#control-plane/state/node-images.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Node, NodeImage } from "#proto/gen/types.ts";
 import { isDrained, isManager, isReady } from "#proto/model/node.ts";
 
@@ -17,22 +19,18 @@ const isReliable = (node: Node): boolean =>
   isReady(node) && !isDrained(node) && node.description?.componentErrors.length === 0;
 
 /** Returns the digests of those `images` of `node` that another node keeps. That node must know their names too. */
-export const keptElsewhere = (
-  node: Node,
-  images: readonly NodeImage[],
-  nodes: Iterable<Node>,
-  now: number,
-): string[] => {
+export const keptElsewhere = (tx: ReadTx, node: Node, images: readonly NodeImage[], now: number): string[] => {
   const hasSettled = ({ certificatesSince }: Node): boolean =>
     certificatesSince === 0 || now - certificatesSince >= ROLE_CHANGE_MS;
   if (!hasSettled(node)) return [];
   const open = new Map(images.map(({ digest, names }) => [digest, names]));
-  for (const other of nodes) {
+  for (const other of tx.all("node")) {
     if (open.size === 0) break;
     if (!comesBefore(other, node) || !isReliable(other) || !hasSettled(other)) continue;
-    const held = other.description!.images;
+    const held = imagesOn(tx, other);
+    const names = new Set(held.flatMap((image) => image.names));
     // The name may belong to a newer version there.
-    const hasName = (name: string): boolean => held.some(({ names }) => names.includes(name));
+    const hasName = (name: string): boolean => names.has(name);
     for (const { digest } of held) if (open.get(digest)?.every(hasName)) open.delete(digest);
   }
   return images.map(({ digest }) => digest).filter((digest) => !open.has(digest));

@@ -1,0 +1,135 @@
+// `tsctl stack rm --volumes --images`: removes what a removed stack has left on the nodes. The labels of volumes and the tags
+// of images outlast the stack, so the call can be repeated.
+import type { Clock } from "#base/clock.ts";
+import { fieldError, TswarmError } from "#base/errors.ts";
+import { sleepWith } from "#base/sleep.ts";
+import type { Broker } from "#control-plane/nodes/dispatcher/broker.ts";
+import { removeImagesOn } from "#control-plane/nodes/dispatcher/remove-images.ts";
+import { mayBeVolume, reasonToKeep } from "#control-plane/operations/stack-volumes.ts";
+import { discardImages } from "#control-plane/operations/tags/discard.ts";
+import { planUpkeep } from "#control-plane/operations/tags/upkeep.ts";
+import { imagesOn } from "#control-plane/state/node-images.ts";
+import { hasTable } from "#control-plane/state/node-versions.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
+import { refuseIfMoving } from "#control-plane/volumes/move/begin.ts";
+import {
+  type RemoveStackDataRequest,
+  type RemoveStackDataResponse,
+  StackAction,
+  type Volume,
+} from "#proto/gen/control.ts";
+import type { Node } from "#proto/gen/types.ts";
+import { nodeName, STACK_LABEL } from "#proto/model/object-names.ts";
+import type { RpcContext } from "#proto/rpc/server.ts";
+import { limitsOf } from "./handlers/limits.ts";
+import type { StateAccess } from "./handlers/state-access.ts";
+import { askVolumes } from "./volumes.ts";
+
+/** A node releases the volumes of a task a moment after the managers have deleted it, and does not report that. */
+const RELEASE = { attempts: 25, pauseMs: 200 };
+
+type Parts = { readonly access: StateAccess; readonly broker: Pick<Broker, "ask" | "open">; readonly clock: Clock };
+type Removal = Parts & { readonly stack: string; readonly call: RpcContext; readonly result: RemoveStackDataResponse };
+
+const noteRemoved = ({ actions }: RemoveStackDataResponse, kind: string, name: string): void => {
+  if (!actions.some((action) => action.kind === kind && action.name === name))
+    actions.push(StackAction.fromPartial({ kind, name, action: "remove" }));
+};
+
+const removeVolume = async (
+  { access, broker, clock, stack, call, result }: Removal,
+  node: Node,
+  volume: Volume,
+): Promise<void> => {
+  const { name } = volume;
+  const isOwn = limitsOf(call)?.ownsVolume(name) ?? true;
+  for (let attempt = 1; !call.signal.aborted; attempt++) {
+    const reason =
+      reasonToKeep(access.state, stack, volume) ?? (isOwn ? undefined : "its name belongs to another stack");
+    if (reason !== undefined) return void result.warnings.push(`volume ${name} stays on ${nodeName(node)}: ${reason}`);
+    try {
+      refuseIfMoving(access.state, name, node.id);
+      await askVolumes(broker, node, { $case: "remove", value: { name, node: "" } });
+      return noteRemoved(result, "volume", name);
+    } catch (error) {
+      const { code, message } = TswarmError.from(error);
+      if (code === "not_found") return;
+      if (code !== "conflict" || attempt === RELEASE.attempts)
+        return void result.errors.push(`volume ${name} was not removed from ${nodeName(node)}: ${message}`);
+    }
+    await sleepWith(clock)(RELEASE.pauseMs, call.signal);
+  }
+};
+
+/** Returns the volumes that the node had, or undefined if it has not answered. */
+const removeVolumesOn = async (removal: Removal, node: Node): Promise<Volume[] | undefined> => {
+  const { broker, stack, result } = removal;
+  const volumes = await askVolumes(broker, node, { $case: "list", value: { filters: [], size: false } }).catch(
+    TswarmError.from,
+  );
+  if (volumes instanceof TswarmError) {
+    if (volumes.retryable) throw volumes;
+    const hasSome = Object.values(node.description?.volumeStacks ?? {}).includes(stack);
+    (hasSome ? result.errors : result.warnings).push(
+      `no volumes were removed from ${nodeName(node)}: ${volumes.message}`,
+    );
+    return undefined;
+  }
+  for (const volume of volumes) if (volume.labels[STACK_LABEL] === stack) await removeVolume(removal, node, volume);
+  return volumes;
+};
+
+const removeVolumes = async (removal: Removal): Promise<void> => {
+  const { access, stack, call } = removal;
+  const lists = await Promise.all([...access.state.all("node")].map((node) => removeVolumesOn(removal, node)));
+  const mayExist = (source: string): boolean =>
+    lists.some((volumes) => volumes?.some(({ name }) => mayBeVolume(source, name)) ?? true);
+  await access.write(call, (tx) => {
+    for (const external of [...tx.all("external")])
+      if (external.stack === stack && !mayExist(external.id)) tx.delete("external", external.id);
+  });
+};
+
+const checkRemoved = (tx: ReadTx, stack: string): void => {
+  if (stack === "") throw fieldError("invalid", "name", "it is empty", "Name a stack");
+  if (!hasTable(tx, "tag")) {
+    const reason = "its volumes and images stay, because some nodes have an earlier version";
+    throw fieldError("unsupported", "stack", reason, "Use `tsctl volume rm` and `tsctl image rm`");
+  }
+  if (tx.servicesOfStack(stack).some((service) => !service.pendingDelete))
+    throw fieldError("conflict", "stack", `${stack} has services`, `Remove them first: tsctl stack rm ${stack}`);
+};
+
+const removeImages = async ({ access, broker, clock, stack, call, result }: Removal): Promise<void> => {
+  const { state } = access;
+  const { images, kept } = await access.writeAlone(call, (tx) => {
+    checkRemoved(tx, stack);
+    return discardImages(tx, stack, (name) => limitsOf(call)?.ownsImage(name) ?? true);
+  });
+  for (const name of new Set(kept)) result.warnings.push(`image ${name} stays: others use or own it`);
+  for (const { name } of images) noteRemoved(result, "image", name);
+  const planned = [...planUpkeep(state, clock.now()).removals.values()].flat();
+  const unused = new Set(planned.filter(({ isUnused }) => isUnused).map(({ digest }) => digest));
+  const removeOn = async (node: Node): Promise<void> => {
+    const items = images.flatMap(({ name, digest: pinned }) =>
+      imagesOn(state, node, pinned).map(({ digest }) => ({ digest, names: [name], isUnused: unused.has(digest) })),
+    );
+    await removeImagesOn(broker, node.id, items, call.signal).catch((error) =>
+      result.warnings.push(`the images on ${nodeName(node)} will be removed later: ${TswarmError.from(error).message}`),
+    );
+  };
+  await Promise.all([...state.all("node")].map(removeOn));
+};
+
+/** Throws TswarmError: conflict (the stack has services), unsupported (a node is too old). */
+export const removeStackData = async (
+  parts: Parts,
+  { name: stack, volumes, images }: RemoveStackDataRequest,
+  call: RpcContext,
+): Promise<RemoveStackDataResponse> => {
+  await parts.access.read((tx) => checkRemoved(tx, stack));
+  const removal: Removal = { ...parts, stack, call, result: { actions: [], warnings: [], errors: [] } };
+  if (volumes) await removeVolumes(removal);
+  if (images) await removeImages(removal);
+  return removal.result;
+};

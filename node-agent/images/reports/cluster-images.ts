@@ -1,0 +1,58 @@
+// Connects the image store to the records of the cluster.
+
+import type { Logger } from "#base/log.ts";
+import { realClock } from "#base/node/system.ts";
+import type { ImageStore } from "#node-agent/images/store.ts";
+import { dispatcherOf, type Membership } from "#node-agent/membership/current-membership.ts";
+import type { FindBaseRequest, FindBaseResponse } from "#proto/gen/dispatcher.ts";
+import { NodeRole } from "#proto/gen/types.ts";
+import { CopyReports } from "./copy-reports.ts";
+import { TagReports } from "./tag-reports.ts";
+
+const DEADLINE = { deadlineMs: 15_000 };
+
+export type ClusterImages = {
+  readonly copies: CopyReports;
+  readonly tags: TagReports;
+  /** Undefined on workers, and without a leader that knows tags. */
+  readonly findBase: (request: FindBaseRequest) => Promise<FindBaseResponse | undefined>;
+};
+
+export const connectImages = (
+  images: ImageStore,
+  membership: Membership,
+  describe: () => Promise<void>,
+  logger: Logger,
+): ClusterImages => {
+  const leader = () => dispatcherOf(membership);
+  const isManager = (): boolean =>
+    membership.info().state !== "inactive" && membership.info().role === NodeRole.MANAGER;
+  const common = { clock: realClock, logger };
+  const copies = new CopyReports({
+    ...common,
+    images: images.describe,
+    describe,
+    record: (request) => leader().recordCopies(request, DEADLINE),
+  });
+  images.onChange(() => copies.changed());
+  return {
+    copies,
+    tags: new TagReports({
+      ...common,
+      images,
+      isManager,
+      record: (request, options) => leader().recordTags(request, options),
+    }),
+    async findBase(request) {
+      try {
+        return isManager() ? await leader().findBase(request, DEADLINE) : undefined;
+      } catch (error) {
+        logger.info("the leader has not resolved a base image, using that of this node", {
+          image: request.image,
+          error,
+        });
+        return undefined;
+      }
+    },
+  };
+};
