@@ -35,9 +35,11 @@ export type Setting = { readonly path: string; readonly version: number };
 const isMessageOrMap = (value: unknown): value is object =>
   typeof value === "object" && value !== null && !(value instanceof Uint8Array);
 
+const OPTIONAL = new Set([...SINCE.keys()].flatMap((path) => (path.endsWith("?") ? path.slice(0, -1) : [])));
+
 /** Checks whether a value differs from the default. A message counts if it is optional, or if something in it is set. */
 const isSet = (path: string, value: unknown): boolean => {
-  if (SINCE.has(`${path}?`)) return value !== undefined;
+  if (OPTIONAL.has(path)) return value !== undefined;
   if (Array.isArray(value) || value instanceof Uint8Array) return value.length > 0;
   if (!isMessageOrMap(value)) return Boolean(value);
   return Object.entries(value).some(([key, inner]) => {
@@ -46,23 +48,45 @@ const isSet = (path: string, value: unknown): boolean => {
   });
 };
 
-function* newerThan(known: number, path: string, value: unknown): Generator<Setting> {
-  const version = SINCE.get(path) ?? SINCE.get(`${path}?`) ?? 0;
-  if (version > known && isSet(path, value)) yield { path, version };
-  else if (Array.isArray(value)) for (const item of value) yield* newerThan(known, path, item);
+/** A path in a spec. A deployment looks up each field of each service, so their paths are built only once. */
+type Place = Setting & { readonly inner: Map<string, Place> };
+
+const placeOf = (path: string): Place => ({
+  path,
+  version: SINCE.get(path) ?? SINCE.get(`${path}?`) ?? 0,
+  inner: new Map(),
+});
+
+const SPECS = new Map(SPEC_NAMES.map((name) => [name, placeOf(name)]));
+
+const placeIn = ({ path, inner }: Place, key: string): Place => {
+  const known = inner.get(key);
+  if (known !== undefined) return known;
+  const place = placeOf(`${path}.${key}`);
+  // Users choose the keys of maps, so only listed paths are kept.
+  if (place.version > 0) inner.set(key, place);
+  return place;
+};
+
+const WITH_VALUES = new Set([...SINCE.keys()].flatMap((path) => (path.includes("=") ? path.split("=", 1) : [])));
+
+const findNewer = (known: number, place: Place, value: unknown, found: Map<string, number>): void => {
+  const { path, version } = place;
+  if (version > known && isSet(path, value)) found.set(path, version);
+  else if (Array.isArray(value)) for (const item of value) findNewer(known, place, item, found);
   else if (isMessageOrMap(value))
-    for (const [key, inner] of Object.entries(value)) yield* newerThan(known, `${path}.${key}`, inner);
-  else if (typeof value === "string" || typeof value === "number") {
+    for (const [key, inner] of Object.entries(value)) findNewer(known, placeIn(place, key), inner, found);
+  else if (WITH_VALUES.has(path) && (typeof value === "string" || typeof value === "number")) {
     const versionOfValue = SINCE.get(`${path}=${value}`) ?? 0;
-    if (versionOfValue > known) yield { path: `${path}=${value}`, version: versionOfValue };
+    if (versionOfValue > known) found.set(`${path}=${value}`, versionOfValue);
   }
-}
+};
 
 /** The settings in `spec` that the version `known` does not have, each one once. */
 export const newerSettings = (known: number, name: SpecName, spec: unknown): Setting[] => {
   const found = new Map<string, number>();
-  for (const { path, version } of newerThan(known, name, spec)) found.set(path.slice(name.length + 1), version);
-  return [...found].map(([path, version]) => ({ path, version }));
+  findNewer(known, SPECS.get(name)!, spec, found);
+  return [...found].map(([path, version]) => ({ path: path.slice(name.length + 1), version }));
 };
 
 /** Like `newerSettings`, with only the paths. */

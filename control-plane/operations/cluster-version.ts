@@ -75,8 +75,10 @@ const firstUses = (known: number, state: ReadTx, after: Stored): Setting[] => {
   const before = state.get(table, after.value.id);
   const version = versionOfTable(table);
   if (before === undefined && version > known) return [{ path: "", version }];
-  const former = before === undefined ? [] : settingsOf(known, { $case: table, value: before } as Stored);
-  return settingsOf(known, after).filter(({ path }) => !former.some((setting) => setting.path === path));
+  const used = settingsOf(known, after);
+  if (before === undefined || used.length === 0) return used;
+  const former = settingsOf(known, { $case: table, value: before } as Stored);
+  return used.filter(({ path }) => !former.some((setting) => setting.path === path));
 };
 
 const labelOf = ({ $case, value }: Stored): string => {
