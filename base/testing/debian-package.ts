@@ -5,27 +5,35 @@ import { join, resolve } from "node:path";
 const build = resolve(import.meta.dirname, "../../build");
 
 /**
- * Downloads a Debian package and unpacks it into build/, unless that was done before. It is not installed: some packages
- * start services. Returns the folder with its files.
+ * Downloads Debian packages and unpacks each into build/, unless that was done before. They are not installed: some packages
+ * start services. Each start of apt takes seconds, so they share one.
  */
-export const unpackPackage = (name: string): string => {
-  const target = join(build, name);
-  if (existsSync(target)) return target;
+export const unpackPackages = (names: readonly string[]): void => {
+  const missing = [...new Set(names)].filter((name) => !existsSync(join(build, name)));
+  if (missing.length === 0) return;
   mkdirSync(build, { recursive: true });
-  const folder = mkdtempSync(join(build, `${name}.`));
+  const folder = mkdtempSync(join(build, "packages."));
   const download = () =>
-    execFileSync("apt-get", ["download", "-q", "-o", "APT::Sandbox::User=root", name], { cwd: folder });
+    execFileSync("apt-get", ["download", "-q", "-o", "APT::Sandbox::User=root", ...missing], { cwd: folder });
   try {
     download();
   } catch {
     execFileSync("apt-get", ["update", "-q"]);
     download();
   }
-  execFileSync("dpkg-deb", ["-x", join(folder, readdirSync(folder)[0]!), join(folder, "root")]);
-  // Tests that run beside this one may have been faster.
-  if (!existsSync(target)) renameSync(join(folder, "root"), target);
+  for (const file of readdirSync(folder)) {
+    const name = missing.length === 1 ? missing[0]! : file.split("_", 1)[0]!;
+    execFileSync("dpkg-deb", ["-x", join(folder, file), join(folder, name)]);
+    // Tests that run beside this one may have been faster.
+    if (!existsSync(join(build, name))) renameSync(join(folder, name), join(build, name));
+  }
   rmSync(folder, { recursive: true });
-  return target;
+};
+
+/** Returns the folder with the files of the package. */
+export const unpackPackage = (name: string): string => {
+  unpackPackages([name]);
+  return join(build, name);
 };
 
 /** Some packages have other names or contents since Debian 13. */

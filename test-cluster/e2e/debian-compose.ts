@@ -1,4 +1,4 @@
-import { isDebian12, unpackPackage } from "#base/testing/debian-package.ts";
+import { isDebian12, unpackPackage, unpackPackages } from "#base/testing/debian-package.ts";
 
 /** What Compose 1 needs besides docker-py. */
 const LIBRARIES = "attr distro distutils dockerpty docopt dotenv jsonschema pyrsistent texttable yaml".split(" ");
@@ -7,7 +7,9 @@ const LIBRARIES = "attr distro distutils dockerpty docopt dotenv jsonschema pyrs
 export const debianCompose = (): string => {
   const compose = unpackPackage("docker-compose");
   if (!isDebian12()) return `${compose}/usr/bin/docker-compose`;
-  const path = [compose, ...LIBRARIES.map((name) => unpackPackage(`python3-${name}`))].flatMap((folder) => [
+  const libraries = LIBRARIES.map((name) => `python3-${name}`);
+  unpackPackages(libraries);
+  const path = [compose, ...libraries.map(unpackPackage)].flatMap((folder) => [
     `${folder}/usr/lib/python3/dist-packages`,
     `${folder}/usr/lib/python3.11`,
   ]);

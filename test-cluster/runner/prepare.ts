@@ -1,12 +1,12 @@
 // Downloads and builds what tests need, so that no test waits for the network and no two tests build the same.
-import { debianDocker, debianPromtool, unpackPackage } from "#base/testing/debian-package.ts";
+import { debianDocker, debianPromtool, unpackPackages } from "#base/testing/debian-package.ts";
 import { KNOT_PACKAGES } from "#control-plane/controllers/certificates/testing/knot.ts";
 import { debianCompose } from "#test-cluster/e2e/debian-compose.ts";
 import { HOST_PACKAGES } from "#test-cluster/hosts/programs.ts";
 import { imageStore } from "#test-cluster/images/image-store.ts";
 import { usualArchives } from "#test-cluster/images/images.ts";
 
+const servers = ["docker-registry", "prometheus", "etcd-server", "etcd-client"];
+unpackPackages([...servers, ...Object.values(HOST_PACKAGES).flat(), ...KNOT_PACKAGES]);
 for (const unpack of [debianDocker, debianCompose, debianPromtool]) unpack();
-for (const name of ["docker-registry", "prometheus", "etcd-server", "etcd-client"]) unpackPackage(name);
-for (const name of [...Object.values(HOST_PACKAGES).flat(), ...KNOT_PACKAGES]) unpackPackage(name);
 await imageStore(await usualArchives());
