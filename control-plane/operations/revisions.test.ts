@@ -86,6 +86,16 @@ describe("the stable revision of a service", () => {
         expect([seen(), scale(1)]).to.eql(["", result]);
       });
 
+    it("returns when an update that was in progress goes on, and fails", () => {
+      deploy("1", "a", ROLLS_BACK);
+      const { fate } = c.cluster;
+      c.cluster.fate = () => "hang";
+      deploy("bad", "a", ROLLS_BACK);
+      scale(0);
+      c.cluster.fate = fate;
+      expect([scale(1), state()]).to.eql(["1 a", "rollback_completed"]);
+    });
+
     it("does not return if it is a migration", () => {
       const once = { task: { restart: { condition: RestartCondition.RESTART_NONE } } };
       c.cluster.fate = (task) => (textOf(task) === "1 a" ? "complete" : "fail");

@@ -10,8 +10,15 @@ import { CanaryStatus } from "#proto/gen/traffic.ts";
 import { type Service, type ServiceSpec, UpdateState, UpdateStatus } from "#proto/gen/types.ts";
 import { hasCanary } from "#proto/model/canary.ts";
 import { coded } from "#proto/model/reasons.ts";
-import { hasCandidate, hasUnfinishedUpdate, stableRevisionOf, stableSpecOf } from "#proto/model/revision.ts";
-import { isGlobal, isPaused as isPausedState } from "#proto/model/service.ts";
+import {
+  hasCandidate,
+  hasUnfinishedUpdate,
+  isScaledToZero,
+  isUpdateSuspended,
+  stableRevisionOf,
+  stableSpecOf,
+} from "#proto/model/revision.ts";
+import { isPaused as isPausedState } from "#proto/model/service.ts";
 import { withPolicyOf } from "#specs/policy/labels.ts";
 import { withoutSecretVersions } from "#specs/spec-changes.ts";
 import { isMigration } from "./migrations.ts";
@@ -43,7 +50,7 @@ export const formerSpec = (service: Service, next: ServiceSpec, changed: boolean
   const { spec, previousSpec } = service;
   if (sameData(next, spec)) return previousSpec;
   if (isRotation(service, next)) return previousSpec ?? spec;
-  if (!isUnproven(service) || previousSpec === undefined) return stableSpecOf(service);
+  if (!isUnproven(service) || previousSpec === undefined) return stableSpecOf(service) ?? spec;
   // A policy that is changed by itself is no part of the update, whose failure must not restore revoked access.
   const isPolicyChange = !changed && !sameData(next.task?.policy, spec?.task?.policy);
   const former = isPolicyChange ? withPolicyOf(previousSpec, next) : previousSpec;
@@ -124,7 +131,9 @@ const beginUpdate = (tx: ReadTx, service: Service, next: ServiceSpec, options: U
   return { ...begin(UpdateState.UPDATE_UPDATING, now), stable, ...(restoresRelease && { restoresRelease }) };
 };
 
-const isStopped = (spec: ServiceSpec): boolean => spec.replicas === 0 && !isGlobal(spec);
+/** A new canary, if the candidate still awaits its verdict. */
+const canaryAfterStop = (service: Service): CanaryStatus | undefined =>
+  hasCanary(service) ? CanaryStatus.fromPartial({}) : service.updateStatus?.canary;
 
 /** The update status after the service was changed to `next`. */
 export const statusAfter = (
@@ -137,11 +146,14 @@ export const statusAfter = (
   const { spec, updateStatus } = service;
   const state = stateOf(service);
   const begun = (): UpdateStatus => beginUpdate(tx, service, next, options);
-  // Without replicas an update completes at once. That must not approve a version that awaits its verdict, or has failed.
-  if (hasCanary(service) && !restoresRelease && (isStopped(next) || isStopped(spec!)))
-    return { ...begun(), canary: CanaryStatus.fromPartial({}) };
-  if (state === UpdateState.UPDATE_PAUSED && isStopped(next) && (!changed || isRotation(service, next)))
-    return updateStatus;
+  // An update without replicas completes at once. That must not approve a candidate from before the service was stopped.
+  const isUndecided =
+    hasCandidate(service) && !restoresRelease && (!changed || isRotation(service, next) || hasCanary(service));
+  const hasFailed = isPaused(service) && updateStatus!.resumeMessage === undefined;
+  const stops = isScaledToZero(next) && !isScaledToZero(spec!);
+  if (isUndecided && hasFailed && isScaledToZero(next)) return updateStatus;
+  if (isUndecided && (stops || isUpdateSuspended(service)))
+    return { ...begun(), canary: canaryAfterStop(service), suspended: isScaledToZero(next) || undefined };
   if (changed && updateStatus?.canary?.promotedAt && isRotation(service, next))
     return { ...begun(), canary: updateStatus.canary };
   if (changed || (restoresRelease && hasCandidate(service))) return begun();
@@ -149,7 +161,7 @@ export const statusAfter = (
   if (state === UpdateState.UPDATE_ROLLBACK_COMPLETED) return undefined;
   if (!isPaused(service)) return updateStatus;
   // Scaling does not resume an update, unless the service has no other version to start with.
-  const hasOtherVersion = !isStopped(spec!) || stableRevisionOf(service)?.isMigration === false;
+  const hasOtherVersion = !isScaledToZero(spec!) || stableRevisionOf(service)?.isMigration === false;
   if (next.replicas !== spec!.replicas && !isDeployment && hasOtherVersion) return updateStatus;
   return state === UpdateState.UPDATE_PAUSED ? begun() : begin(UpdateState.UPDATE_ROLLBACK_STARTED, now);
 };

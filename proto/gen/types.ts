@@ -1337,7 +1337,11 @@ export interface UpdateStatus {
     | StableRevision
     | undefined;
   /** The update brings back an earlier release of the stack. It has no canary, and a failed migration does not block it. */
-  restoresRelease?: boolean | undefined;
+  restoresRelease?:
+    | boolean
+    | undefined;
+  /** the service was scaled to 0 during the update, which goes on when it is scaled up */
+  suspended?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -12396,6 +12400,9 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
     if (message.restoresRelease !== undefined) {
       writer.uint32(168).bool(message.restoresRelease);
     }
+    if (message.suspended !== undefined) {
+      writer.uint32(176).bool(message.suspended);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -12500,6 +12507,14 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
             message.restoresRelease = reader.bool();
             continue;
           }
+          case 22: {
+            if (tag !== 176) {
+              break;
+            }
+
+            message.suspended = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -12543,6 +12558,7 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
       ? StableRevision.fromPartial(object.stable)
       : undefined;
     message.restoresRelease = object.restoresRelease ?? undefined;
+    message.suspended = object.suspended ?? undefined;
     return message;
   },
 };

@@ -6,9 +6,6 @@ import type { Service, Task } from "#proto/gen/types.ts";
 export const hasCanary = (service: Service | undefined): boolean =>
   service?.updateStatus?.canary?.promotedAt === 0 && service.spec?.canary !== undefined && !service.pendingDelete;
 
-/** The service was scaled to 0. Its canary has no tasks, and begins anew when the replicas return. */
-export const isSuspendedCanary = (service: Service): boolean => hasCanary(service) && service.spec!.replicas === 0;
-
 /** The canary gets its share of the traffic. */
 export const isObserved = (service: Service | undefined): boolean =>
   hasCanary(service) && service!.updateStatus!.canary!.observedSince > 0;

@@ -1,5 +1,7 @@
 // A service has a stable revision, and at most one candidate (docs/design/releases.md). While there is a candidate, it is `spec`.
+
 import { type Service, type ServiceSpec, type StableRevision, UpdateState } from "#proto/gen/types.ts";
+import { isGlobal } from "./service.ts";
 
 /** An update is in progress or paused. Rollbacks don't count. */
 export const hasUnfinishedUpdate = ({ updateStatus }: Service): boolean =>
@@ -15,6 +17,12 @@ export const stableRevisionOf = (service: Service): StableRevision | undefined =
 };
 
 export const hasCandidate = (service: Service): boolean => stableRevisionOf(service) !== undefined;
+
+export const isScaledToZero = (spec: ServiceSpec): boolean => spec.replicas === 0 && !isGlobal(spec);
+
+/** Without replicas, nothing can show whether the candidate works. */
+export const isUpdateSuspended = ({ spec, updateStatus }: Service): boolean =>
+  updateStatus?.suspended === true && isScaledToZero(spec!);
 
 /** The spec with other versions of its secrets. A secret keeps its version if `idOf` returns none. */
 export const withSecretIds = (

@@ -60,7 +60,7 @@ describe("a deployer", () => {
     it("by using a service to which an admin has given one", async () => {
       await cluster.deploy(shop({ ...BIND, configs: [{ name: "shop_settings", target: "/entrypoint.sh" }] }));
       await refusal("updateService", update({ spec: { ...web().spec, replicas: 2 } }));
-      await refusal("runInService", { service: "shop_web", args: ["sh"] });
+      await refusal("runInService", { service: "shop_web", args: ["sh"], candidate: true });
       await refusal("rotateFile", { ref: "shop_settings", data: Buffer.from("evil") });
       await refusal("exec", start({ ref: "shop_web.1", command: ["sh"] }));
       await refusal("attach", start({ ref: "shop_web.1" }, "attach"));

@@ -6,9 +6,9 @@ import { isCanarySlot, isFinal, isOccupied, isOutdated, type Slot } from "#contr
 import type { Tx } from "#control-plane/state/types.ts";
 import { CanaryStatus } from "#proto/gen/traffic.ts";
 import { type Service, type Task, type TaskReason, TaskState, UpdateState } from "#proto/gen/types.ts";
-import { hasCanary, isObserved, isSuspendedCanary } from "#proto/model/canary.ts";
+import { hasCanary, isObserved } from "#proto/model/canary.ts";
 import { objectName } from "#proto/model/object-names.ts";
-import { hasCandidate } from "#proto/model/revision.ts";
+import { hasCandidate, isUpdateSuspended } from "#proto/model/revision.ts";
 import { isAssigned, isLive, isRunning, isWorking } from "#proto/model/task.ts";
 import { PROGRAM_ENDED, withoutTaskPrefix } from "#proto/model/task-error.ts";
 import { formatDuration } from "#specs/quantities.ts";
@@ -86,9 +86,9 @@ export const runCanary = (pass: Pass): Service => {
   const { tx, ctx } = pass;
   const service = needsCanary(pass) ? setCanary(tx, pass.service, {}) : pass.service;
   if (service.updateStatus?.canary?.promotedAt !== 0) return service;
-  if (isSuspendedCanary(service)) return setCanary(tx, service, {});
+  if (isUpdateSuspended(service)) return setCanary(tx, service, {});
   const replicas = replicasOf(pass);
-  const hasFormer = replicas.length === 0 || replicas.some(isOutdated);
+  const hasFormer = (replicas.length === 0 && service.spec!.replicas > 0) || replicas.some(isOutdated);
   if (!hasCanary(service) || !hasFormer) return setCanary(tx, service, undefined);
   const failure = failureOf(pass);
   if (failure !== undefined) return haltOrRollBack(pass, service, failure);
@@ -103,7 +103,7 @@ export function* endCanary({ tx, tasks, service: { id } }: View): Iterable<SlotP
   const service = tx.get("service", id)!;
   const lacksRoom = (task: Task): boolean => isLive(task) && !isAssigned(task) && Boolean(task.status?.error);
   const isPromoted = Boolean(service.updateStatus?.canary?.promotedAt);
-  const areNeeded = (hasCanary(service) && !isSuspendedCanary(service)) || (isPromoted && !tasks().some(lacksRoom));
+  const areNeeded = (hasCanary(service) && !isUpdateSuspended(service)) || (isPromoted && !tasks().some(lacksRoom));
   for (const task of additional)
     if (!areNeeded || !isOfPresentCanary(service, task)) yield [task.slot, [stop(task, OVER)]];
 }

@@ -15,9 +15,10 @@ import {
 import { RolloutPhase, type RolloutReason, ServiceRollout, type SlotRollout } from "#proto/gen/control.ts";
 import { type Service, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { budgetWaitText } from "#proto/model/budget-wait.ts";
-import { hasCanary, isSuspendedCanary } from "#proto/model/canary.ts";
+import { hasCanary } from "#proto/model/canary.ts";
 import { isSilent, isUnanswered } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
+import { isUpdateSuspended } from "#proto/model/revision.ts";
 import { isBetweenRuns, isInProgress, isJob, isPaused, isRollback } from "#proto/model/service.ts";
 import { byAge, hasExited, isLive, isRunning, isWanted, observed } from "#proto/model/task.ts";
 import { PROGRAM_ENDED } from "#proto/model/task-error.ts";
@@ -88,7 +89,7 @@ const asKnown = ({ tx }: ServiceInState, task: Task): Task => {
 const phaseOf = (service: Service, slots: readonly Slot[], state: UpdateState, desired: number): RolloutPhase => {
   if (service.blocked) return RolloutPhase.ROLLOUT_BLOCKED;
   if (isPaused(state) && desired > 0) return RolloutPhase.ROLLOUT_PAUSED;
-  const isRolling = isInProgress(state) && !isSuspendedCanary(service);
+  const isRolling = isInProgress(state) && !isUpdateSuspended(service);
   if (isRolling || slots.some(isOutdated)) return RolloutPhase.ROLLOUT_WORKING;
   if (slots.some((slot) => slot.finished && !hasCompleted(slot))) return RolloutPhase.ROLLOUT_FAILED;
   if (isBetweenRuns(service)) return RolloutPhase.ROLLOUT_ARRIVED;

@@ -3,8 +3,9 @@
 
 import { createRoom } from "#control-plane/scheduler/replacement.ts";
 import { FailureAction, type Service, StableRevision, UpdateState } from "#proto/gen/types.ts";
-import { hasCanary, isSuspendedCanary } from "#proto/model/canary.ts";
+import { hasCanary } from "#proto/model/canary.ts";
 import { nodeNameOr } from "#proto/model/object-names.ts";
+import { isUpdateSuspended } from "#proto/model/revision.ts";
 import { isInProgress, isJob, isPaused, isRollback } from "#proto/model/service.ts";
 import { changedAt } from "#proto/model/task.ts";
 import type { ClassifiedSlot } from "../classify.ts";
@@ -64,8 +65,9 @@ const begin = (pass: Pass): Service => {
   // A node has returned with an outdated task.
   if (state === UpdateState.UPDATE_ROLLBACK_COMPLETED)
     return setStatus(pass, service, UpdateState.UPDATE_ROLLBACK_STARTED, service.updateStatus!.message);
+  const begun = setStatus(pass, service, UpdateState.UPDATE_UPDATING, "");
   const stable = StableRevision.fromPartial({ specVersion: service.specVersion });
-  return amendStatus(pass.tx, setStatus(pass, service, UpdateState.UPDATE_UPDATING, ""), { stable });
+  return state === UpdateState.UPDATE_COMPLETED ? amendStatus(pass.tx, begun, { stable }) : begun;
 };
 
 /** The version has not failed, so a pause is marked as one that may end by itself. */
@@ -138,12 +140,12 @@ const proceed = (pass: Pass, slots: Slots): Batch => {
  */
 export const advanceUpdate = (pass: Pass, evicted: ReadonlySet<ClassifiedSlot>): Batch => {
   const { service } = pass;
-  if (isJob(service.spec)) return EMPTY_BATCH;
+  if (isJob(service.spec) || isUpdateSuspended(service)) return EMPTY_BATCH;
   const replicas = [...pass.slots().values()].filter(isOccupied);
   const slots = { replicas, outdated: replicas.filter(isOutdated).sort(byNumber), evicted };
   const state = updateStateOf(service);
   if (service.waitsFor !== "" || hasCanary(service)) {
-    if (isInProgress(state) && !isSuspendedCanary(service)) haltAtDeadline(pass, service, replicas);
+    if (isInProgress(state)) haltAtDeadline(pass, service, replicas);
   } else if (isPaused(state)) resume(pass, slots);
   else if (isInProgress(state) || slots.outdated.length > 0) return proceed(pass, slots);
   return EMPTY_BATCH;
