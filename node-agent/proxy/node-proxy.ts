@@ -10,6 +10,7 @@ import { createSupervisor, type Supervised } from "#base/supervisor.ts";
 import { type ProxyProcess, proxyEndpointOf } from "#node-agent/proxy/attachment.ts";
 import { type Alias, proxyChanges, proxySettings } from "#node-agent/proxy/changes.ts";
 import type {
+  CountedAttempts,
   ProxyChanges,
   ProxyOptions,
   ProxySettings,
@@ -21,7 +22,7 @@ import { emptyView, type View } from "#node-agent/session/view.ts";
 import type { FailingRequests } from "#proto/gen/control.ts";
 import type { Endpoint } from "#proto/gen/dispatcher.ts";
 import type { ProxyStatus } from "#proto/gen/types.ts";
-import { noSides, type Sides } from "#proto/model/canary.ts";
+import { noSides } from "#proto/model/canary.ts";
 import { PROXY_PORTS } from "#proto/model/route.ts";
 
 export type ProxyDriver = {
@@ -106,12 +107,12 @@ export class NodeProxy {
   }
 
   /** As in `RunningProxy`. It goes on when the proxy is opened again. */
-  countAttempts(serviceId: string): () => Promise<Sides> {
+  countAttempts(serviceId: string): () => Promise<CountedAttempts> {
     let counted: RunningProxy | undefined;
-    let take: (() => Promise<Sides>) | undefined;
+    let take: (() => Promise<CountedAttempts>) | undefined;
     return async () => {
       if (counted !== this.#running) [counted, take] = [this.#running, this.#running?.countAttempts(serviceId)];
-      return take?.() ?? noSides();
+      return take?.() ?? { requests: noSides(), previewConnections: 0 };
     };
   }
 

@@ -56,11 +56,6 @@ const rateGauge = ({ clock }: LoadSources, id: string, counted: () => Promise<Re
   };
 };
 
-const attemptsGauge = ({ proxy }: LoadSources, id: string): Gauge => {
-  const take = proxy.countAttempts(id);
-  return async () => ({ requests: await take() });
-};
-
 const connectionsGauge = ({ namespaceOf }: LoadSources, cleanup: DisposableStack): Gauge => {
   const counters = new Map<string, Handshakes>();
   const keepOnly = (tasks: readonly Task[]): void => {
@@ -97,7 +92,7 @@ export const serveLoad = async (
   const gaugesOf = ({ id, cpu, requests, failures }: WatchedService): Gauge[] => [
     ...(cpu ? [cpuGauge(sources, id)] : []),
     ...(requests ? [rateGauge(sources, id, counted)] : []),
-    ...(failures ? [attemptsGauge(sources, id), connectionsGauge(sources, cleanup)] : []),
+    ...(failures ? [sources.proxy.countAttempts(id), connectionsGauge(sources, cleanup)] : []),
   ];
   const watched = services.map((service) => ({ ...service, gauges: gaugesOf(service) }));
   const measure = async (): Promise<ServiceLoad[]> => {

@@ -1,24 +1,14 @@
 // The leader component that collects the load of canaries and autoscaled services, and writes what follows from it. Each node has
 // one stream for all of them. Without such services, there are neither streams nor a timer.
-import type { Clock } from "#base/clock.ts";
-import type { Logger } from "#base/log.ts";
 import { sameData } from "#base/same-data.ts";
 import { sleepWith } from "#base/sleep.ts";
 import { askNodes, chosenNodes, type Question } from "#control-plane/nodes/dispatcher/ask-nodes.ts";
-import type { Broker } from "#control-plane/nodes/dispatcher/broker.ts";
 import { acceptLoad } from "#control-plane/state/reports/node-report.ts";
-import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";
 import type { ServiceLoad, WatchedService } from "#proto/gen/traffic.ts";
 import { LOAD_INTERVAL_MS } from "#proto/model/autoscale.ts";
 import { objectName } from "#proto/model/object-names.ts";
+import { type Options, recordBaselines } from "./record-baselines.ts";
 import { measurementsFor, ServiceWatch } from "./service-watch.ts";
-
-type Options = {
-  readonly replicated: Pick<ReplicatedState, "state" | "write">;
-  readonly broker: Pick<Broker, "follow" | "ask">;
-  readonly clock: Clock;
-  readonly logger: Logger;
-};
 
 type Watched = { readonly wanted: WatchedService; readonly watch: ServiceWatch };
 type Report = { readonly nodeId: string; readonly hostname: string; readonly services: readonly ServiceLoad[] };
@@ -100,6 +90,7 @@ export const followTraffic = (options: Options): { start(): void; stop(): void }
   } = options;
   const watched = new Map<string, Watched>();
   let running: AbortController | undefined;
+  let leading: AbortController | undefined;
   let unwatch: (() => void) | undefined;
   const rest = (): void => {
     running?.abort();
@@ -122,12 +113,19 @@ export const followTraffic = (options: Options): { start(): void; stop(): void }
   };
   return {
     start() {
+      leading = new AbortController();
+      const recordBaseline = recordBaselines(options, leading.signal);
+      const onChange = (id: string): void => {
+        review(id);
+        void recordBaseline(id);
+      };
       unwatch = state.watch(({ events }) => {
-        for (const { table, object } of events) if (table === "service") review(object.id);
+        for (const { table, object } of events) if (table === "service") onChange(object.id);
       });
-      for (const { id } of state.all("service")) review(id);
+      for (const { id } of state.all("service")) onChange(id);
     },
     stop() {
+      leading?.abort();
       unwatch?.();
       watched.clear();
       rest();

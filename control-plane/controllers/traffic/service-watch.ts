@@ -7,7 +7,7 @@ import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { AutoscaleStatus, type ServiceLoad, type WatchedService } from "#proto/gen/traffic.ts";
 import type { Service, Task } from "#proto/gen/types.ts";
 import { cpuTarget, isAutoscaled, LOAD_INTERVAL_MS } from "#proto/model/autoscale.ts";
-import { addTally, isObserved, noSides } from "#proto/model/canary.ts";
+import { addTally, hasCanary, isObserved, noSides } from "#proto/model/canary.ts";
 import { isGone, isReady } from "#proto/model/node.ts";
 import { nodeNameOr } from "#proto/model/object-names.ts";
 import { isRouted } from "#proto/model/route.ts";
@@ -31,13 +31,36 @@ export const measurementsFor = (service: Service | undefined): WatchedService | 
   return wanted.cpu || wanted.requests || wanted.failures ? wanted : undefined;
 };
 
+export const lacksBaseline = (service: Service | undefined): boolean =>
+  hasCanary(service) && isRouted(service!) && service!.updateStatus!.canary!.baseline === undefined;
+
 /** It may only be applied to the version of the service from which it was decided. */
 export type Write = (tx: Tx, ctx: WriteContext) => void;
 
 /** `now` is the time of the state. `monotonic` does not jump. Both are in ms. */
 export type Moment = { readonly now: number; readonly monotonic: number };
 
-type Trial = { readonly since: number; readonly seen: Observations };
+type Trial = {
+  readonly since: number;
+  readonly seen: Observations;
+  previewConnections: number;
+  /** The number of the canary's connections at the last two decisions, oldest first. */
+  readonly connected: number[];
+};
+
+const newTrial = (since: number): Trial => ({
+  since,
+  seen: { requests: noSides(), connections: noSides() },
+  previewConnections: 0,
+  connected: [0, 0],
+});
+
+/** Call it once for each decision. The newest connections may be previews that their proxy has yet to report. */
+const takePreviews = ({ seen, connected, previewConnections }: Trial): number => {
+  const { total } = seen.connections.canary;
+  connected.push(total);
+  return previewConnections + total - connected.shift()!;
+};
 
 const sum = (numbers: readonly number[]): number => numbers.reduce((a, b) => a + b, 0);
 
@@ -56,7 +79,7 @@ export class ServiceWatch {
   /** Must be called when the result of `measurementsFor` has changed, before any report for it is added. */
   restart({ failures }: WatchedService, monotonic: number): void {
     this.#history = this.#history.map((sample) => ({ ...sample, isReliable: false }));
-    if (failures) this.#trial ??= { since: monotonic, seen: { requests: noSides(), connections: noSides() } };
+    if (failures) this.#trial ??= newTrial(monotonic);
     else this.#trial = undefined;
     this.#completeAt.canary = monotonic;
   }
@@ -64,6 +87,7 @@ export class ServiceWatch {
   add(nodeId: string, load: ServiceLoad, monotonic: number): void {
     this.#reports.set(nodeId, { at: monotonic, load });
     if (this.#trial === undefined) return;
+    this.#trial.previewConnections += load.previewConnections;
     for (const kind of ["requests", "connections"] as const)
       for (const side of ["canary", "former"] as const) addTally(this.#trial.seen[kind][side], load[kind]?.[side]);
   }
@@ -98,8 +122,9 @@ export class ServiceWatch {
     { now, monotonic }: Moment,
   ): Write | undefined {
     const config = service.spec!.canary!;
-    const { observedSince, undecided: known } = service.updateStatus!.canary!;
-    const { kind, text } = judgeCanary(config, trial.seen);
+    const { observedSince, baseline, undecided: known } = service.updateStatus!.canary!;
+    const previews = isRouted(service) ? takePreviews(trial) : 0;
+    const { kind, text } = judgeCanary(config, trial.seen, { baseline, previews });
     if (kind === "bad") return (tx, ctx) => haltOrRollBack({ tx, ctx }, service, text);
     const hosts = running.flatMap(({ isCanary, nodeId }) => (isCanary ? nodeId : []));
     // A proxy that has never started, or whose node is away, sends nothing to the canary.
@@ -108,7 +133,7 @@ export class ServiceWatch {
     const say = (undecided: string): Write | undefined =>
       undecided === known ? undefined : (tx) => setCanary(tx, service, { undecided });
     if (this.#isOverdue("canary", gap, monotonic)) return say(gap);
-    if (gap !== "") return undefined;
+    if (gap !== "" || lacksBaseline(service)) return undefined;
     if (config.promote === "manual" || now < observedSince + config.forMs) return say("");
     if (monotonic - trial.since < Math.min(config.forMs, PATIENCE_MS)) return undefined;
     if (kind === "undecided") return say(text);

@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { seededRandom } from "#base/random.ts";
 import { noSides } from "#proto/model/canary.ts";
-import { judgeCanary } from "./verdict.ts";
+import { baselineOf, judgeCanary } from "./verdict.ts";
 
 /** A canary with a tenth of the requests, which is judged every 3 s for five minutes. */
 const simulate = (random, { perSecond, former, canary, maxErrorsPercent = 1 }) => {
@@ -66,5 +66,36 @@ describe("a canary that accepts connections and answers no request", () => {
     const sides = (canary, former) => ({ canary: { total: canary, failed: 0 }, former: { total: former, failed: 0 } });
     const seen = { requests: sides(0, 1_000), connections: sides(120, 10) };
     expect(judgeCanary({ maxErrorsPercent: 1 }, seen).kind).to.equal("undecided");
+  });
+});
+
+describe("a canary and the requests before its update", () => {
+  const tally = (percent, total = 200) => ({ total, failed: (total * percent) / 100 });
+
+  for (const [before, former, canary, kind] of [
+    [0, 100, 100, "bad"],
+    [0, 20, 20, "bad"],
+    [0, 100, 30, "bad"],
+    [0, 100, 0, "good"],
+    [3, 5, 5, "good"],
+    [30, 30, 30, "good"],
+    [100, 100, 70, "good"],
+    [100, 70, 70, "good"],
+    [100, 0, 30, "bad"],
+    [100, 100, 100, "undecided"],
+    [undefined, 100, 100, "undecided"],
+    [undefined, 100, 70, "good"],
+    [undefined, 20, 20, "good"],
+  ])
+    it(`is ${kind} with ${canary}% of errors, ${former}% of the former version, and ${before ?? "no "}% before`, () => {
+      const seen = { requests: { canary: tally(canary), former: tally(former) }, connections: noSides() };
+      const baseline = before === undefined ? tally(0, 0) : tally(before);
+      expect(judgeCanary({ maxErrorsPercent: 1 }, seen, { baseline }).kind).to.equal(kind);
+    });
+
+  it("looks back only as far as the rate of errors was the same", () => {
+    expect(baselineOf([tally(0, 0), tally(2, 100), tally(1, 1_000)])).to.deep.equal(tally(1, 1_000));
+    expect(baselineOf([tally(100, 50), tally(100, 100), tally(10, 1_000)])).to.deep.equal(tally(100, 100));
+    expect(baselineOf([tally(0, 100), tally(90, 1_000)])).to.deep.equal(tally(0, 100));
   });
 });

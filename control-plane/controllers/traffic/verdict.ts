@@ -1,4 +1,4 @@
-// Judges a canary by its failures and those of the former version in the same time. Pure.
+// Judges a canary by its failures, those of the former version in the same time, and those before the update. Pure.
 import type { CanaryConfig, Tally } from "#proto/gen/traffic.ts";
 import type { Sides } from "#proto/model/canary.ts";
 
@@ -44,23 +44,71 @@ const tallyText = (tally: Tally, what: string): string =>
 const figuresOf = ([what, { canary, former }]: [string, Sides]): string =>
   `the canary failed ${tallyText(canary, what)}, and the former version ${tallyText(former, what)}`;
 
+const isWorse = (sides: Sides, margin: number): boolean =>
+  looksWorse(sides, margin) && evidenceOf(sides, margin) >= LEAST_EVIDENCE;
+
+const isBetter = (one: Tally, other: Tally): boolean => isWorse({ canary: other, former: one }, 0);
+
+/**
+ * The longest period during which the rate of failures has not changed. So an outage that has just begun or ended is not averaged away.
+ * @param periods shortest first. Each includes those before it
+ */
+export const baselineOf = (periods: readonly Tally[]): Tally => {
+  let recent = periods[0]!;
+  for (const longer of periods.slice(1)) {
+    const earlier = { total: longer.total - recent.total, failed: longer.failed - recent.failed };
+    if (isBetter(recent, earlier) || isBetter(earlier, recent)) break;
+    recent = longer;
+  }
+  return recent;
+};
+
+/** Without a baseline, that is the only sign of a deployment that has broken both versions. */
+const failsMostly = (canary: Tally, margin: number): boolean => {
+  const most = Math.max(0.5, margin);
+  return rateOf(canary) > most && logLikelihood(canary, rateOf(canary)) - logLikelihood(canary, most) >= LEAST_EVIDENCE;
+};
+
+/** The figures that prove that the canary is worse. */
+const proofAgainst = (seen: Observations, baseline: Tally, margin: number): string | undefined => {
+  const proven = Object.entries(seen).find(([, sides]) => isWorse(sides, margin));
+  if (proven !== undefined) return figuresOf(proven);
+  const { canary } = seen.requests;
+  if (baseline.total === 0 || !isWorse({ canary, former: baseline }, margin)) return undefined;
+  return `${figuresOf(["requests", seen.requests])}, but before the update the service failed ${tallyText(baseline, "requests")}`;
+};
+
+type Background = {
+  /** The requests before the update. */
+  readonly baseline?: Tally | undefined;
+  /** So many connections of the canary may be those of previews. They don't count towards the least sample. */
+  readonly previews?: number;
+};
+
 /** "bad" holds at any time. The others only count when the canary has been observed for long enough. */
 export const judgeCanary = (
   { maxErrorsPercent }: Pick<CanaryConfig, "maxErrorsPercent">,
   seen: Observations,
+  { baseline = { total: 0, failed: 0 }, previews = 0 }: Background = {},
 ): Verdict => {
   const margin = maxErrorsPercent / 100;
+  const proof = proofAgainst(seen, baseline, margin);
+  if (proof !== undefined) return { kind: "bad", text: `${proof}. max_errors is ${maxErrorsPercent}%` };
   const all = Object.entries(seen);
-  const worse = all.filter(([, sides]) => looksWorse(sides, margin));
-  const proven = worse.find(([, sides]) => evidenceOf(sides, margin) >= LEAST_EVIDENCE);
-  if (proven !== undefined) return { kind: "bad", text: `${figuresOf(proven)}. max_errors is ${maxErrorsPercent}%` };
-  const enough = all.find(([, { canary }]) => canary.total >= LEAST_SAMPLE);
+  const enough = all.find(
+    ([what, { canary }]) => canary.total - (what === "connections" ? previews : 0) >= LEAST_SAMPLE,
+  );
   if (enough === undefined)
     return { kind: "undecided", text: `it has had fewer than ${LEAST_SAMPLE} requests or connections` };
   // A program that hangs still accepts connections.
   if (seen.requests.canary.total === 0 && seen.requests.former.total >= LEAST_SAMPLE)
     return { kind: "undecided", text: "it has answered no request" };
-  if (worse.length > 0)
+  if (all.some(([, sides]) => looksWorse(sides, margin)))
     return { kind: "undecided", text: "it fails more often than max_errors allows, but that may be chance" };
+  for (const [what, { canary, former }] of all) {
+    const improves = isBetter(canary, former) || (what === "requests" && isBetter(canary, baseline));
+    if (failsMostly(canary, margin) && !improves)
+      return { kind: "undecided", text: `most of its ${what} fail, as do those of the former version` };
+  }
   return { kind: "good", text: figuresOf(enough) };
 };

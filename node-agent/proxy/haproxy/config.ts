@@ -267,8 +267,13 @@ const FOR_REQUESTS = `from common
   use-server %[${CANARY_SERVER}] if { req.fhdr(${CANARY_HEADER}) -m str 1 } ${found(CANARY_SERVER)}
   use-server %[var(txn.task)] if ${found("var(txn.task)")}`;
 
-/** `target` is an address with a port. */
-export type Server = { readonly target: string; readonly weight: number; readonly task: ProxiedTask };
+/** `target` is an address with a port. Previews have a second server for a task of the canary, so that they are counted apart. */
+export type Server = {
+  readonly target: string;
+  readonly weight: number;
+  readonly task: ProxiedTask;
+  readonly isPreview?: true;
+};
 
 /** All backends of a pool. @param servers by name */
 export const poolConfig = (

@@ -1,9 +1,9 @@
 // Adds up HAProxy's counters for each service.
-import { addTally, isOfCanary, noSides, type Sides } from "#proto/model/canary.ts";
+import { addTally, isOfCanary, noSides } from "#proto/model/canary.ts";
 import { backendsOf, isPassedThrough, poolOf, REJECTIONS } from "./config.ts";
 import type { Pool } from "./desired.ts";
 import type { Ask } from "./runtime-api.ts";
-import type { ServiceCounters } from "./types.ts";
+import type { CountedAttempts, ServiceCounters } from "./types.ts";
 
 const CLASSES = ["1xx", "2xx", "3xx", "4xx", "5xx"];
 const COLUMNS = ["stot", ...CLASSES.map((name) => `hrsp_${name}`), "scur"];
@@ -87,17 +87,17 @@ export class Counters {
 /** The connection has failed, the answer has, or the request was passed on to another task. */
 const UNANSWERED = ["econ", "eresp", "wredis"];
 
-type Totals = Readonly<Record<"begun" | "answers" | "errors" | "unanswered", number>>;
+type Totals = Readonly<Record<"begun" | "answers" | "errors" | "unanswered" | "connections", number>>;
 
-/** @param counts of `COLUMNS` and `UNANSWERED` */
-const totalsOf = ([begun = 0, ...counts]: readonly number[], before: Totals | undefined): Totals => {
+/** @param counts of "connect", `COLUMNS` and `UNANSWERED` */
+const totalsOf = ([connections = 0, begun = 0, ...counts]: readonly number[], before: Totals | undefined): Totals => {
   const sum = (numbers: readonly number[]): number => numbers.reduce((a, b) => a + b);
   const [classes, [open = 0, ...failures]] = [counts.slice(0, CLASSES.length), counts.slice(CLASSES.length)];
   // HAProxy 3.0 counts a lost answer twice.
   const failed = Math.min(sum(failures), begun - sum(classes));
   // No column has the requests whose clients gave up. Open streams that have their status make the difference too small.
   const unanswered = Math.max(begun - open - sum(classes), failed, before?.unanswered ?? 0);
-  return { begun, answers: sum(classes), errors: classes.at(-1)!, unanswered };
+  return { begun, answers: sum(classes), errors: classes.at(-1)!, unanswered, connections };
 };
 
 /** Counts the attempts at single servers, so it includes the failures that clients don't see because of a retry. */
@@ -110,27 +110,29 @@ export class Attempts {
   }
 
   /** Since the previous call. A server counts from the first call that has seen it. */
-  async take(pools: Iterable<[number, Pool]>): Promise<Sides> {
+  async take(pools: Iterable<[number, Pool]>): Promise<CountedAttempts> {
     const totals = new Map<string, Totals>();
     const sides = noSides();
-    const columns = [...COLUMNS, ...UNANSWERED];
+    let previewConnections = 0;
+    const columns = ["connect", ...COLUMNS, ...UNANSWERED];
     for (const [number, { servers }] of pools) {
       for (const backend of backendsOf(number))
         for (const [name, counts] of await readColumns(this.#ask, backend, "servers", columns)) {
           const known = this.#previous.get(backend + name);
           // A new process counts from 0.
-          const before = known && known.begun <= counts[0]! ? known : undefined;
-          const [now, task] = [totalsOf(counts, before), servers.get(name)?.task];
+          const before = known && known.begun <= counts[1]! ? known : undefined;
+          const [now, server] = [totalsOf(counts, before), servers.get(name)];
           totals.set(backend + name, now);
-          if (task === undefined || before === undefined) continue;
+          if (server?.isPreview) previewConnections += Math.max(0, now.connections - (before?.connections ?? 0));
+          if (server === undefined || server.isPreview || before === undefined) continue;
           const grown = (key: keyof Totals): number => Math.max(0, now[key] - before[key]);
-          addTally(isOfCanary(task) ? sides.canary : sides.former, {
+          addTally(isOfCanary(server.task) ? sides.canary : sides.former, {
             total: grown("answers") + grown("unanswered"),
             failed: grown("errors") + grown("unanswered"),
           });
         }
     }
     this.#previous = totals;
-    return sides;
+    return { requests: sides, previewConnections };
   }
 }

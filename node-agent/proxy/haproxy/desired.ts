@@ -66,6 +66,8 @@ const poolFor = (serviceId: string, { backends }: ProxiedService, route: Route):
       task,
     });
   }
+  const [name, tried] = servers.entries().find(([, { task }]) => isOfCanary(task)) ?? [];
+  if (tried && protocol !== "tls") servers.set(digest(`preview ${name}`), { ...tried, weight: 0, isPreview: true });
   return { serviceId, port, protocol, servers };
 };
 
@@ -218,7 +220,7 @@ export class Desired {
     const number = this.#numbers.get(key) ?? this.#free.shift() ?? this.poolCount++;
     this.#numbers.set(key, number);
     assign(this.pools, number, pool);
-    const [canary] = pool?.servers.entries().find(([, { task }]) => isOfCanary(task)) ?? [];
+    const [canary] = pool?.servers.entries().find(([, { isPreview }]) => isPreview) ?? [];
     this.#setEntries(`pool ${number}`, canary ? [["canaries", backendsOf(number)[0]!, canary]] : []);
     this.#passedThrough[pool?.protocol === "tls" ? "add" : "delete"](number);
     if (pool === undefined) this.#released.add(key);

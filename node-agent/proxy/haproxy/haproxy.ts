@@ -11,7 +11,6 @@ import { whyTooOld } from "#base/linux/installed-programs.ts";
 import { type ProcessWatch, watchProcess } from "#base/linux/pidfd.ts";
 import { readTextIfExists } from "#base/node/files.ts";
 import type { FailingRequests } from "#proto/gen/control.ts";
-import type { Sides } from "#proto/model/canary.ts";
 import { routeKey } from "#proto/model/route.ts";
 import { APR1_FILE, APR1_SCRIPT, type UserLists } from "./basic-auth.ts";
 import { Certificates } from "./certificates.ts";
@@ -37,7 +36,7 @@ import { openRequestPipe, type RequestPipe, watchDroppedLines } from "./request-
 import { type Ask, askAt } from "./runtime-api.ts";
 import { Servers } from "./servers.ts";
 import { MAPS, mapFile } from "./syntax.ts";
-import type { ProxyChanges, ProxyOptions, RunningProxy, ServiceCounters } from "./types.ts";
+import type { CountedAttempts, ProxyChanges, ProxyOptions, RunningProxy, ServiceCounters } from "./types.ts";
 
 const USERS_FILE = "users.json";
 const MIN_POOLS = 64;
@@ -150,7 +149,7 @@ class Haproxy implements RunningProxy {
     return this.#mutex.run(() => this.#counters.byService(this.#desired.pools));
   }
 
-  countAttempts(serviceId: string): () => Promise<Sides> {
+  countAttempts(serviceId: string): () => Promise<CountedAttempts> {
     const attempts = new Attempts(this.#ask);
     const pools = () => this.#desired.pools.entries().filter(([, pool]) => pool.serviceId === serviceId);
     return () => this.#mutex.run(() => attempts.take(pools()));

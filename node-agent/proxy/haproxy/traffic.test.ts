@@ -44,22 +44,34 @@ describe("the traffic at HAProxy", () => {
   });
 
   it("counts errors and lost answers for each version", async () => {
-    await site.open(withCanary(0));
+    await site.open(withCanary(50, {}, [2, 4]));
     const take = site.proxy.countAttempts("web");
     await site.curl(`${URL}error`);
     await take();
-    for (const path of ["", "error", "drop"]) await site.curl(URL + path, "-H", "X-Tswarm-Canary: 1");
+    for (const path of ["", "", "error", "error", "drop", "drop"]) await site.curl(URL + path);
+    expect((await take()).requests).to.deep.equal({ canary: { total: 3, failed: 2 }, former: { total: 3, failed: 2 } });
+  });
+
+  it("counts no previews, also if they go on with their cookie", async () => {
+    await site.open(withCanary(0, { sticky: "cookie" }));
+    const take = site.proxy.countAttempts("web");
+    await take();
+    const { head } = await site.curl(`${URL}error`, "-H", "X-Tswarm-Canary: 1");
+    expect(await answersOfCanary(1, "-b", /tswarm_task=\w+/.exec(head)[0])).to.equal(1);
     await site.curl(URL);
-    expect(await take()).to.deep.equal({ canary: { total: 3, failed: 2 }, former: { total: 1, failed: 0 } });
+    expect(await take()).to.deep.equal({
+      requests: { canary: { total: 0, failed: 0 }, former: { total: 1, failed: 0 } },
+      previewConnections: 2,
+    });
   });
 
   it("counts a request as failed if its client has given up before any answer", async () => {
     await site.open(withCanary(0));
     const take = site.proxy.countAttempts("web");
     await take();
-    await site.run(["curl", "-sm", "2", "-H", "X-Tswarm-Canary: 1", "--connect-to", "::127.0.0.1:", `${URL}hold`]);
+    await site.run(["curl", "-sm", "2", "--connect-to", "::127.0.0.1:", `${URL}hold`]);
     await until(() => site.requests.length === 1);
-    expect((await take()).canary).to.deep.equal({ total: 1, failed: 1 });
+    expect((await take()).requests.former).to.deep.equal({ total: 1, failed: 1 });
   });
 
   it("counts the refusals of a canary, although another task answers the client", async () => {
@@ -71,7 +83,7 @@ describe("the traffic at HAProxy", () => {
     const take = site.proxy.countAttempts("web");
     await take();
     expect(await answersOfCanary(90)).to.equal(0);
-    const { canary, former } = await take();
+    const { canary, former } = (await take()).requests;
     expect(former).to.deep.equal({ total: 90, failed: 0 });
     expect(canary.failed).to.equal(canary.total).and.be.within(8, 12);
   });

@@ -78,7 +78,7 @@ export type RunningProxy = {
   /** Since the proxy was opened, or its process was replaced. */
   counters(): Promise<ServiceCounters[]>;
   /** Returns a function that counts the attempts at the tasks of a service since its previous call. */
-  countAttempts(serviceId: string): () => Promise<Sides>;
+  countAttempts(serviceId: string): () => Promise<CountedAttempts>;
   /** The ports of services whose requests keep failing. It does not wait long for a process that hangs. */
   failingRequests(): Promise<FailingRequests[]>;
   /** Resolves with the reason if the process ends. Then close and open the proxy. */
@@ -88,3 +88,6 @@ export type RunningProxy = {
   /** Stops watching. The process keeps serving. */
   close(): void;
 };
+
+/** `requests` has none with the preview header. */
+export type CountedAttempts = { readonly requests: Sides; readonly previewConnections: number };

@@ -105,4 +105,25 @@ describe("the request log of a node", () => {
     const [message] = await once(receiver, "message");
     expect(String(message)).to.include(" n1 shop_web.requests - - - 192.0.2.7 GET shop/cart 200 3ms 512B -");
   });
+
+  it("counts the requests for replicas before a moment, without the proxy's redirects and earlier canaries", () => {
+    const now = 1_800_000_000_000;
+    log = new RequestLog({ hostname: "n1", clock: { now: () => now }, logger: silentLogger });
+    const served = directory.routeFor("shop");
+    const ago = (seconds, status, more) => ({
+      at: now - seconds * 1_000,
+      status,
+      served,
+      task: {},
+      weight: 1,
+      durationMs: 1,
+      ...more,
+    });
+    log.add([ago(612, 500), ago(50, 200, { weight: 50 }), ago(12, 404), ago(12, 0), ago(12, 503, { task: undefined })]);
+    log.add([ago(12, 308, { task: undefined }), ago(12, 500, { task: { canaryShare: 10 } }), ago(10, 500)]);
+    expect(log.earlier({ serviceId: "shop", ageMs: 10_000, periodsMs: [5_000, 60_000] }).earlier).to.deep.equal([
+      { total: 3, failed: 2 },
+      { total: 53, failed: 2 },
+    ]);
+  });
 });

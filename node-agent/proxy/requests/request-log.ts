@@ -1,4 +1,5 @@
 // Keeps the last requests of this node's proxy in memory, and passes each on to the statistics, log drivers and followers.
+
 import { once } from "node:events";
 import type { Queue } from "#base/queue.ts";
 import { sameData } from "#base/same-data.ts";
@@ -8,6 +9,7 @@ import { backendsKey, emptyView, ingressOf, type View } from "#node-agent/sessio
 import type { AgentFrame } from "#proto/gen/dispatcher.ts";
 import type { RoutedService } from "#proto/gen/route_view.ts";
 import {
+  type EarlierRequests,
   type NodeRouteStats,
   type RequestLogsRequest,
   RequestLogsResponse,
@@ -16,6 +18,7 @@ import {
 import { isOfCanary } from "#proto/model/canary.ts";
 import { matchesStatus, REQUEST_LOG } from "#proto/model/requests.ts";
 import { createForwarder, type Forwarder, type ForwardOptions } from "./forward.ts";
+import { RequestHistory } from "./request-history.ts";
 import { RouteStats } from "./route-stats.ts";
 
 /** If this much waits for a follower, it misses requests. */
@@ -29,6 +32,7 @@ export class RequestLog {
   readonly #followers = new Set<Follower>();
   /** By service. */
   readonly #forwarders = new Map<string, Forwarder>();
+  readonly #histories = new Map<string, RequestHistory>();
   #services: ReadonlyMap<string, RoutedService> = new Map();
   #view = emptyView;
   /** A ring, whose oldest item is at `#next`. */
@@ -56,6 +60,7 @@ export class RequestLog {
       if (forwarder !== undefined) this.#forwarders.set(id, forwarder);
     }
     this.#services = services;
+    for (const id of this.#histories.keys()) if (!services.has(id)) this.#histories.delete(id);
     this.#stats.keepOnly(
       services.values().flatMap(({ serviceId, routes }) => routes.map((route) => ({ serviceId, route }))),
     );
@@ -71,13 +76,23 @@ export class RequestLog {
       this.#kept[this.#next] = request;
       this.#next = (this.#next + 1) % REQUEST_LOG.kept;
       this.#stats.add(request);
-      if (request.served) this.#forwarders.get(request.served.serviceId)?.add(request);
+      if (request.served === undefined) continue;
+      const { serviceId } = request.served;
+      this.#forwarders.get(serviceId)?.add(request);
+      if (!this.#histories.has(serviceId)) this.#histories.set(serviceId, new RequestHistory());
+      this.#histories.get(serviceId)!.add(request);
     }
     for (const follower of this.#followers) follower(requests);
   }
 
   totals(): ReturnType<RouteStats["totals"]> {
     return this.#stats.totals();
+  }
+
+  earlier({ serviceId, ageMs, periodsMs }: EarlierRequests): NodeRouteStats {
+    const history = this.#histories.get(serviceId);
+    const end = this.#options.clock.now() - ageMs;
+    return { routes: [], earlier: history ? periodsMs.map((ms) => history.before(end, ms)) : [] };
   }
 
   lastMinute({ host }: RouteStatsRequest): NodeRouteStats {
