@@ -6,6 +6,7 @@ import { createBudget } from "./budget.ts";
 import { type ClassifiedSlot, classify, classifyAll } from "./classify.ts";
 import { createGrantor } from "./grant.ts";
 import { endRun, startDueRun } from "./jobs/job-runs.ts";
+import { renewStuck } from "./jobs/renew-stuck.ts";
 import type { Pass, TaskPass } from "./pass.ts";
 import { planSlot } from "./plan-slot.ts";
 import { orphanTasks, reapHistory, reapRemoved } from "./reap.ts";
@@ -110,6 +111,7 @@ const planService = (first: Pass): Planned | undefined => {
   if (awaited.service.waitsFor !== "" && first.tasks().length === 0) return undefined;
   const pass = withService(awaited, runCanary(awaited));
   applyAll(pass, scale(pass));
+  applyAll(pass, renewStuck(pass));
   const busySlots = pass.isFull() ? new Set<number>() : makePlannedChanges(pass);
   applyAll(pass, endCanary(pass));
   if (!pass.isFull()) endRun(pass);

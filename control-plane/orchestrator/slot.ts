@@ -8,6 +8,7 @@ import {
   RestartCondition,
   type Service,
   type Task,
+  type TaskReason,
   type TaskSpec,
   TaskState,
 } from "#proto/gen/types.ts";
@@ -54,12 +55,16 @@ export const slotsOf = (service: ServiceInState, tasks: readonly Task[]): Map<nu
   return slots;
 };
 
+/** A user has asked for another attempt. The failed task only stays for its log. */
+export const RETRIED: TaskReason = { code: "retry", text: "the stack was deployed again" };
+
 /**
  * Checks whether a task matches the service's current spec. Usually the versions are equal. After a rollback the
  * service has a new version, but tasks that were never updated already have the wanted spec, so the specs are compared
  * too. Of a job with a schedule, all tasks of the last run are current: a new spec is used by the next run.
  */
 export const isCurrent = ({ tx, service }: ServiceInState, task: Task): boolean => {
+  if (task.stopReason?.code === RETRIED.code) return false;
   if (service.runs !== undefined) return task.specVersion >= service.runs.specVersion;
   if (task.specVersion === service.specVersion) return true;
   return (

@@ -51,7 +51,7 @@ describe("tasks that run again", () => {
     expect(c.running("migrate").map(({ specVersion }) => specVersion)).to.deep.equal([2]);
   });
 
-  it("after a failure are the action `resume` of the same deployment", () => {
+  it("after a failure are the action `resume` of the same deployment, and the failed ones stay", () => {
     const c = operatedCluster(1);
     const services = [c.specOf("migrate", { task: { restart: { condition: RestartCondition.RESTART_NONE } } })];
     const deploy = (fate) => {
@@ -60,12 +60,34 @@ describe("tasks that run again", () => {
         finish(ops.deployStack(tx, c.ctx, { name: "s", networks: [], services, prune: false })),
       );
       c.settle();
-      return `${action} ${c.tasks("migrate").map(({ status }) => status.state)}`;
+      return `${action} ${c
+        .tasks("migrate")
+        .map(({ status }) => status.state)
+        .sort()}`;
     };
-    expect(["fail", "complete", "fail"].map(deploy)).to.deep.equal([
+    const failed = [TaskState.TASK_FAILED, TaskState.TASK_FAILED];
+    expect(["fail", "fail", "complete", "fail"].map(deploy)).to.deep.equal([
       `create ${TaskState.TASK_FAILED}`,
-      `resume ${TaskState.TASK_COMPLETE}`,
-      `unchanged ${TaskState.TASK_COMPLETE}`,
+      `resume ${failed}`,
+      `resume ${[...failed, TaskState.TASK_COMPLETE].sort()}`,
+      `unchanged ${[...failed, TaskState.TASK_COMPLETE].sort()}`,
     ]);
   });
+
+  for (const [why, constraints] of [
+    ["finds no node", ["node.hostname==none"]],
+    ["is rejected", []],
+  ])
+    it(`of a schedule take the new spec if their run ${why}`, () => {
+      const c = operatedCluster(1);
+      c.cluster.fate = ({ spec }) => (spec.container.env.version ? "complete" : "reject");
+      const job = { serviceMode: ServiceMode.REPLICATED_JOB, schedule: { cron: "0 * * * *" } };
+      c.create("backup", { ...job, task: { placement: { constraints } } });
+      c.settle(HOUR);
+      const { startedAt, endedAt } = c.service("backup").runs;
+      expect([startedAt > 0, endedAt]).to.deep.equal([true, 0]);
+      c.update("backup", { ...job, task: { container: { env: { version: "2" } } } });
+      c.settle();
+      expect(c.service("backup").runs).to.include({ startedAt }).and.not.include({ endedAt });
+    });
 });
