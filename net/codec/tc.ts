@@ -261,7 +261,7 @@ export const decodeStamp = (payload: Uint8Array): { readonly linkIndex: number }
   u32At(payload, 16) >>> 16 === STAMP.priority ? { linkIndex: u32At(payload, 4) } : undefined;
 
 /** The filter on a container's loopback link that passes DNS queries to the agent (net/kernel/dns-program.ts). */
-const DNS_FILTER = { priority: STAMP.priority - 1, name: "tswarm-dns" } as const;
+const DNS_FILTER = { priority: STAMP.priority - 1, name: "tswarm-dns-2" } as const;
 /** The same in every namespace. */
 export const LOOPBACK_INDEX = 1;
 
@@ -270,6 +270,11 @@ export const encodeDnsFilterSet = (programFd: number): Uint8Array =>
 
 export const encodeDnsFilterDump = (): Uint8Array =>
   encodeFiltersDump({ linkIndex: LOOPBACK_INDEX, ...INGRESS }, DNS_FILTER.priority);
+
+/** The filter of an earlier version has another name, and must be replaced. */
+export const isCurrentDnsFilter = (payload: Uint8Array): boolean =>
+  readString(attributeAt(payload, TCA.KIND)) === "bpf" &&
+  readString(attributeAt(payload, TCA.OPTIONS, TCA_BPF.NAME)) === DNS_FILTER.name;
 
 export const isDnsFilter = (payload: Uint8Array): boolean =>
   u32At(payload, 4) === LOOPBACK_INDEX && u32At(payload, 16) >>> 16 === DNS_FILTER.priority;

@@ -19,7 +19,7 @@ import {
   store,
 } from "#net/codec/bpf.ts";
 import { ETH_P, PROTOCOLS } from "#net/codec/packet.ts";
-import { DNS_ADDRESS, DNS_PORT, DNS_SOCKET_PORT } from "#net/model/dns.ts";
+import { DNS_ADDRESS, DNS_PORT, DNS_SOCKET_PORT, FORMER_DNS_SOCKET_PORT } from "#net/model/dns.ts";
 import { LICENSE, loadPacketProgram, SCHED_CLS } from "./bpf.ts";
 
 const HELPER = { storeBytes: 9, replaceL4Sum: 11, loadBytes: 26, udp: 85, release: 86, tcp: 99, assign: 124 } as const;
@@ -71,6 +71,17 @@ const findSocket = (protocol: "tcp" | "udp"): Line[] => [
   ...[move("r4", CURRENT_NETNS), move("r5", 0), call(HELPER[protocol])],
 ];
 
+const SOCKET_PORTS = [FORMER_DNS_SOCKET_PORT, DNS_SOCKET_PORT];
+
+/** Jumps to `found` with r0 = the agent's socket on this port. One on all addresses belongs to the container. */
+const findAgent = (protocol: "tcp" | "udp", port: number, found: string): Line[] => [
+  store("u16", "r10", AT.port, inPacket(port)),
+  ...[...findSocket(protocol), jumpIf("r0", "==", 0, `not ${port}/${protocol}`)],
+  ...[load("u32", "r1", "r0", OFFSET.boundAddress), jumpIf("r1", "==", ADDRESS, found)],
+  ...[move("r1", "r0"), call(HELPER.release)],
+  label(`not ${port}/${protocol}`),
+];
+
 /**
  * A socket that is bound to the DNS address itself keeps its packets. It is an accepted connection, or an earlier version has
  * opened it. Without an agent, a query is refused. It is dropped instead if a server of the container would get it.
@@ -84,8 +95,9 @@ const steerQuery = (protocol: "tcp" | "udp"): Line[] => [
   jumpIf("r9", "==", ADDRESS, "pass"),
   move("r7", TC_ACT.SHOT),
   label(`steer ${protocol}`),
-  store("u16", "r10", AT.port, inPacket(DNS_SOCKET_PORT)),
-  ...[...findSocket(protocol), jumpIf("r0", "==", 0, "no agent")],
+  ...SOCKET_PORTS.flatMap((port) => findAgent(protocol, port, `assign ${protocol}`)),
+  jump("no agent"),
+  label(`assign ${protocol}`),
   ...[move("r9", "r0"), move("r1", "r6"), move("r2", "r9"), move("r3", 0), call(HELPER.assign)],
   ...[move("r8", "r0"), move("r1", "r9"), call(HELPER.release)],
   ...[jumpIf("r8", "==", 0, "pass"), jump("no agent")],
@@ -96,8 +108,10 @@ const steerQuery = (protocol: "tcp" | "udp"): Line[] => [
 const CORRECT_ANSWER: readonly Line[] = [
   ...expect("u32", AT.source, ADDRESS, "pass"),
   ...expect("u8", AT.protocol, PROTOCOLS.udp, "pass"),
-  ...expect("u16", AT.sourcePort, inPacket(DNS_SOCKET_PORT), "pass"),
-  ...[move("r1", "r6"), move("r2", "r8"), compute("r2", "+", OFFSET.udpSum), move("r3", inPacket(DNS_SOCKET_PORT))],
+  load("u16", "r3", "r10", AT.sourcePort),
+  ...SOCKET_PORTS.map((port) => jumpIf("r3", "==", inPacket(port), "correct")),
+  ...[jump("pass"), label("correct")],
+  ...[move("r1", "r6"), move("r2", "r8"), compute("r2", "+", OFFSET.udpSum)],
   ...[move("r4", inPacket(DNS_PORT)), move("r5", UDP_SUM_FLAGS), call(HELPER.replaceL4Sum)],
   store("u16", "r10", AT.sourcePort, inPacket(DNS_PORT)),
   ...[move("r1", "r6"), move("r2", "r8"), ...pointTo("r3", AT.sourcePort), move("r4", 2), move("r5", 0)],

@@ -321,7 +321,9 @@ export class Rtnl {
     withDnsProgram((fd) => this.#socket.request(tc.encodeDnsFilterSet(fd), "filter add dev lo bpf"));
   }
   hasDnsFilter(): boolean {
-    return this.#socket.dump(tc.encodeDnsFilterDump(), "filter dump").length > 0;
+    return this.#socket
+      .dump(tc.encodeDnsFilterDump(), "filter dump")
+      .some(({ payload }) => tc.isCurrentDnsFilter(payload));
   }
 
   neighDump(): neigh.ReportedNeighbour[] {

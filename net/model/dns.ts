@@ -49,6 +49,8 @@ export const DNS_ADDRESS = "127.0.0.11";
 export const DNS_PORT = 53;
 /**
  * The port of the agent's sockets in a container with the DNS filter (net/kernel/dns-program.ts). The container can't bind it on all
- * addresses. IANA reserves it, and neither the kernel nor bindresvport(3) chooses a port this low.
+ * addresses. No server can rely on it anyway, because the kernel gives ports of this range to outgoing connections.
  */
-export const DNS_SOCKET_PORT = 253;
+export const DNS_SOCKET_PORT = 47_253;
+/** That of the sockets that version 0.3.0 has opened. */
+export const FORMER_DNS_SOCKET_PORT = 253;
