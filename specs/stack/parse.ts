@@ -27,6 +27,7 @@ import {
   type Value,
   valueAt,
 } from "#specs/stack/reader.ts";
+import { sameNameWarnings } from "#specs/stack/same-names.ts";
 import { relationsOf } from "#specs/stack/service/relations.ts";
 import { stackService } from "#specs/stack/service/service.ts";
 import type { StackService } from "#specs/stack/service/stack-service.ts";
@@ -198,15 +199,18 @@ export const parseStack = (files: string | readonly StackText[], options: StackO
     serviceSpecs,
   );
   checkSpecs(places, networkSpecs, describeUnset(found).join());
+  const fileSpecs = shared.map(({ spec }) => spec!);
+  const byKind = Object.groupBy(fileSpecs, ({ secret }) => (secret ? "secrets" : "configs"));
+  const ofNames = sameNameWarnings({ services: serviceSpecs, networks: networkSpecs, ...byKind });
   return {
     name: stack,
     networks: networkSpecs,
     services: serviceSpecs,
-    files: shared.map(({ spec }) => spec!),
+    files: fileSpecs,
     warnings: [
       ...listed("Ignoring unsupported options", found.ignored),
       ...describeUnset(found),
-      ...firstOf([...found.warnings], "more warnings"),
+      ...firstOf([...ofNames, ...found.warnings], "more warnings"),
       ...describeRelative(found),
       ...made.flatMap(({ key }, i) => bridgeWarnings(key, networkSpecs[i]!, serviceSpecs)),
     ],

@@ -177,7 +177,7 @@ export const textOrItems = (v: Value | undefined): Value[] =>
 export const textOrList = (v: Value | undefined): string[] => textOrItems(v).map(text);
 
 /** The boolean values of YAML 1.1. */
-const FLAGS: Readonly<Record<string, boolean>> = {
+export const FLAGS: Readonly<Record<string, boolean>> = {
   true: true,
   yes: true,
   y: true,
