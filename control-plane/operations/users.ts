@@ -1,11 +1,14 @@
 // Creates, changes and removes users. The viewers of `tsctl cluster viewer` are users too. They are stored in the cluster's
 // object, which earlier versions can read, until one of them is changed.
+
 import { fieldError, throwIfInvalid } from "#base/errors.ts";
 import { isSameName } from "#base/text/same-name.ts";
+import { matchesWildcard } from "#base/text/wildcard.ts";
 import { existingCluster, store } from "#control-plane/operations/references.ts";
+import { revoke } from "#control-plane/orchestrator/standalone-containers.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { CreateUserRequest, UpdateUserRequest } from "#proto/gen/control.ts";
-import { User, type Viewer } from "#proto/gen/types.ts";
+import { type Task, User, type Viewer } from "#proto/gen/types.ts";
 import { type Grant, type TokenDigest, UserSpec } from "#proto/gen/user.ts";
 import { isNot, noSuch } from "#proto/model/reasons.ts";
 import { ROLES, ROOT, type Role, userName } from "#proto/model/user.ts";
@@ -134,10 +137,28 @@ const changed = <T>(
   return [...list.filter((item) => !gone.includes(flagOf(item))), ...added];
 };
 
+const containersOf = (tx: ReadTx, userId: string): Task[] =>
+  tx.tasksOfService("").filter((task) => task.userId === userId);
+
+/** Lets a container of `service run` end with the access of the user with this name. Root has no name. */
+export const tieToUser = (tx: Tx, task: Task, name: string | undefined): Task =>
+  name === undefined ? task : store(tx, "task", { ...task, userId: resolveUser(tx, name).id });
+
+/** A container may rely on any grant. */
+const keepsAccess = (before: User, { spec, token }: User, { stack }: Task): boolean => {
+  if (token!.credential !== before.token!.credential) return false;
+  if (spec!.role === "admin") return true;
+  const grants = new Set(spec!.grants.map(grantFlag));
+  const hasRights =
+    spec!.role === before.spec!.role && before.spec!.grants.every((grant) => grants.has(grantFlag(grant)));
+  return hasRights && spec!.stacks.some((pattern) => matchesWildcard(pattern, stack));
+};
+
 /** Must run alone. Throws `not_found`. */
 export const removeUser = (tx: Tx, name: string): void => {
   const { id } = resolveUser(tx, name);
   const cluster = existingCluster(tx);
+  for (const task of containersOf(tx, id)) revoke(tx, task);
   if (tx.get("user", id) !== undefined) tx.delete("user", id);
   else tx.put("cluster", { ...cluster, viewers: cluster.viewers.filter((viewer) => viewer.name !== name) });
 };
@@ -166,6 +187,10 @@ export const updateUser = (tx: Tx, ctx: WriteContext, request: UpdateUserRequest
     ...(token && { token: checkToken(tx, token), hasCertificate: false, issuedAt: ctx.now }),
     ...((token !== undefined || request.lifetimeMs !== undefined) && expiry(ctx.now, lifetimeMs)),
   };
+  for (const task of containersOf(tx, before.id))
+    if (!keepsAccess(before, user, task)) revoke(tx, task);
+    // The write makes the orchestrator read the new time.
+    else if (user.expiresAt !== before.expiresAt) tx.put("task", { ...task });
   if (tx.get("user", before.id) !== undefined) return store(tx, "user", user);
   removeUser(tx, former.name);
   return store(tx, "user", { ...user, id: ctx.newId(), meta: undefined });

@@ -9,6 +9,7 @@ import { runInService, versionWarnings } from "#control-plane/operations/contain
 import * as ops from "#control-plane/operations/index.ts";
 import { enforcementWarnings } from "#control-plane/operations/policy/enforceable.ts";
 import { policyWarnings } from "#control-plane/operations/policy/warnings.ts";
+import { tieToUser } from "#control-plane/operations/users.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { WriteOptions } from "#control-plane/store/replicated-state.ts";
 import type { Task } from "#proto/gen/types.ts";
@@ -86,7 +87,7 @@ export const containerHandlers = (
       };
     },
     async runInService(request, call) {
-      const task = await write(call, (tx, ctx) => runInService(tx, ctx, request));
+      const task = await write(call, (tx, ctx) => tieToUser(tx, runInService(tx, ctx, request), call.account));
       const warnings = [...versionWarnings(state, task, request), ...ops.containerWarnings(state, task)];
       return { task: current("task", task), warnings };
     },
