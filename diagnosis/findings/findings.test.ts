@@ -143,6 +143,7 @@ const FAULTS: Readonly<Record<string, Changes>> = {
   health_check_failing: task({ error: "", failingCheck: { output: "x", since: NOW - 60_000 } }),
   process_killed: task({ error: "", oomKills: { count: 1, lastAt: NOW, memoryLimit: 0 } }),
   process_killed_earlier: task({ error: "", oomKills: { count: 1, lastAt: 1, memoryLimit: 0 } }),
+  files_not_replaced: task({ error: "", staleFiles: { error: "ENOSPC", since: 1 } }),
   change_waiting: task({ error: "", budgetWait }),
   change_blocked: {
     ...task({ error: "", node: "node-3" }),

@@ -3,6 +3,7 @@
 import { HealthState, type Task, TaskState } from "#proto/gen/types.ts";
 import { changedAt, hasEnded, isAssigned, isLive, isRevocable, observed, statusTime } from "#proto/model/task.ts";
 import { withoutTaskPrefix } from "#proto/model/task-error.ts";
+import { filesErrorOf } from "#proto/model/task-files.ts";
 import { checkText, failedCheck, isUnpacking, progressOf } from "#proto/model/task-progress.ts";
 
 /** The default of both the time to drain and the grace period. */
@@ -64,6 +65,8 @@ export const waitsOf = (task: Task) => {
     ...(failed && { failingCheck: { output: checkText(failed), since: status!.health!.failingSince! } }),
     /** Its processes that the kernel has killed. `lastAt` is in ms. `memoryLimit` is in bytes, or 0. */
     ...(status?.oomKills && { oomKills: { ...status.oomKills, memoryLimit: spec?.limits?.memoryBytes ?? 0 } }),
+    /** Set while it keeps former secrets or configs. `since` is in ms. */
+    ...(filesErrorOf(task) && { staleFiles: { error: status!.files!.error, since: changedAt(task) } }),
     /** Set while it has no node because its volume is being moved, saved or restored. */
     ...(isFenced(task) && { isFenced: true }),
     /** Set while a planned change may not stop it yet. */

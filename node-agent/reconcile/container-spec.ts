@@ -5,6 +5,7 @@ import type { OciImageConfig } from "#node-agent/images/image-config.ts";
 import { etcFiles, type TaskPaths } from "#node-agent/reconcile/task-files.ts";
 import { SHARED_MEMORY } from "#node-agent/runtime/oci/bundle.ts";
 import type { ContainerSpec } from "#node-agent/runtime/runtime.ts";
+import { checkOf } from "#node-agent/task/health.ts";
 import type { ContainerSpec as ContainerConfig, Task } from "#proto/gen/types.ts";
 import { forbidsNewPrivileges, isDebugContainer } from "#proto/model/container.ts";
 import { namespaceOwner } from "#proto/model/shared-namespaces.ts";
@@ -46,12 +47,22 @@ export const imageCommand = (
   return [...entrypoint, ...(args.length > 0 ? [] : cmd)];
 };
 
-export const limitsOf = ({ spec }: Task): ContainerSpec["limits"] => ({
+/** PID_MAX_LIMIT. A cgroup refuses a higher limit. */
+const KERNEL_PIDS = 4 << 20;
+
+/** The process that waits for the next health check (runtime/enter.c) is not the container's own, so it gets room of its own. */
+const pidsOf = (spec: Task["spec"], image: OciImageConfig | undefined): number => {
+  const pids = spec?.limits?.pids ?? 0;
+  const isChecked = checkOf(spec?.container?.health, image?.healthCheck) !== undefined;
+  return isChecked && pids > 0 && pids < KERNEL_PIDS ? pids + 1 : pids;
+};
+
+export const limitsOf = ({ spec }: Task, image?: OciImageConfig): ContainerSpec["limits"] => ({
   memoryBytes: spec?.limits?.memoryBytes ?? 0,
   memorySwapBytes: spec?.container?.memorySwapBytes ?? 0,
   memorySwappiness: spec?.container?.memorySwappiness,
   nanoCpus: spec?.limits?.nanoCpus ?? 0,
-  pids: spec?.limits?.pids ?? 0,
+  pids: pidsOf(spec, image),
   cpuShares: spec?.container?.cpuShares ?? 0,
   cpusetCpus: spec?.container?.cpusetCpus ?? "",
   cpusetMems: spec?.container?.cpusetMems ?? "",
@@ -166,7 +177,7 @@ export const containerSpec = ({
       })),
       ...shared,
     ],
-    limits: limitsOf(task),
+    limits: limitsOf(task, image),
     ...isolationOf(container, ownerOf),
     // A debug container must see the processes of its target, whichever profile they have.
     appArmor: isDebugContainer(task) ? UNCONFINED : appArmorProfile(container),

@@ -12,9 +12,11 @@ import type { SupplyProgress } from "#node-agent/images/supply.ts";
 import { connectContainer } from "#node-agent/reconcile/container-network.ts";
 import { containerSpec, imageCommand } from "#node-agent/reconcile/container-spec.ts";
 import { type Entry, isWanted, pidOf } from "#node-agent/reconcile/entry.ts";
+import { writtenFiles } from "#node-agent/reconcile/file-updates.ts";
 import { createImageMounts, type MountImages } from "#node-agent/reconcile/image-mounts.ts";
 import { createLinks } from "#node-agent/reconcile/links.ts";
 import type { NamespaceOwners } from "#node-agent/reconcile/namespace-owners.ts";
+import { replacedFiles } from "#node-agent/reconcile/shared-files.ts";
 import type { StatusContext } from "#node-agent/reconcile/statuses.ts";
 import type { TaskContext } from "#node-agent/reconcile/task-context.ts";
 import { taskPaths } from "#node-agent/reconcile/task-files.ts";
@@ -104,6 +106,7 @@ const createContainer = async (
   links.writeHosts(entry.task);
   // The managers may have replaced a version meanwhile.
   const shared = sharedFiles.write(entry.task, view().files, users?.firstId);
+  const written = entry.task;
   const { mounts, warning, close } = await volumes.prepare(task, paths.dir, merged);
   cleanup.defer(close);
   if (users !== undefined) {
@@ -129,7 +132,13 @@ const createContainer = async (
   const created = await create(entry, { ...containerSpec(input), users });
   if (created === undefined) return;
   entry.container = "created";
-  entry.status = { ...entry.status, pid: created.pid, warning: warning ?? created.warning };
+  if (replacedFiles(written, entry.task).length > 0) sharedFiles.write(entry.task, view().files, users?.firstId);
+  entry.status = {
+    ...entry.status,
+    pid: created.pid,
+    warning: warning ?? created.warning,
+    files: writtenFiles(entry.task),
+  };
 };
 
 export const createPreparation = (options: PreparationOptions) => {

@@ -4,14 +4,15 @@ import { isDeepStrictEqual } from "node:util";
 import { limitsOf } from "#node-agent/reconcile/container-spec.ts";
 import type { Entry } from "#node-agent/reconcile/entry.ts";
 import { rewriteHosts } from "#node-agent/reconcile/etc-files.ts";
-import { replacedFiles } from "#node-agent/reconcile/shared-files.ts";
+import { createFileUpdates } from "#node-agent/reconcile/file-updates.ts";
 import type { StatusContext } from "#node-agent/reconcile/statuses.ts";
 import { taskPaths } from "#node-agent/reconcile/task-files.ts";
 import type { Task } from "#proto/gen/types.ts";
 
 /** Returns a function that replaces the task of an entry. */
 export const createRunningChanges = (options: StatusContext) => {
-  const { tasksDir, runtime, sharedFiles, statuses, logger, view } = options;
+  const { tasksDir, runtime, statuses, logger, imageOf } = options;
+  const updateFiles = createFileUpdates(options);
 
   const updateHosts = ({ task, container, netns }: Entry, before: Task): boolean => {
     const runs = container === "running" && netns !== "host";
@@ -24,27 +25,10 @@ export const createRunningChanges = (options: StatusContext) => {
     return true;
   };
 
-  const updateFiles = ({ task, container }: Entry, before: Task): boolean => {
-    const replaced = replacedFiles(before, task);
-    if (replaced.length === 0 || !["created", "running"].includes(container)) return false;
-    const failed = (error: unknown): void =>
-      logger.error("failed to replace secrets or configs", { task: task.id, error });
-    try {
-      sharedFiles.write(task, view().files, options.userNamespaces?.firstIdOf(task.id));
-    } catch (error) {
-      failed(error);
-      return true;
-    }
-    const signals = container === "running" ? new Set(replaced.map(({ signal }) => signal)) : [];
-    for (const signal of signals) runtime.signal(task.id, signal).catch(failed);
-    return true;
-  };
-
   const updateLimits = ({ task, container }: Entry, before: Task): boolean => {
-    const [limits, former] = [limitsOf(task), limitsOf(before)];
-    if (container !== "running" || isDeepStrictEqual(limits, former)) return false;
+    if (container !== "running" || isDeepStrictEqual(limitsOf(task), limitsOf(before))) return false;
     runtime
-      .limit(task.id, limits)
+      .limit(task.id, limitsOf(task, imageOf(task)?.config))
       .catch((error) => logger.error("failed to change the limits of a container", { task: task.id, error }));
     return true;
   };
@@ -53,7 +37,8 @@ export const createRunningChanges = (options: StatusContext) => {
     const before = entry.task;
     if (task === before) return;
     entry.task = task;
-    const changes = [updateHosts(entry, before), updateFiles(entry, before), updateLimits(entry, before)];
+    updateFiles(entry, before);
+    const changes = [updateHosts(entry, before), updateLimits(entry, before)];
     if (changes.includes(true)) statuses.tryToRecord(entry);
   };
 };

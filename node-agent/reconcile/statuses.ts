@@ -9,6 +9,7 @@ import { checkRecordsWritable } from "#node-agent/reconcile/task-files.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import { HealthState, type Task, TaskState, type TaskStatus } from "#proto/gen/types.ts";
 import { isUp } from "#proto/model/container.ts";
+import { withoutArguments } from "#proto/model/hide-arguments.ts";
 import { isEnded, isStandalone } from "#proto/model/task.ts";
 import { errorFields } from "#proto/model/task-error.ts";
 
@@ -124,7 +125,7 @@ export const createStatuses = (options: StatusesOptions): Statuses => {
 
   const updateOf = (entry: Entry): TaskStatusUpdate => ({
     taskId: entry.task.id,
-    status: reportedStatus(entry),
+    status: withoutArguments(reportedStatus(entry), entry.task.spec),
     addresses: networking.lanAddresses(entry.task.id),
   });
 

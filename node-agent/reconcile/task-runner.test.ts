@@ -53,6 +53,30 @@ describe("task runner", () => {
     await expectNothingLeft();
   });
 
+  it("reports that a rotated secret can't be written, and signals the container once that has succeeded", async () => {
+    let isFull = false;
+    const write = () => {
+      if (isFull) throw new Error("no space");
+      return [];
+    };
+    const { runner } = await host.agent({ sharedFiles: { write, has: () => true, remove() {} } });
+    const assign = (specVersion) => {
+      const container = { image: "app:1", secrets: [{ id: `v${specVersion}`, signal: "HUP" }] };
+      runner.assign(view(Task.fromPartial({ ...fakeTask("a"), specVersion, spec: { container } })));
+      return settle();
+    };
+    const seen = () => [last("a").files, host.runtime.calls.filter((call) => call.includes("HUP")).length];
+    await assign(1);
+    expect(seen()).to.deep.equal([{ specVersion: 1, error: "" }, 0]);
+    isFull = true;
+    await assign(2);
+    expect(seen()).to.deep.equal([{ specVersion: 2, error: "no space" }, 0]);
+    isFull = false;
+    await host.pass(5_000);
+    await settle();
+    expect(seen()).to.deep.equal([{ specVersion: 2, error: "" }, 1]);
+  });
+
   it("reports the end of a task that was missing in the view when it ended", async () => {
     const { runner } = await host.agent();
     runner.assign(view(fakeTask("a")));

@@ -22,6 +22,7 @@ import { isUpdateSuspended } from "#proto/model/revision.ts";
 import { isBetweenRuns, isInProgress, isJob, isPaused, isRollback } from "#proto/model/service.ts";
 import { byAge, hasExited, isLive, isRunning, isWanted, observed } from "#proto/model/task.ts";
 import { PROGRAM_ENDED } from "#proto/model/task-error.ts";
+import { awaitsFiles, filesErrorOf } from "#proto/model/task-files.ts";
 import { progressOf } from "#proto/model/task-progress.ts";
 import { updateConfigOf, updateReasonOf, updateStateOf } from "./status.ts";
 
@@ -63,7 +64,9 @@ export const rolloutOf = (target: ServiceInState, tasks: readonly Task[], now: n
     isCanary: hasCanary(service) || undefined,
     desired,
     running: slots.filter((slot) => slot.live.some(isRunning)).length,
-    updated: slots.filter((slot) => slot.live.length > 0 && settledSince(slot) !== undefined).length,
+    updated: slots.filter(
+      (slot) => slot.live.length > 0 && settledSince(slot) !== undefined && !slot.live.some(lacksFiles),
+    ).length,
     // The orchestrator marks the end of a job's task only in its next pass. Until then it would count as lost.
     completed: all.filter((slot) => hasCompleted(slot) || (isJob(service.spec) && lastHasCompleted(slot))).length,
     ...(service.updateStatus?.suspectSecret && { suspectSecret: service.updateStatus.suspectSecret }),
@@ -86,12 +89,17 @@ const asKnown = ({ tx }: ServiceInState, task: Task): Task => {
   return { ...task, status: { ...task.status!, state: TaskState.TASK_ASSIGNED, error } };
 };
 
+const lacksFiles = (task: Task): boolean => awaitsFiles(task) || filesErrorOf(task) !== undefined;
+
 const phaseOf = (service: Service, slots: readonly Slot[], state: UpdateState, desired: number): RolloutPhase => {
   if (service.blocked) return RolloutPhase.ROLLOUT_BLOCKED;
   if (isPaused(state) && desired > 0) return RolloutPhase.ROLLOUT_PAUSED;
+  const keepsFormerFiles = (task: Task): boolean => task.specVersion === service.specVersion && !!filesErrorOf(task);
+  if (slots.some(({ live }) => live.some(keepsFormerFiles))) return RolloutPhase.ROLLOUT_FAILED;
   const isRolling = isInProgress(state) && !isUpdateSuspended(service);
   if (isRolling || slots.some(isOutdated)) return RolloutPhase.ROLLOUT_WORKING;
   if (slots.some((slot) => slot.finished && !hasCompleted(slot))) return RolloutPhase.ROLLOUT_FAILED;
+  if (slots.some(({ live }) => live.some(lacksFiles))) return RolloutPhase.ROLLOUT_WORKING;
   if (isBetweenRuns(service)) return RolloutPhase.ROLLOUT_ARRIVED;
   const settled = slots.every((slot) => (isJob(service.spec) ? slot.finished : settledSince(slot) !== undefined));
   if (!settled || slots.length !== desired) return RolloutPhase.ROLLOUT_WORKING;
@@ -125,7 +133,9 @@ const describeSlot = (slot: Slot): SlotRollout => {
   const old = slot.live.find((task) => isRunning(task) && !current.includes(task));
   const state = shown === undefined ? TaskState.TASK_NEW : observed(shown);
   const healthy = (shown !== undefined && isRunning(shown)) || hasCompleted(slot);
-  const error = healthy ? "" : current.map((task) => errorOf(task, shown)).find((text) => text !== "");
+  const error = healthy
+    ? (filesErrorOf(shown!) ?? "")
+    : current.map((task) => errorOf(task, shown)).find((text) => text !== "");
   const common = { slot: slot.number, progress: shown && progressOf(shown) };
   if (old !== undefined) return { ...common, state: observed(old), outdated: true, error: error ?? "" };
   return { ...common, state, outdated: false, error: error ?? reasonOfEnd(slot, shown) };

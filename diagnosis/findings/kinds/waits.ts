@@ -125,6 +125,21 @@ const processKilledEarlier = declareKind({
   find: (cluster) => oomKills(cluster, false),
 });
 
+const filesNotReplaced = declareKind({
+  code: "files_not_replaced",
+  severity: "wrong",
+  example: { ...TASKS, error: "ENOSPC: no space left on device, write" },
+  title: (args) => `${subject(args)} did not get a new secret or config`,
+  text: ({ error }) => `The node keeps trying to write it: ${error}`,
+  remedy: ({ service }) => commandLine`tsctl service ps --no-trunc ${service}`,
+  find: (cluster) =>
+    working(cluster).flatMap(({ id, task }) => {
+      const { staleFiles } = task;
+      return staleFiles ? ofTask(cluster, id, task, staleFiles.since, { error: staleFiles.error }) : [];
+    }),
+  join: byService,
+});
+
 const runSkipped = declareKind({
   code: "run_skipped",
   severity: "wrong",
@@ -151,4 +166,5 @@ export const WAIT_KINDS: readonly Kind[] = [
   processKilled,
   runSkipped,
   processKilledEarlier,
+  filesNotReplaced,
 ];

@@ -169,7 +169,9 @@ export const createFakeHost = () => {
   const managers = { areAway: false };
   const tcp = { connections: 0, listening: true };
 
-  const agent = async (): Promise<{ readonly runner: TaskRunner; readonly dead: () => boolean }> => {
+  const agent = async (
+    parts: Partial<TaskRunnerOptions> = {},
+  ): Promise<{ readonly runner: TaskRunner; readonly dead: () => boolean }> => {
     let dead = false;
     /** A point at which the agent may be killed. Throws from then on, so that a killed agent does nothing more. */
     const point = (): void => {
@@ -233,6 +235,7 @@ export const createFakeHost = () => {
         reports.push({ ...update, withinMs });
       },
       ...idle,
+      ...parts,
       managers: { answer: async () => !managers.areAway, isOnlyManager: () => false },
       rootfs: fakeRootfs(mounts, point),
     });
