@@ -14,6 +14,7 @@ import { reasonLines } from "#tsctl/describe/reasons.ts";
 import { modeText } from "#tsctl/output/services.ts";
 import { servicePorts } from "#tsctl/service/ports.ts";
 import { nextRunText } from "#tsctl/service/runs.ts";
+import { describeAutoscaling, describeCanary } from "#tsctl/service/traffic-text.ts";
 import { describeUpdate } from "#tsctl/service/update-status.ts";
 
 const runs = (task: Task): boolean => observed(task) === TaskState.TASK_RUNNING;
@@ -98,6 +99,8 @@ export const describeService = (
       ["Service", `${name} (${id})`],
       ["Image", spec?.task?.container?.image],
       ["Mode", modeText(spec?.serviceMode)],
+      ["Autoscaling", view.service && describeAutoscaling(view.service, now)],
+      ["Canary", view.service && describeCanary(view.service, tasks)],
       ["Ports", servicePorts(ports)],
       ...policyFields(spec?.task),
       ["User namespace", spec?.task?.container?.usernsMode],

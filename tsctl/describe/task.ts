@@ -77,6 +77,7 @@ export const describeTask = (task: Task, node: NodeView | undefined, findings: r
     fields: [
       [isStandalone(task) ? "Container" : "Task", `${task.name} (${task.id})`],
       ["Service", task.serviceName],
+      ["Canary", task.isCanary ? "yes, in addition to the replicas" : undefined],
       ["Image", task.spec?.container?.image],
       ["Created because", task.createReason?.text],
       ["Stopped because", task.stopReason?.text],

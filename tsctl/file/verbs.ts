@@ -17,6 +17,7 @@ import { plain } from "#tsctl/output/plain.ts";
 import { waitForRoutes } from "#tsctl/route/urls.ts";
 import { type FollowOptions, followServices } from "#tsctl/service/follow.ts";
 import { followOptions } from "#tsctl/service/options.ts";
+import { countUnplaced } from "#tsctl/service/unplaced.ts";
 import { timeoutOption } from "#tsctl/waiting.ts";
 
 export type FileKind = "secret" | "config";
@@ -148,6 +149,8 @@ const rotate =
         const data = Buffer.from(await readFileOf(cli, "FILE", path));
         const control = await cli.control();
         const secret = kind === "secret";
+        const before = options.detach ? undefined : await undefinedIfMissing(control.getFile({ secret, ref }));
+        const unplaced = await countUnplaced(cli, before?.services ?? []);
         const rotation = await control.rotateFile({ secret, ref, data }).catch(namingFile(path));
         const { file, services, userIds, routedIds } = rotation;
         cli.out.write(`${ref}\n`);
@@ -162,7 +165,8 @@ const rotate =
           return users;
         };
         // Scripts read the lines above, so the progress goes elsewhere.
-        if ((await followServices({ ...cli, out: cli.err }, await readUsers(), options)) !== "stable") return;
+        if ((await followServices({ ...cli, out: cli.err }, await readUsers(), { ...options, unplaced })) !== "stable")
+          return;
         await waitForRoutes(cli, await readUsers(routedIds));
         const isOther = ({ id, name }: FileReference): boolean =>
           isSameName(name, specName(file!.spec)) && id !== file!.id;

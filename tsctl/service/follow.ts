@@ -13,12 +13,18 @@ import { renderError } from "#tsctl/output/errors.ts";
 import { isVerifying, lineDisplay, progressLines, summaryLine } from "#tsctl/output/progress.ts";
 import { createCrashLoops } from "#tsctl/service/crash-loops.ts";
 import { type Asked, overtakenIn } from "#tsctl/service/overtaken.ts";
+import { excusedOf } from "#tsctl/service/unplaced.ts";
 import { startWaiting, type TimeoutOption } from "#tsctl/waiting.ts";
 
 export type FollowOptions = TimeoutOption & {
   readonly quiet?: boolean | undefined;
   /** Also wait for the runs of jobs with a schedule. Changes of these jobs need no waiting: they apply to the next run. */
   readonly includesRuns?: boolean;
+};
+
+type Excuses = {
+  /** By the id of a service: so many of its replicas are not waited for. */
+  readonly unplaced?: ReadonlyMap<string, number> | undefined;
 };
 
 /** A rollout that is not over before the timeout counts as failed. "overtaken": another change has replaced the command's own. */
@@ -28,6 +34,7 @@ type Followed = {
   readonly name: string;
   readonly id: string;
   readonly asked: Asked;
+  readonly unplaced: number;
   /** The settings in which it was no longer as asked when its rollout was over. */
   overtaken?: readonly string[];
   /** The version of its spec at that time. */
@@ -46,6 +53,9 @@ type Followed = {
 const isScaledBesideCanary = ({ asked, rollout }: Followed): boolean =>
   asked.isScaling === true && rollout?.isCanary === true && rollout.running === rollout.desired;
 
+const excused = ({ rollout, asked, unplaced }: Followed): number =>
+  rollout ? excusedOf(rollout, asked.service, unplaced) : 0;
+
 /** Resolves when the rollout is over or `signal` is aborted. Calls `changed` after each change of `service`. */
 const followOne = async (cli: Cli, service: Followed, changed: () => void, signal: AbortSignal): Promise<void> => {
   const stop = new AbortController();
@@ -58,7 +68,7 @@ const followOne = async (cli: Cli, service: Followed, changed: () => void, signa
     while (!replaced.aborted) {
       service.leftMs = Math.max(0, until - cli.monotonic());
       const isOver = rollout.phase !== RolloutPhase.ROLLOUT_WORKING || isScaledBesideCanary(service);
-      isFinal = service.leftMs === 0 && isOver;
+      isFinal = service.leftMs === 0 && (isOver || excused(service) > 0);
       if (isFinal) stop.abort();
       else changed();
       if (service.leftMs === 0) return;
@@ -150,6 +160,8 @@ const failureOf = (service: Followed): string | undefined => {
   const see = `See: tsctl service ps ${name}`;
   switch (rollout?.phase) {
     case RolloutPhase.ROLLOUT_FAILED:
+      if (rollout.running === rollout.desired && rollout.updated < rollout.running)
+        return `service ${name} has tasks that still run with their former secrets or configs. ${see}`;
       return `service ${name} has failed tasks that are not restarted. ${see}. To run them again: tsctl service update --force ${name}`;
     case RolloutPhase.ROLLOUT_PAUSED:
       return `the ${rollout.rollingBack ? "rollback" : "update"} of service ${name} is paused${why}. ${see}. ${adviceAfterPause(service)}`;
@@ -190,7 +202,7 @@ const describeMissing = ({ name, rollout }: Followed): string => {
 export const followServices = (
   cli: Cli,
   services: readonly Service[],
-  options: FollowOptions,
+  options: FollowOptions & Excuses,
 ): Promise<FollowOutcome> =>
   followChanged(
     cli,
@@ -202,13 +214,20 @@ export const followServices = (
 export const followChanged = async (
   cli: Cli,
   given: readonly Asked[],
-  options: FollowOptions,
+  options: FollowOptions & Excuses,
 ): Promise<FollowOutcome> => {
   const services = given.filter(({ service }) => options.includesRuns || service.runs === undefined);
   const waiting = startWaiting(cli, options);
   const display = options.quiet ? { show: () => {} } : lineDisplay(cli.out);
   const followed = services.map(
-    (asked): Followed => ({ id: asked.service.id, name: objectName(asked.service), asked, leftMs: 0, over: false }),
+    (asked): Followed => ({
+      id: asked.service.id,
+      name: objectName(asked.service),
+      asked,
+      unplaced: options.unplaced?.get(asked.service.id) ?? 0,
+      leftMs: 0,
+      over: false,
+    }),
   );
   const [only] = followed.length === 1 ? followed : [];
   /** The help stays with one service, because that of a crash loop fails only part of the time. */
@@ -248,6 +267,8 @@ export const followChanged = async (
       warn(cli, `a rollback of service ${name} has begun: ${rollbackMessage}`);
     if (over && isScaledBesideCanary(service))
       warn(cli, `service ${name} keeps its stable version until the canary is promoted`);
+    if (over && excused(service) > 0)
+      warn(cli, `not waiting for the tasks of ${name} that had no node. See: tsctl service ps ${name}`);
     if (service.over && failure === undefined) continue;
     if (service.rollout?.phase !== RolloutPhase.ROLLOUT_BLOCKED) reportReasons(cli, service.rollout);
     if (failure !== undefined) cli.err.write(renderError(new TswarmError("conflict", failure)));
@@ -267,7 +288,8 @@ export const followChanged = async (
 
 const verifyLine = (cli: Cli, service: Followed): string => {
   const { name, rollout, leftMs, over } = service;
-  if (over) return failureOf(service) === undefined ? `verify: Service ${name} converged` : "";
+  if (over)
+    return failureOf(service) === undefined && excused(service) === 0 ? `verify: Service ${name} converged` : "";
   if (rollout === undefined || !isVerifying(rollout) || leftMs === 0) return "";
   const seconds = Math.ceil(leftMs / 1_000);
   // Without a terminal, each change prints a new line. Leave out the seconds there.
@@ -277,6 +299,7 @@ const verifyLine = (cli: Cli, service: Followed): string => {
 
 const severalLine = (service: Followed): string => {
   const { name, rollout, over } = service;
+  if (over && excused(service) > 0) return summaryLine(name, rollout!, "the others have no node");
   if (over) return summaryLine(name, rollout!, failureOf(service) === undefined ? "converged" : "failed");
   if (isVerifying(rollout!)) return summaryLine(name, rollout!, "verifying");
   const [reason] = rollout!.reasons;

@@ -7,6 +7,7 @@ import type { Filter, NodeView } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { healthText } from "#proto/model/container.ts";
 import { createdAt, hasEnded, isAssigned, isLive, isWanted, observed, statusTime } from "#proto/model/task.ts";
+import { filesErrorOf } from "#proto/model/task-files.ts";
 import { progressOf } from "#proto/model/task-progress.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { waitPrinter } from "#tsctl/output/budget-waits.ts";
@@ -36,6 +37,7 @@ const LAYOUT = {
     StopReason: "STOP REASON",
     StopReasonCode: "STOP CODE",
     WaitsFor: "WAITS FOR",
+    Canary: "CANARY",
   },
   columns: ["ID", "Name", "Image", "Node", "DesiredState", "CurrentState", "Error", "Ports"],
   key: "ID",
@@ -78,14 +80,14 @@ export const taskRows = (
   return orderTasks(tasks).map((task) => {
     const history = options.nested && task.name === previous;
     previous = task.name;
-    const error = task.status?.error ?? "";
+    const error = task.status?.error || filesErrorOf(task) || "";
     return {
       ID: shortId(task.id, options),
       Name: history ? ` \\_ ${task.name}` : task.name,
       Image: task.spec?.container?.image ?? "",
       Node: (options.resolve && names.get(task.nodeId)) || shortId(task.nodeId, options),
       DesiredState: capitalize(enumName(TaskState, task.desiredState)),
-      CurrentState: stateText(task),
+      CurrentState: `${stateText(task)}${options.nested && task.isCanary ? " (canary)" : ""}`,
       Error: error === "" ? "" : `"${error}"`,
       Ports: taskPorts(task.ports),
       SpecVersion: task.specVersion,
@@ -95,6 +97,7 @@ export const taskRows = (
       StopReason: task.stopReason?.text ?? "",
       StopReasonCode: task.stopReason?.code ?? "",
       WaitsFor: (isLive(task) && task.budgetWait?.replicas.join(",")) || "",
+      Canary: task.isCanary === true,
     };
   });
 };

@@ -6,6 +6,7 @@ import type { Cli } from "#tsctl/cli.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";
 import { ago } from "#tsctl/output/human.ts";
 import type { ListOptions } from "#tsctl/output/list.ts";
+import { describeAutoscaling } from "#tsctl/service/traffic-text.ts";
 
 const STATE_TEXTS: Readonly<Partial<Record<UpdateState, string>>> = {
   [UpdateState.UPDATE_UPDATING]: "updating, started",
@@ -30,11 +31,13 @@ export const pausedText = ({ updateStatus }: Service): string | undefined => {
   return isRollback(updateStatus.state) ? "rollback paused" : "update paused";
 };
 
-/** Prints which updates are paused or have a canary, and which services wait for others. A table of tasks does not show that. */
+/** Prints which updates are paused or have a canary, and which services wait for others or are autoscaled. A table of tasks does not show that. */
 export const printHeldUp = (cli: Cli, services: readonly Service[], { quiet, format }: ListOptions): void => {
   if (quiet || format !== undefined) return;
   for (const { spec, waitsFor } of services)
     if (waitsFor !== "") cli.err.write(`${specName(spec)} waits for ${waitsFor}\n`);
   for (const service of services.filter((s) => pausedText(s) !== undefined || hasCanary(s)))
     writeLine(cli.err, `Update of ${specName(service.spec)}: ${describeUpdate(service, cli.now())}`);
+  for (const service of services.filter(({ spec }) => spec?.autoscale))
+    writeLine(cli.err, `Autoscaling of ${specName(service.spec)}: ${describeAutoscaling(service, cli.now())}`);
 };

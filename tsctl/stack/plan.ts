@@ -2,6 +2,7 @@ import type { Verb } from "#tsctl/cli.ts";
 import { FAILED } from "#tsctl/output/errors.ts";
 import { type InspectOptions, inspectOptions, printInspect } from "#tsctl/output/inspect.ts";
 import { observationMs } from "#tsctl/policy/observe.ts";
+import { describePlannedTraffic } from "#tsctl/service/traffic-text.ts";
 import { CHANGES, describePlanned } from "#tsctl/stack/describe-plan.ts";
 import { stackFileOptions } from "#tsctl/stack/read.ts";
 import { pruneOption, registryOptions, type StackRequestOptions, sendStack } from "#tsctl/stack/request.ts";
@@ -25,7 +26,8 @@ export const stackPlan: Verb = (noun, cli) =>
         if (options.format !== undefined) printInspect(cli, [{ ...plan, policyImpact }], options);
         else if (changed.length === 0) cli.out.write("No changes\n");
         else {
-          for (const action of changed) cli.out.write(describePlanned(action));
+          for (const action of changed)
+            cli.out.write(describePlanned(action) + describePlannedTraffic(action, specs.services));
           if (policyImpact !== undefined) cli.out.write(describeImpact(policyImpact));
           cli.out.write(`\nTo deploy exactly this plan, add --plan-id ${plan.planId} to \`tsctl stack deploy\`.\n`);
         }
