@@ -1,7 +1,7 @@
 // Canaries, autoscaling and request logs on a real cluster, with the stack and the commands of docs/guides/releases.md.
 
 import { spawn } from "node:child_process";
-import { readFileSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { json } from "node:stream/consumers";
 import { expect } from "chai";
@@ -28,6 +28,7 @@ describe("releases and replicas that follow the traffic", function () {
   let visitor: Visitor;
   const senders = [];
   const file = () => join(cluster.layout.dir, "compose.yaml");
+  const backend = () => join(cluster.layout.dir, "backend");
   const wordsOf = (line) => line.replace("tsctl ", "").replace("compose.yaml", file()).split(" ");
   const at = (line) => tsctl(cluster.node("node1"), ...wordsOf(line));
   const start = (line) => startTsctl(cluster.node("node1").socket, wordsOf(line));
@@ -38,7 +39,9 @@ describe("releases and replicas that follow the traffic", function () {
   const write = (release, keys = {}) => {
     const program = {
       image: "localhost/busybox:1",
-      volumes: APP.flatMap((flag) => /src=(.*),dst=(.*),/.exec(flag)?.slice(1).concat("ro").join(":") ?? []),
+      volumes: APP.flatMap((flag) => /src=(.*),dst=(.*),/.exec(flag)?.slice(1).concat("ro").join(":") ?? []).concat(
+        `${backend()}:/backend:ro`,
+      ),
       command: ["/ld.so", "/node", PROGRAM, "serve"],
       healthcheck: { test: "nc 127.0.0.1 8000 -e true", interval: "1m", start_period: "1m", start_interval: "300ms" },
       environment: { RELEASE: release },
@@ -78,6 +81,7 @@ describe("releases and replicas that follow the traffic", function () {
 
   before(async () => {
     cluster = await startCluster("tswtraffic", 183, 2, 1);
+    mkdirSync(backend());
     expect(await deploy("a")).to.include({ code: 0 });
     visitor = await visit(cluster);
     await visitor.untilServed(`https://${HOST}/`);
@@ -85,6 +89,7 @@ describe("releases and replicas that follow the traffic", function () {
   afterEach(() => {
     for (const child of senders.splice(0)) child.kill();
     killBackground();
+    rmSync(join(backend(), "broken"), { force: true });
   });
   after(() => cluster?.down());
 
@@ -172,6 +177,17 @@ describe("releases and replicas that follow the traffic", function () {
     for (const way of Object.keys(WAYS)) expect(await send(way, 1_000, 200).answers).to.deep.equal({ c: 200 });
     at(PROMOTE);
     expect(await send("route", 1_000, 50).answers).to.deep.equal({ d: 50 });
+  });
+
+  it("roll a release back whose deployment has broken the former version too", async () => {
+    await send("route", 100, 300).answers;
+    write("e");
+    at(DETACH);
+    writeFileSync(join(backend(), "broken"), "");
+    send("route", 100);
+    const waiting = start("service wait shop_web");
+    expect(await waiting.exit).to.equal(1);
+    expect(waiting.text()).to.match(/rolled back: .* before the update the service failed 0 of/);
   });
 
   it("follow a fourfold load up and down without a failed request", async () => {

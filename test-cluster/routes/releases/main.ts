@@ -1,6 +1,8 @@
 // Both ends of the tests of canaries.
 //   main.ts serve                    answers on port 8000 with $RELEASE. "errors" fails a third, and "closed" refuses connections
 //   main.ts send URL HOST RATE [N]   sends requests on new connections until SIGTERM, and prints how often it got each answer
+// While the file /backend/broken exists, every release fails all requests.
+import { existsSync } from "node:fs";
 import { createServer, get } from "node:http";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -10,9 +12,11 @@ const MOST_OPEN = 32;
 
 const serve = (release: string): void => {
   let count = 0;
-  createServer((_, response) =>
-    response.writeHead(release === "errors" && ++count % 3 === 0 ? 500 : 200).end(release),
-  ).listen(8000, release === "closed" ? "127.0.0.1" : "::");
+  const fails = (): boolean => existsSync("/backend/broken") || (release === "errors" && ++count % 3 === 0);
+  createServer((_, response) => response.writeHead(fails() ? 500 : 200).end(release)).listen(
+    8000,
+    release === "closed" ? "127.0.0.1" : "::",
+  );
   process.on("SIGTERM", () => process.exit(0));
 };
 
