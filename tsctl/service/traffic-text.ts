@@ -42,11 +42,12 @@ export const describeAutoscaling = ({ spec, autoscaleStatus }: Service, now: num
 
 /** The lines of a plan for a service that it changes. */
 export const describePlannedTraffic = (planned: StackAction, specs: readonly ServiceSpec[]): string => {
-  const { kind, name, action, replaced } = planned;
+  const { kind, name, action, changes, replaced } = planned;
   const spec = kind === "service" ? specs.find((each) => specName(each) === name) : undefined;
   if (spec === undefined) return "";
   const lines: string[] = [];
-  if (spec.canary && action === "update" && replaced.length > 0)
+  const isRotation = changes.every(({ field, before, after }) => field === "secrets" && before !== "" && after !== "");
+  if (spec.canary && action === "update" && replaced.length > 0 && !isRotation)
     lines.push(`begins with a canary: ${canaryText(spec.canary)}`);
   else if (spec.canary) lines.push(`new versions get a canary: ${canaryText(spec.canary)}`);
   if (isAutoscaled(spec)) lines.push(`is autoscaled: ${autoscaleText(spec.autoscale!)}`);
