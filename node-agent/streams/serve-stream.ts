@@ -90,8 +90,6 @@ export const answer = async (
   else if (request?.$case === "flows") await context.flowMeter.serve(out, signal);
   else if (request?.$case === "load") await serveLoad(request.value, context.load, out, signal);
   else if (request?.$case === "requestLogs") await context.requests.serve(request.value, out, signal);
-  else if (request?.$case === "routeStats" && request.value.earlier)
-    out.push({ frame: { $case: "routeStats", value: context.requests.earlier(request.value.earlier) } });
   else if (request?.$case === "routeStats")
     out.push({ frame: { $case: "routeStats", value: context.requests.lastMinute(request.value) } });
   else if (request?.$case === "capture") await serveCapture(request.value, context, out, input);

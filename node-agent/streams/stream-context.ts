@@ -49,7 +49,7 @@ export type StreamContext = {
   readonly meter: Meter;
   readonly flowMeter: FlowMeter;
   readonly load: LoadSources;
-  readonly requests: Pick<RequestLog, "serve" | "lastMinute" | "earlier">;
+  readonly requests: Pick<RequestLog, "serve" | "lastMinute">;
   readonly disk: DiskOptions;
   /** Sends the node's description again. Resolves when the managers have it. */
   readonly describe: () => Promise<void>;

@@ -121,7 +121,9 @@ describe("the request log of a node", () => {
     });
     log.add([ago(612, 500), ago(50, 200, { weight: 50 }), ago(12, 404), ago(12, 0), ago(12, 503, { task: undefined })]);
     log.add([ago(12, 308, { task: undefined }), ago(12, 500, { task: { canaryShare: 10 } }), ago(10, 500)]);
-    expect(log.earlier({ serviceId: "shop", ageMs: 10_000, periodsMs: [5_000, 60_000] }).earlier).to.deep.equal([
+    expect(
+      log.lastMinute({ earlier: { serviceId: "shop", ageMs: 10_000, periodsMs: [5_000, 60_000] } }).earlier,
+    ).to.deep.equal([
       { total: 3, failed: 2 },
       { total: 53, failed: 2 },
     ]);

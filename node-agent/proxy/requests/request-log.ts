@@ -89,13 +89,15 @@ export class RequestLog {
     return this.#stats.totals();
   }
 
-  earlier({ serviceId, ageMs, periodsMs }: EarlierRequests): NodeRouteStats {
+  #earlier({ serviceId, ageMs, periodsMs }: EarlierRequests): NodeRouteStats {
     const history = this.#histories.get(serviceId);
     const end = this.#options.clock.now() - ageMs;
     return { routes: [], earlier: history ? periodsMs.map((ms) => history.before(end, ms)) : [] };
   }
 
-  lastMinute({ host }: RouteStatsRequest): NodeRouteStats {
+  /** With `earlier`, those periods instead. */
+  lastMinute({ host, earlier }: RouteStatsRequest): NodeRouteStats {
+    if (earlier !== undefined) return this.#earlier(earlier);
     const networkId = ingressOf(this.#view)?.id ?? "";
     const canariesOf = (serviceId: string): string[] =>
       [...(this.#view.backends.get(backendsKey(networkId, serviceId))?.values() ?? [])]
