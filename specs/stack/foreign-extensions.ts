@@ -20,7 +20,8 @@ export const unlessForeign = (value: Value | undefined): Value | undefined => {
   const shape = ownValue(SHAPES, path.slice(path.lastIndexOf(".") + 1));
   if (shape === undefined || (node.kind === "text" && node.problem !== undefined)) return value;
   const isOn = node.kind === "text" ? ownValue(FLAGS, node.text.toLowerCase()) : undefined;
-  if (node.kind === shape && isOn === undefined) return value;
+  const isOwnWord = node.kind === "text" && node.text === "off" && path.endsWith(".x-request-log");
+  if (isOwnWord || (node.kind === shape && isOn === undefined)) return value;
   const wanted = shape === "mapping" ? "a mapping of its options" : "one of its values";
   if (isOn !== false) found.warnings.add(`Ignoring ${path}: it only has an effect with ${wanted}`);
   return undefined;
