@@ -105,6 +105,21 @@ describe("built images", () => {
       expect(await failure(cluster.release("lost"))).to.contain(`no node has the image ${APP}@`);
     });
 
+    it("of an earlier release is refused if it is lost, or if the user has lost its grant", async () => {
+      await cluster.build("m2", "one");
+      await cluster.release("one");
+      await cluster.release("", { user: "root", image: "localhost/tools:1" });
+      await cluster.build("m1", "two");
+      await cluster.release("two");
+      await cluster.describe("m2", { images: [] });
+      const rollBack = (number) => cluster.call("ci", "restoreRelease", { name: "shop", number });
+      expect(await failure(rollBack(2))).to.contain(`no node has the image ${APP}@`);
+      expect(await failure(rollBack(3))).to.contain("--allow-image localhost/tools:1");
+      await cluster.overflow("w3", ["one"]);
+      await rollBack(2);
+      expect(taskSpec().container.imageDigest).to.equal(digestOf("one"));
+    });
+
     it("is ignored if the client has only changed the name", async () => {
       await cluster.build("m1", "one");
       expect(await cluster.release("shop-web:latest")).to.equal(digestOf("one"));

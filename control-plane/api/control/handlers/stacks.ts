@@ -10,6 +10,7 @@ import { checkPlan, planOf } from "#control-plane/api/control/stack-plan.ts";
 import type { Broker } from "#control-plane/nodes/dispatcher/broker.ts";
 import { avoidWarnings } from "#control-plane/operations/avoid-warnings.ts";
 import { backupWarnings } from "#control-plane/operations/backup-settings.ts";
+import { checkRestoredImages } from "#control-plane/operations/given-digest.ts";
 import { openPortWarnings } from "#control-plane/operations/host-binding.ts";
 import { imageWarnings, type RegistryAnswers } from "#control-plane/operations/images.ts";
 import * as ops from "#control-plane/operations/index.ts";
@@ -140,6 +141,7 @@ export const stackHandlers = (
       const { name, prune, message, plan: isPlan } = request;
       const restore = (tx: Tx, ctx: WriteContext): Steps<DeployStackResponse> => {
         const { restored, ...content } = deploymentOfRelease(tx, request, ctx.now);
+        checkRestoredImages(tx, name, content.services, limitsOf(call)?.images);
         const deployment = { ...content, name, prune, message, planId: "" };
         return deploy(tx, ctx, call, deployment, { services: content.services, restored, isPlan });
       };
