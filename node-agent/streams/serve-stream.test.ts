@@ -693,9 +693,7 @@ describe("logs and exec from client to container", () => {
       return Buffer.concat(pieces).toString();
     };
     expect(await fetch(digest)).to.equal(`${digest} ${"x".repeat(600_000)}`);
-    expect(await fetch("sha256:8").catch((error) => error.message)).to.equal(
-      "no task that a manager has created on this node uses the image",
-    );
+    expect(await fetch("sha256:8").catch((error) => error.message)).to.equal("no other node has the image");
   });
 
   describe("findings of the network doctor", () => {
