@@ -96,6 +96,26 @@ describe("the stable revision of a service", () => {
       expect([scale(1), state()]).to.eql(["1 a", "rollback_completed"]);
     });
 
+    it("returns if the canary had not even begun", () => {
+      deploy("1", "a", CANARY);
+      const { spec } = c.service("web");
+      c.update("web", {
+        ...spec,
+        task: { ...spec.task, container: { ...spec.task.container, env: { version: "2" } } },
+      });
+      expect([scale(0), scale(1)]).to.eql(["", "1 a, canary 2 a"]);
+    });
+
+    for (const hasServed of [true, false])
+      it(`${hasServed ? "returns" : "does not start for the first time"} after a migration has failed`, () => {
+        const web = { dependsOn: [{ service: "migrate", completed: true }] };
+        const migrate = { task: { restart: { condition: RestartCondition.RESTART_NONE } } };
+        const ends = (task) => (hasServed && textOf(task) === "1 a" ? "complete" : "fail");
+        c.cluster.fate = (task) => (task.serviceName === "web" ? "run" : ends(task));
+        for (const version of ["1", "2"]) deploy(version, "a", web, { migrate });
+        expect([scale(0), scale(1)]).to.eql(["", hasServed ? "1 a" : ""]);
+      });
+
     it("does not return if it is a migration", () => {
       const once = { task: { restart: { condition: RestartCondition.RESTART_NONE } } };
       c.cluster.fate = (task) => (textOf(task) === "1 a" ? "complete" : "fail");

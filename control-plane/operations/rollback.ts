@@ -8,7 +8,7 @@ import { removedSecretOfService } from "#control-plane/scheduler/present-secrets
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { CanaryStatus } from "#proto/gen/traffic.ts";
 import { type Service, type ServiceSpec, UpdateState, UpdateStatus } from "#proto/gen/types.ts";
-import { hasCanary } from "#proto/model/canary.ts";
+import { hasCanary, isCanaryDue } from "#proto/model/canary.ts";
 import { coded } from "#proto/model/reasons.ts";
 import {
   hasCandidate,
@@ -19,6 +19,7 @@ import {
   stableSpecOf,
 } from "#proto/model/revision.ts";
 import { isPaused as isPausedState } from "#proto/model/service.ts";
+import { isLive, isRunning } from "#proto/model/task.ts";
 import { withPolicyOf } from "#specs/policy/labels.ts";
 import { withoutSecretVersions } from "#specs/spec-changes.ts";
 import { isMigration } from "./migrations.ts";
@@ -125,6 +126,7 @@ const beginUpdate = (tx: ReadTx, service: Service, next: ServiceSpec, options: U
     specVersion: service.specVersion,
     secretIds: secrets.map(({ id }) => id),
     isMigration: isMigration(tx, service),
+    wasRunning: tx.tasksOfService(service.id).some((task) => isLive(task) && isRunning(task)),
   };
   const isSameRelease = !changed || isRotation(service, next);
   const restoresRelease = options.restoresRelease || (isSameRelease && service.updateStatus?.restoresRelease);
@@ -132,8 +134,10 @@ const beginUpdate = (tx: ReadTx, service: Service, next: ServiceSpec, options: U
 };
 
 /** A new canary, if the candidate still awaits its verdict. */
-const canaryAfterStop = (service: Service): CanaryStatus | undefined =>
-  hasCanary(service) ? CanaryStatus.fromPartial({}) : service.updateStatus?.canary;
+const canaryAfterStop = (service: Service): CanaryStatus | undefined => {
+  const isUntried = hasCanary(service) || (isCanaryDue(service) && stableRevisionOf(service)!.wasRunning);
+  return isUntried ? CanaryStatus.fromPartial({}) : service.updateStatus?.canary;
+};
 
 /** The update status after the service was changed to `next`. */
 export const statusAfter = (

@@ -58,7 +58,7 @@ import { resolveUsers } from "./routes/users.ts";
 import { type PinnedSpec, pinImages } from "./service-images.ts";
 import { silenceWarnings } from "./silence-warnings.ts";
 import { keepExternalVolumes } from "./stack-volumes.ts";
-import { refuseUnsharedTraffic, withinAutoscale } from "./traffic.ts";
+import { canaryWarnings, refuseUnsharedTraffic, withinAutoscale } from "./traffic.ts";
 import { volumeWarnings } from "./volume-warnings.ts";
 
 const DEFAULT_NETWORK = "bridge";
@@ -316,6 +316,7 @@ export const serviceWarnings = (tx: ReadTx, service: Service, answers?: Registry
     ...startFirstWarnings(tx, spec),
     ...volumeWarnings(tx, spec!),
     ...avoidWarnings(tx, spec!),
+    ...canaryWarnings(tx, service),
     ...updateWarnings(tx, service),
     ...silenceWarnings(tx, [spec]),
     ...policyWarnings(tx, [{ id, spec, ports }]),

@@ -4,13 +4,14 @@ import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { setCanary } from "#control-plane/orchestrator/rollout/canary.ts";
 import { isOnMesh } from "#control-plane/state/keys.ts";
-import type { Tx, WriteContext } from "#control-plane/state/types.ts";
+import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { PromoteServiceRequest } from "#proto/gen/control.ts";
 import type { Service, ServiceSpec } from "#proto/gen/types.ts";
 import { withAutoscaledCount } from "#proto/model/autoscale.ts";
-import { hasCanary } from "#proto/model/canary.ts";
+import { hasCanary, isCanaryDue } from "#proto/model/canary.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { routeKey } from "#proto/model/route.ts";
+import { isLive, isRunning } from "#proto/model/task.ts";
 import { resolveService } from "./references.ts";
 
 /** Lets the update go on to the replicas. It may be repeated while they are updated. Throws `conflict`. */
@@ -67,4 +68,14 @@ export const refuseUnsharedTraffic = (before: Service, after: Service): void => 
   const reason = whyUnshared(before, after);
   if (reason !== undefined && (after.specVersion !== before.specVersion || hasCanary(before)))
     throw fieldError("invalid", "canary", reason, "Make this one update without a canary");
+};
+
+/** Warns if an update that should have a canary goes to all replicas. */
+export const canaryWarnings = (tx: ReadTx, service: Service): string[] => {
+  if (!isCanaryDue(service)) return [];
+  if (service.spec!.replicas > 0 && tx.tasksOfService(service.id).some((task) => isLive(task) && isRunning(task)))
+    return [];
+  return [
+    `service ${objectName(service)} gets no canary, because none of its replicas runs. All of them get the new version`,
+  ];
 };

@@ -1,6 +1,7 @@
 // One service in one run of the orchestrator (docs/design/orchestrator.md).
 
 import { type Service, type TaskReason, TaskState } from "#proto/gen/types.ts";
+import { stableRevisionOf } from "#proto/model/revision.ts";
 import { applySteps, endTask } from "./apply.ts";
 import { createBudget } from "./budget.ts";
 import { type ClassifiedSlot, classify, classifyAll } from "./classify.ts";
@@ -108,7 +109,8 @@ const planService = (first: Pass): Planned | undefined => {
   applyAll(first, reclaim(first));
   applyAll(first, restart(first));
   const awaited = withService(first, awaitDependencies(first, startDueRun(first)));
-  if (awaited.service.waitsFor !== "" && first.tasks().length === 0) return undefined;
+  const isAtRest = first.tasks().length === 0 && !stableRevisionOf(awaited.service)?.wasRunning;
+  if (awaited.service.waitsFor !== "" && isAtRest) return undefined;
   const pass = withService(awaited, runCanary(awaited));
   applyAll(pass, scale(pass));
   applyAll(pass, renewStuck(pass));

@@ -1336,7 +1336,10 @@ export interface UpdateStatus {
   stable?:
     | StableRevision
     | undefined;
-  /** The update brings back an earlier release of the stack. It has no canary, and a failed migration does not block it. */
+  /**
+   * The update brings back an earlier release of the stack. It has no canary, and a failed migration does not block it.
+   * This stays when the update has completed.
+   */
   restoresRelease?:
     | boolean
     | undefined;
@@ -1409,6 +1412,8 @@ export interface StableRevision {
   secretIds: string[];
   /** its tasks have done their work, and must not run again */
   isMigration: boolean;
+  /** a replica ran when the update began */
+  wasRunning: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -13155,7 +13160,7 @@ export const Revision: MessageFns<Revision> = {
 };
 
 function createBaseStableRevision(): StableRevision {
-  return { specVersion: 0, secretIds: [], isMigration: false };
+  return { specVersion: 0, secretIds: [], isMigration: false, wasRunning: false };
 }
 
 export const StableRevision: MessageFns<StableRevision> = {
@@ -13168,6 +13173,9 @@ export const StableRevision: MessageFns<StableRevision> = {
     }
     if (message.isMigration !== false) {
       writer.uint32(24).bool(message.isMigration);
+    }
+    if (message.wasRunning !== false) {
+      writer.uint32(32).bool(message.wasRunning);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -13217,6 +13225,14 @@ export const StableRevision: MessageFns<StableRevision> = {
             message.isMigration = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.wasRunning = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -13249,6 +13265,7 @@ export const StableRevision: MessageFns<StableRevision> = {
     message.specVersion = object.specVersion ?? 0;
     message.secretIds = object.secretIds?.map((e) => e) || [];
     message.isMigration = object.isMigration ?? false;
+    message.wasRunning = object.wasRunning ?? false;
     return message;
   },
 };

@@ -1,10 +1,19 @@
 // Questions about the canary with which an update may begin.
 import type { Comparison, Tally } from "#proto/gen/traffic.ts";
-import type { Service, Task } from "#proto/gen/types.ts";
+import { type Service, type Task, UpdateState } from "#proto/gen/types.ts";
+import { hasCandidate } from "./revision.ts";
 
 /** A canary keeps the update from replacing replicas. Its tasks may still be starting. */
 export const hasCanary = (service: Service | undefined): boolean =>
   service?.updateStatus?.canary?.promotedAt === 0 && service.spec?.canary !== undefined && !service.pendingDelete;
+
+/** The update should begin with a canary, which has not happened yet. Rotations and rollbacks of stacks have none. */
+export const isCanaryDue = (service: Service): boolean => {
+  if (service.spec?.canary === undefined || service.rotated || !hasCandidate(service)) return false;
+  const { state, canary, restoresRelease, resumeMessage } = service.updateStatus!;
+  // An obstacle pauses an update only after its canary.
+  return state === UpdateState.UPDATE_UPDATING && !canary && !restoresRelease && resumeMessage === undefined;
+};
 
 /** The canary gets its share of the traffic. */
 export const isObserved = (service: Service | undefined): boolean =>

@@ -128,6 +128,13 @@ describe("the releases of a stack", () => {
     expect([seen(), updateState(c.service("web"))]).to.eql(["a", "completed"]);
   });
 
+  it("warn if they get no canary because no replica runs", async () => {
+    const canary = { sharePercent: 0, forMs: 30_000, maxErrorsPercent: 1, promote: "manual" };
+    await deploy("a", { web: { canary, replicas: 0 } });
+    expect((await deploy("b", { web: { canary } })).warnings.join()).to.include("web gets no canary");
+    expect((await deploy("c", { web: { canary } })).warnings).to.eql([]);
+  });
+
   it("don't come back without a secret that they need", async () => {
     await deploy("a", withFiles("a"));
     await deploy("b");
@@ -145,6 +152,11 @@ describe("the releases of a stack", () => {
         await deploy(version, { web, others: [service("migrate", version, once)] });
       expect(rollBack({ number: 1, prune: true })).to.include("migration migrate ran since, with releases 2, 3.");
       expect([seen(), versions(c.tasks("migrate")), statuses()[0]]).to.eql(["a", "a,b,bad", "4 succeeded"]);
+      for (const replicas of [0, 1]) {
+        c.update("web", { ...c.service("web").spec, replicas });
+        settle();
+      }
+      expect(seen()).to.equal("a");
     });
 
   it("bring back a server that is not restarted", async () => {

@@ -57,9 +57,10 @@ function* scaleReplicated(view: View): Iterable<SlotPlan> {
  */
 const versionOfNew = ({ tx, service, tasks }: View): { readonly from?: TaskBase } | undefined => {
   const waits = service.waitsFor !== "";
-  if (isBetweenRuns(service) || (waits && (isJob(service.spec) || !tasks().some(isLive)))) return undefined;
-  const isHeldBack = waits || hasCanary(service) || service.updateStatus?.state === UpdateState.UPDATE_PAUSED;
   const stable = stableRevisionOf(service);
+  if (isBetweenRuns(service) || (waits && isJob(service.spec))) return undefined;
+  if (waits && !stable?.wasRunning && !tasks().some(isLive)) return undefined;
+  const isHeldBack = waits || hasCanary(service) || service.updateStatus?.state === UpdateState.UPDATE_PAUSED;
   if (!isHeldBack || stable === undefined) return {};
   const spec = stable.isMigration ? undefined : withoutLiveSettings(stableTaskSpec(tx, service));
   return spec && { from: { spec, specVersion: stable.specVersion, attempts: 0, attemptsSince: 0 } };

@@ -5,17 +5,16 @@ import { sameData } from "#base/same-data.ts";
 import { isCanarySlot, isFinal, isOccupied, isOutdated, type Slot } from "#control-plane/orchestrator/slot.ts";
 import type { Tx } from "#control-plane/state/types.ts";
 import { CanaryStatus } from "#proto/gen/traffic.ts";
-import { type Service, type Task, type TaskReason, TaskState, UpdateState } from "#proto/gen/types.ts";
-import { hasCanary, isObserved } from "#proto/model/canary.ts";
+import { type Service, type Task, type TaskReason, TaskState } from "#proto/gen/types.ts";
+import { hasCanary, isCanaryDue, isObserved } from "#proto/model/canary.ts";
 import { objectName } from "#proto/model/object-names.ts";
-import { hasCandidate, isUpdateSuspended } from "#proto/model/revision.ts";
+import { isUpdateSuspended } from "#proto/model/revision.ts";
 import { isAssigned, isLive, isRunning, isWorking } from "#proto/model/task.ts";
 import { PROGRAM_ENDED, withoutTaskPrefix } from "#proto/model/task-error.ts";
 import { formatDuration } from "#specs/quantities.ts";
 import type { Pass, View } from "../pass.ts";
 import { create, type SlotPlan, stop } from "../steps.ts";
 import { haltOrRollBack, hasFailed } from "./failure.ts";
-import { updateStateOf } from "./status.ts";
 
 const BEGUN: TaskReason = { code: "canary", text: "a canary began to try the new version" };
 const OVER: TaskReason = { code: "canary", text: "the canary was no longer needed" };
@@ -44,14 +43,10 @@ export const setCanary = (tx: Tx, service: Service, change: Partial<CanaryStatus
 
 const replicasOf = ({ slots }: Pass): Slot[] => [...slots().values()].filter(isOccupied);
 
-/** A former secret must not stay in use, and a repair must not wait for a comparison with a version that is down. */
+/** A repair must not wait for a comparison with a version that is down. */
 const needsCanary = (pass: Pass): boolean => {
   const { service } = pass;
-  if (service.spec?.canary === undefined || service.spec.replicas === 0 || service.rotated) return false;
-  if (updateStateOf(service) !== UpdateState.UPDATE_UPDATING || service.updateStatus!.canary) return false;
-  if (!hasCandidate(service) || service.updateStatus!.restoresRelease) return false;
-  // An obstacle pauses an update only after its canary.
-  if (service.updateStatus!.resumeMessage !== undefined) return false;
+  if (!isCanaryDue(service) || service.spec!.replicas === 0) return false;
   const replicas = replicasOf(pass);
   return replicas.every(isOutdated) && replicas.some(({ live }) => live.some(isRunning));
 };

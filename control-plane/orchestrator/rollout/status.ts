@@ -55,8 +55,10 @@ export const setStatus = (
   const startedAt = begins ? ctx.now : (service.updateStatus?.startedAt ?? ctx.now);
   const completedAt = begins ? 0 : ctx.now;
   const { stable, restoresRelease } = service.updateStatus ?? {};
-  const ofCandidate = state === UpdateState.UPDATE_PAUSED && stable !== undefined ? { stable, restoresRelease } : {};
-  const written: Service = { ...service, updateStatus: { state, startedAt, completedAt, message, ...ofCandidate } };
+  const updateStatus: UpdateStatus = { state, startedAt, completedAt, message };
+  if (stable !== undefined && state === UpdateState.UPDATE_PAUSED) updateStatus.stable = stable;
+  if (restoresRelease && !isRollback(state)) updateStatus.restoresRelease = true;
+  const written: Service = { ...service, updateStatus };
   tx.put("service", written);
   return written;
 };

@@ -25,6 +25,7 @@ import { secretWarnings } from "#control-plane/operations/secret-warnings.ts";
 import { silenceWarnings } from "#control-plane/operations/silence-warnings.ts";
 import { recordExternalVolumes } from "#control-plane/operations/stack-volumes.ts";
 import { recordDeployment } from "#control-plane/operations/tags/record.ts";
+import { canaryWarnings } from "#control-plane/operations/traffic.ts";
 import { volumeWarnings } from "#control-plane/operations/volume-warnings.ts";
 import { openingWarnings, watchOpenings } from "#control-plane/orchestrator/rollout/openings.ts";
 import { createRoom } from "#control-plane/scheduler/replacement.ts";
@@ -86,6 +87,7 @@ export const stackHandlers = (
         ...volumeWarnings(tx, spec),
         ...avoidWarnings(tx, spec),
         ...backupWarnings(tx, spec),
+        ...canaryWarnings(tx, written[i]!),
         ...updateWarnings(tx, written[i]!, room),
       );
     });
