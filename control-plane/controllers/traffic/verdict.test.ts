@@ -93,6 +93,18 @@ describe("a canary and the requests before its update", () => {
       expect(judgeCanary({ maxErrorsPercent: 1 }, seen, { baseline }).kind).to.equal(kind);
     });
 
+  it("is not promoted if both versions fail much more than before, although that is not proven", () => {
+    for (const [before, percent] of [
+      [0, 65],
+      [5, 60],
+      [12, 40],
+      [3_000, 5],
+    ]) {
+      const seen = { requests: { canary: tally(percent, 100), former: tally(percent, 100) }, connections: noSides() };
+      expect(judgeCanary({ maxErrorsPercent: 1 }, seen, { baseline: tally(0, before) }).kind).to.equal("undecided");
+    }
+  });
+
   it("looks back only as far as the rate of errors was the same", () => {
     expect(baselineOf([tally(0, 0), tally(2, 100), tally(1, 1_000)])).to.deep.equal(tally(1, 1_000));
     expect(baselineOf([tally(100, 50), tally(100, 100), tally(10, 1_000)])).to.deep.equal(tally(100, 100));

@@ -10,6 +10,8 @@ export const LEAST_SAMPLE = 100;
  * would need less, but this one is repeated every few seconds.
  */
 const LEAST_EVIDENCE = 7;
+/** With this much, a canary waits. The baseline gets no more requests, so a lower limit would hold up good releases for ever. */
+const LEAST_DOUBT = 3;
 const SEARCH_STEPS = 40;
 
 export type Observations = Readonly<Record<"requests" | "connections", Sides>>;
@@ -64,10 +66,7 @@ export const baselineOf = (periods: readonly Tally[]): Tally => {
 };
 
 /** Without a baseline, that is the only sign of a deployment that has broken both versions. */
-const failsMostly = (canary: Tally, margin: number): boolean => {
-  const most = Math.max(0.5, margin);
-  return rateOf(canary) > most && logLikelihood(canary, rateOf(canary)) - logLikelihood(canary, most) >= LEAST_EVIDENCE;
-};
+const failsMostly = (canary: Tally, margin: number): boolean => rateOf(canary) > Math.max(0.5, margin);
 
 /** The figures that prove that the canary is worse. */
 const proofAgainst = (seen: Observations, baseline: Tally, margin: number): string | undefined => {
@@ -105,6 +104,12 @@ export const judgeCanary = (
     return { kind: "undecided", text: "it has answered no request" };
   if (all.some(([, sides]) => looksWorse(sides, margin)))
     return { kind: "undecided", text: "it fails more often than max_errors allows, but that may be chance" };
+  const sinceBefore = { canary: seen.requests.canary, former: baseline };
+  if (looksWorse(sinceBefore, margin) && evidenceOf(sinceBefore, margin) >= LEAST_DOUBT)
+    return {
+      kind: "undecided",
+      text: "it fails more often than the service did before the update, but that may be chance",
+    };
   for (const [what, { canary, former }] of all) {
     const improves = isBetter(canary, former) || (what === "requests" && isBetter(canary, baseline));
     if (failsMostly(canary, margin) && !improves)
