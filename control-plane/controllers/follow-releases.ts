@@ -34,7 +34,7 @@ export const followReleases = ({ replicated: { state, write }, clock, logger }: 
         const began = clock.monotonic();
         const [latest] = tx.releasesOf(stack);
         open.delete(stack);
-        if (isOpen(latest)) {
+        if (latest !== undefined && isOpen(latest)) {
           const { status, againInMs } = resultOf(tx, latest, now);
           if (status !== latest.status) tx.put("release", { ...latest, status });
           if (againInMs) lookAfter(stack, againInMs);

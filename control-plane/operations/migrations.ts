@@ -3,6 +3,9 @@ import { RestartCondition, type Service, type ServiceSpec, TaskState } from "#pr
 import { isJob } from "#proto/model/service.ts";
 import { isLive, isRunning, observed } from "#proto/model/task.ts";
 
+export const hasRunningTask = (tx: ReadTx, serviceId: string): boolean =>
+  tx.tasksOfService(serviceId).some((task) => isLive(task) && isRunning(task));
+
 /** Its tasks are not started again after they have succeeded, by a restart or by a schedule. */
 export const mayBeMigration = ({ task, schedule }: ServiceSpec): boolean =>
   schedule === undefined &&
@@ -17,7 +20,6 @@ export const mayBeMigration = ({ task, schedule }: ServiceSpec): boolean =>
 export const isMigration = (tx: ReadTx, { id, spec }: Service, hasCompleted = false): boolean => {
   if (isJob(spec)) return spec!.schedule === undefined;
   if (!mayBeMigration(spec!)) return false;
-  const tasks = tx.tasksOfService(id);
-  if (tasks.some((task) => isLive(task) && isRunning(task))) return false;
-  return hasCompleted || tasks.some((task) => observed(task) === TaskState.TASK_COMPLETE);
+  if (hasRunningTask(tx, id)) return false;
+  return hasCompleted || tx.tasksOfService(id).some((task) => observed(task) === TaskState.TASK_COMPLETE);
 };

@@ -116,6 +116,15 @@ describe("the stable revision of a service", () => {
         expect([scale(0), scale(1)]).to.eql(["", hasServed ? "1 a" : ""]);
       });
 
+    it("stays stable if a failed update is forced meanwhile", () => {
+      deploy("1", "a");
+      deploy("bad", "a");
+      scale(0);
+      const { spec } = c.service("web");
+      c.update("web", { ...spec, task: { ...spec.task, forceUpdate: 1 } });
+      expect([seen(), scale(1), state(), scale(2)]).to.eql(["", "", "paused", "1 a"]);
+    });
+
     it("does not return if it is a migration", () => {
       const once = { task: { restart: { condition: RestartCondition.RESTART_NONE } } };
       c.cluster.fate = (task) => (textOf(task) === "1 a" ? "complete" : "fail");

@@ -19,10 +19,9 @@ import {
   stableSpecOf,
 } from "#proto/model/revision.ts";
 import { isPaused as isPausedState } from "#proto/model/service.ts";
-import { isLive, isRunning } from "#proto/model/task.ts";
 import { withPolicyOf } from "#specs/policy/labels.ts";
 import { withoutSecretVersions } from "#specs/spec-changes.ts";
-import { isMigration } from "./migrations.ts";
+import { hasRunningTask, isMigration } from "./migrations.ts";
 
 const stateOf = ({ updateStatus }: Service): UpdateState => updateStatus?.state ?? UpdateState.UPDATE_STATE_UNSPECIFIED;
 
@@ -126,17 +125,18 @@ const beginUpdate = (tx: ReadTx, service: Service, next: ServiceSpec, options: U
     specVersion: service.specVersion,
     secretIds: secrets.map(({ id }) => id),
     isMigration: isMigration(tx, service),
-    wasRunning: tx.tasksOfService(service.id).some((task) => isLive(task) && isRunning(task)),
+    wasRunning: hasRunningTask(tx, service.id),
   };
-  const isSameRelease = !changed || isRotation(service, next);
+  const isSameRelease = !options.isDeployment && (!changed || isRotation(service, next));
   const restoresRelease = options.restoresRelease || (isSameRelease && service.updateStatus?.restoresRelease);
   return { ...begin(UpdateState.UPDATE_UPDATING, now), stable, ...(restoresRelease && { restoresRelease }) };
 };
 
 /** A new canary, if the candidate still awaits its verdict. */
-const canaryAfterStop = (service: Service): CanaryStatus | undefined => {
+const canaryAfterStop = (service: Service, isSameVersion: boolean): CanaryStatus | undefined => {
   const isUntried = hasCanary(service) || (isCanaryDue(service) && stableRevisionOf(service)!.wasRunning);
-  return isUntried ? CanaryStatus.fromPartial({}) : service.updateStatus?.canary;
+  const { canary } = service.updateStatus!;
+  return isUntried || (canary && !isSameVersion) ? CanaryStatus.fromPartial({}) : canary;
 };
 
 /** The update status after the service was changed to `next`. */
@@ -151,13 +151,17 @@ export const statusAfter = (
   const state = stateOf(service);
   const begun = (): UpdateStatus => beginUpdate(tx, service, next, options);
   // An update without replicas completes at once. That must not approve a candidate from before the service was stopped.
-  const isUndecided =
-    hasCandidate(service) && !restoresRelease && (!changed || isRotation(service, next) || hasCanary(service));
+  const isUndecided = hasCandidate(service) && !restoresRelease;
+  const isSameVersion = !changed || isRotation(service, next);
   const hasFailed = isPaused(service) && updateStatus!.resumeMessage === undefined;
-  const stops = isScaledToZero(next) && !isScaledToZero(spec!);
-  if (isUndecided && hasFailed && isScaledToZero(next)) return updateStatus;
+  const stops = isScaledToZero(next) && (hasFailed || !isScaledToZero(spec!));
+  if (isUndecided && stops && hasFailed && isSameVersion) return updateStatus;
   if (isUndecided && (stops || isUpdateSuspended(service)))
-    return { ...begun(), canary: canaryAfterStop(service), suspended: isScaledToZero(next) || undefined };
+    return {
+      ...begun(),
+      canary: canaryAfterStop(service, isSameVersion),
+      suspended: isScaledToZero(next) || undefined,
+    };
   if (changed && updateStatus?.canary?.promotedAt && isRotation(service, next))
     return { ...begun(), canary: updateStatus.canary };
   if (changed || (restoresRelease && hasCandidate(service))) return begun();

@@ -24,6 +24,7 @@ import type {
 import { withAutoscaledCount } from "#proto/model/autoscale.ts";
 import { nodeNameOr, objectName, STACK_LABEL, specName, stackOf } from "#proto/model/object-names.ts";
 import { isNot } from "#proto/model/reasons.ts";
+import { isGlobal } from "#proto/model/service.ts";
 import { isLive } from "#proto/model/task.ts";
 import { portDefaults } from "#specs/network/ports.ts";
 import { addressChanges, type NetworkNames, networkChanges, serviceChanges } from "#specs/spec-changes.ts";
@@ -299,6 +300,7 @@ export const deployStack = function* (
   // Remove services first, so that new ones can use their published ports.
   const keep = new Set([...input.services.map((s) => specName(s)), ...(restored?.migrations ?? [])]);
   const pruned = prune ? pruneServices(tx, ctx, { stack, nameOf }, keep) : [];
+  for (const migration of restored?.pending ?? []) actions.push(cancelMigration(tx, ctx, migration.id));
   releasePorts(tx, stack, input.services);
   const together = new Set(existing.map(({ id }) => id));
   const given = {
@@ -324,6 +326,15 @@ export const deployStack = function* (
     if (service.blocked) tx.put("service", { ...service, blocked: false });
   actions.push(...deployed, ...pruned);
   return actions;
+};
+
+/** Its next deployment gives it its replicas back. A global one has no number of replicas, and is created again. */
+const cancelMigration = (tx: Tx, ctx: WriteContext, id: string): StackAction => {
+  const service = tx.get("service", id)!;
+  if (isGlobal(service.spec)) return actionOf("service", removeService(tx, ctx, { ref: id }), "remove");
+  tx.put("service", { ...service, spec: { ...service.spec!, replicas: 0, dependsOn: [] }, updateStatus: undefined });
+  const changes = [{ field: "deploy.replicas", before: String(service.spec!.replicas), after: "0" }];
+  return actionOf("service", service, "update", { changes, specVersion: service.specVersion });
 };
 
 const pruneServices = (

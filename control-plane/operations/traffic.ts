@@ -11,7 +11,7 @@ import { withAutoscaledCount } from "#proto/model/autoscale.ts";
 import { hasCanary, isCanaryDue } from "#proto/model/canary.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { routeKey } from "#proto/model/route.ts";
-import { isLive, isRunning } from "#proto/model/task.ts";
+import { hasRunningTask } from "./migrations.ts";
 import { resolveService } from "./references.ts";
 
 /** Lets the update go on to the replicas. It may be repeated while they are updated. Throws `conflict`. */
@@ -73,8 +73,7 @@ export const refuseUnsharedTraffic = (before: Service, after: Service): void => 
 /** Warns if an update that should have a canary goes to all replicas. */
 export const canaryWarnings = (tx: ReadTx, service: Service): string[] => {
   if (!isCanaryDue(service)) return [];
-  if (service.spec!.replicas > 0 && tx.tasksOfService(service.id).some((task) => isLive(task) && isRunning(task)))
-    return [];
+  if (service.spec!.replicas > 0 && hasRunningTask(tx, service.id)) return [];
   return [
     `service ${objectName(service)} gets no canary, because none of its replicas runs. All of them get the new version`,
   ];

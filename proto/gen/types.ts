@@ -1337,7 +1337,7 @@ export interface UpdateStatus {
     | StableRevision
     | undefined;
   /**
-   * The update brings back an earlier release of the stack. It has no canary, and a failed migration does not block it.
+   * The update brings back an earlier release of the stack. It has no canary, and waits for no migration.
    * This stays when the update has completed.
    */
   restoresRelease?:
@@ -1365,6 +1365,8 @@ export interface Release {
   changes: string[];
   /** the release that it has brought back, or 0 */
   rollbackTo: number;
+  /** a rollback has left it, so no other one returns to it by default */
+  isAbandoned: boolean;
   /** Clients don't get the following. */
   services: ReleasedService[];
   /** those of the stack that its services use */
@@ -1387,6 +1389,8 @@ export interface ReleasedService {
   /** it was part of the deployment, so its rollout counts for the status */
   isDeployed: boolean;
   isMigration: boolean;
+  /** a task from before this release ran when it was deployed */
+  wasRunning: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -12580,6 +12584,7 @@ function createBaseRelease(): Release {
     message: "",
     changes: [],
     rollbackTo: 0,
+    isAbandoned: false,
     services: [],
     networks: [],
     configs: {},
@@ -12617,6 +12622,9 @@ export const Release: MessageFns<Release> = {
     }
     if (message.rollbackTo !== 0) {
       writer.uint32(80).uint64(message.rollbackTo);
+    }
+    if (message.isAbandoned !== false) {
+      writer.uint32(112).bool(message.isAbandoned);
     }
     for (const v of message.services) {
       ReleasedService.encode(v!, writer.uint32(90).fork()).join();
@@ -12731,6 +12739,14 @@ export const Release: MessageFns<Release> = {
             message.rollbackTo = longToNumber(reader.uint64());
             continue;
           }
+          case 14: {
+            if (tag !== 112) {
+              break;
+            }
+
+            message.isAbandoned = reader.bool();
+            continue;
+          }
           case 11: {
             if (tag !== 90) {
               break;
@@ -12797,6 +12813,7 @@ export const Release: MessageFns<Release> = {
     message.message = object.message ?? "";
     message.changes = object.changes?.map((e) => e) || [];
     message.rollbackTo = object.rollbackTo ?? 0;
+    message.isAbandoned = object.isAbandoned ?? false;
     message.services = object.services?.map((e) => ReleasedService.fromPartial(e)) || [];
     message.networks = object.networks?.map((e) => NetworkSpec.fromPartial(e)) || [];
     message.configs = (globalThis.Object.entries(object.configs ?? {}) as [string, string][]).reduce(
@@ -12900,7 +12917,7 @@ export const Release_ConfigsEntry: MessageFns<Release_ConfigsEntry> = {
 };
 
 function createBaseReleasedService(): ReleasedService {
-  return { serviceId: "", specVersion: 0, revisionId: "", isDeployed: false, isMigration: false };
+  return { serviceId: "", specVersion: 0, revisionId: "", isDeployed: false, isMigration: false, wasRunning: false };
 }
 
 export const ReleasedService: MessageFns<ReleasedService> = {
@@ -12919,6 +12936,9 @@ export const ReleasedService: MessageFns<ReleasedService> = {
     }
     if (message.isMigration !== false) {
       writer.uint32(40).bool(message.isMigration);
+    }
+    if (message.wasRunning !== false) {
+      writer.uint32(48).bool(message.wasRunning);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -12984,6 +13004,14 @@ export const ReleasedService: MessageFns<ReleasedService> = {
             message.isMigration = reader.bool();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.wasRunning = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -13018,6 +13046,7 @@ export const ReleasedService: MessageFns<ReleasedService> = {
     message.revisionId = object.revisionId ?? "";
     message.isDeployed = object.isDeployed ?? false;
     message.isMigration = object.isMigration ?? false;
+    message.wasRunning = object.wasRunning ?? false;
     return message;
   },
 };

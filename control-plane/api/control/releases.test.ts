@@ -159,6 +159,64 @@ describe("the releases of a stack", () => {
       expect(seen()).to.equal("a");
     });
 
+  it("stop a later migration that has not run yet, until it is deployed again", async () => {
+    const fates = { migrate: "complete", added: "complete", web: "run" };
+    c.cluster.fate = (task) =>
+      task.serviceName === "web" && versions([task]) === "b" ? "hang" : fates[task.serviceName];
+    const migration = (name, version) => service(name, version, { ...once, dependsOn: [{ service: "web" }] });
+    const others = [migration("migrate", "b"), migration("added", "b")];
+    await deploy("a", { others: [migration("migrate", "a")] });
+    await deploy("b", { others });
+    expect(rollBack()).to.include("migrate has not completed").and.not.include("ran since");
+    const runs = () => versions([...c.tasks("migrate"), ...c.tasks("added")]);
+    expect([seen(), runs()]).to.eql(["a", ""]);
+    await deploy("c", { others });
+    expect(runs()).to.equal("b,b");
+  });
+
+  it("don't wait for a migration that hangs", async () => {
+    c.cluster.fate = (task) => (task.serviceName === "migrate" && versions([task]) !== "c" ? "complete" : "run");
+    const web = { dependsOn: [{ service: "migrate", completed: true }] };
+    for (const version of ["a", "b", "c"]) await deploy(version, { web, others: [service("migrate", version, once)] });
+    rollBack({ number: 1 });
+    expect([seen(), seen("migrate")]).to.eql(["a", "c"]);
+  });
+
+  it("bring back a server whose later version exits with 0", async () => {
+    c.cluster.fate = (task) => (versions([task]) === "b" ? "complete" : "run");
+    for (const version of ["a", "b"]) await deploy(version, { web: once });
+    rollBack();
+    expect(seen()).to.equal("a");
+  });
+
+  for (const kind of ["stack", "service"])
+    it(`don't return by default to one that a ${kind} rollback has left`, async () => {
+      for (const version of ["a", "buggy"]) await deploy(version);
+      c.run((tx) => tx.put("release", { ...tx.releasesOf("s")[0], status: history()[0].status }));
+      if (kind === "stack") api.restoreRelease(RestoreReleaseRequest.fromPartial({ name: "s" }), CALL);
+      else c.rollBack("web");
+      await deploy("bad");
+      rollBack();
+      expect(seen()).to.equal("a");
+    });
+
+  it("continue a rollback that has failed when it is repeated", async () => {
+    for (const version of ["a", "b", "buggy"]) await deploy(version);
+    c.cluster.fate = () => "fail";
+    rollBack({ number: 1 });
+    c.cluster.fate = () => "run";
+    rollBack();
+    expect([seen(), statuses()[0]]).to.eql(["a", "4 succeeded"]);
+  });
+
+  it("say which secrets don't return, and which changes by hand are undone", async () => {
+    for (const secret of ["old", "new"]) await deploy("a", withFiles("a", secret));
+    expect(rollBack()).to.include("secret key does not return to its value of release 1 in web");
+    const { spec } = c.service("web");
+    c.update("web", { ...spec, task: { ...spec.task, drainMs: 1 } });
+    expect(rollBack({ plan: true })).to.include("To undo only that, use --to 2");
+  });
+
   it("bring back a server that is not restarted", async () => {
     for (const version of ["a", "bad"]) await deploy(version, { web: once });
     rollBack();

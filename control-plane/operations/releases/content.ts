@@ -3,7 +3,7 @@
 import { sha256 } from "#base/node/sha256.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
 import { nameKey } from "#base/text/same-name.ts";
-import { isMigration, mayBeMigration } from "#control-plane/operations/migrations.ts";
+import { hasRunningTask, isMigration, mayBeMigration } from "#control-plane/operations/migrations.ts";
 import { onPresentNetworks } from "#control-plane/orchestrator/rollout/present-networks.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Release, type ReleasedService, Revision, type Service, type ServiceSpec } from "#proto/gen/types.ts";
@@ -70,6 +70,7 @@ export const contentOf = function* (tx: ReadTx, stack: string, deployed: Readonl
       revisionId: revision.id,
       isDeployed,
       isMigration: migrations.has(serviceId),
+      wasRunning: hasRunningTask(tx, serviceId),
     });
     for (const { target } of spec.task!.networks) networkIds.add(target);
     for (const { id, name } of spec.task!.container!.configs) configs[id] = name;

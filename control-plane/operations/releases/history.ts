@@ -19,6 +19,8 @@ export const historyOf = (tx: ReadTx, stack: string, now: number): Release[] => 
   return latest === undefined ? [] : [{ ...latest, status: resultOf(tx, latest, now).status }, ...earlier];
 };
 
+export const isGood = ({ status, isAbandoned }: Release): boolean => status === "succeeded" && !isAbandoned;
+
 const revisionIdsOf = ({ services }: Release): string[] => services.map(({ revisionId }) => revisionId);
 
 const keepOnly = (tx: Tx, stack: string, kept: readonly Release[]): void => {
@@ -33,12 +35,12 @@ export const deleteHistory = (tx: Tx, stack: string): void => keepOnly(tx, stack
 
 /**
  * Deletes the oldest releases beyond the limits, and all of a stack that is gone. The latest release always stays, and so does the
- * last one that has succeeded.
+ * last good one.
  */
 export const trimHistory = (tx: Tx, stack: string): void => {
   const releases = exists(tx, stack) ? tx.releasesOf(stack) : [];
   const most = tx.cluster()?.spec?.releaseHistory ?? RELEASE_LIMITS.defaultCount;
-  const lastGood = releases.find(({ status }) => status === "succeeded");
+  const lastGood = releases.find(isGood);
   const counted = new Set<string>();
   let bytes = 0;
   const kept = releases.filter((release, age) => {

@@ -1,7 +1,9 @@
 // Makes a release of each deployment that changes something.
 
+import { sameData } from "#base/same-data.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
 import { listSome } from "#control-plane/operations/list-some.ts";
+import { updateStateOf } from "#control-plane/orchestrator/rollout/status.ts";
 import { hasTable } from "#control-plane/state/node-versions.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { StackAction } from "#proto/gen/control.ts";
@@ -9,9 +11,10 @@ import { Change } from "#proto/gen/store.ts";
 import { Release } from "#proto/gen/types.ts";
 import { isChange } from "#proto/model/release.ts";
 import { hasCandidate } from "#proto/model/revision.ts";
+import { isRollback } from "#proto/model/service.ts";
 import { type Content, contentOf } from "./content.ts";
 import { trimHistory } from "./history.ts";
-import { resultOf } from "./result.ts";
+import { changedSince, resultOf } from "./result.ts";
 
 type Deployment = Pick<Release, "stack" | "user" | "message" | "rollbackTo"> & {
   readonly actions: readonly StackAction[];
@@ -60,9 +63,11 @@ const draftOfFormer = function* (ctx: WriteContext, { stack, before }: Deploymen
 };
 
 /** The release with its final status, when another one follows. */
-const closed = (before: ReadTx, release: Release, now: number): Release => {
+const closed = ({ before, rollbackTo }: Deployment, release: Release, now: number): Release => {
   const { status } = resultOf(before, release, now);
-  return { ...release, status: status === "deploying" ? "superseded" : status };
+  const wasRolledBack = changedSince(before, release).some((service) => isRollback(updateStateOf(service)));
+  const isAbandoned = rollbackTo === 0 ? wasRolledBack : rollbackTo !== release.number;
+  return { ...release, isAbandoned, status: status === "deploying" ? "superseded" : status };
 };
 
 const bytesOf = (tx: ReadTx, { release, revisions }: Draft): number =>
@@ -86,8 +91,8 @@ export const recordRelease = function* (
   const changes = changesOf(deployment);
   if (changes.length === 0 || !hasTable(tx, "release")) return { warnings: [] };
   const [latest] = before.releasesOf(stack);
-  const final = latest && closed(before, latest, ctx.now);
-  if (final !== undefined && final.status !== latest!.status) tx.put("release", final);
+  const final = latest && closed(deployment, latest, ctx.now);
+  if (final !== undefined && !sameData(final, latest)) tx.put("release", final);
 
   let room = mostBytes;
   yield* forEachInSteps(tx.changes(), (change) => {
@@ -99,7 +104,7 @@ export const recordRelease = function* (
   room -= bytesOf(tx, draft);
   const former = latest === undefined ? yield* draftOfFormer(ctx, deployment) : undefined;
   if (former !== undefined && bytesOf(tx, former) <= room)
-    write(tx, { ...former, release: closed(before, former.release, ctx.now) });
+    write(tx, { ...former, release: closed(deployment, former.release, ctx.now) });
 
   const fits = room >= 0;
   const number = (tx.releasesOf(stack)[0]?.number ?? 0) + 1;

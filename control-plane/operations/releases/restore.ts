@@ -2,6 +2,7 @@
 
 import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
+import { listSome } from "#control-plane/operations/list-some.ts";
 import { mayBeMigration } from "#control-plane/operations/migrations.ts";
 import {
   removedSecretOfService,
@@ -13,7 +14,9 @@ import type { DeployStackRequest, RestoreReleaseRequest } from "#proto/gen/contr
 import type { FileReference, PlatformList, Release, Service, ServiceSpec, SharedFileSpec } from "#proto/gen/types.ts";
 import { objectName, specName, stackOf } from "#proto/model/object-names.ts";
 import { migrationsOf } from "./content.ts";
-import { historyOf } from "./history.ts";
+import { historyOf, isGood } from "./history.ts";
+import { migrationWarnings, pendingMigrations } from "./later-migrations.ts";
+import { changedSince, isOpen } from "./result.ts";
 
 /** In what the deployment of an earlier release differs from that of a file. */
 export type Restored = {
@@ -22,6 +25,8 @@ export type Restored = {
   readonly imagePlatforms: ReadonlyMap<string, PlatformList[]>;
   /** The names of the migrations of the release, which are neither deployed nor pruned. */
   readonly migrations: ReadonlySet<string>;
+  /** The migrations of later releases that must not start any more. */
+  readonly pending: readonly Service[];
   readonly warnings: readonly string[];
 };
 
@@ -41,12 +46,13 @@ const chooseRelease = (history: readonly Release[], { name, number }: RestoreRel
     throw fieldError("not_found", "release", `stack ${name} keeps no release ${number}`, choose);
   }
   // A second rollback must not bring the bad release back: two people may react to the same alert.
-  if (latest.rollbackTo !== 0 && latest.status === "deploying") return latest;
+  if (latest.rollbackTo !== 0 && isOpen(latest))
+    return history.find((one) => one.number === latest.rollbackTo) ?? latest;
   if (latest.rollbackTo !== 0 && latest.status === "succeeded")
     throw fieldError("conflict", "release", `${name} was already rolled back, to release ${latest.rollbackTo}`, choose);
-  const good = earlier.find(({ status }) => status === "succeeded");
+  const good = earlier.find(isGood);
   if (good !== undefined) return good;
-  throw fieldError("conflict", "release", `no kept release of ${name} before ${latest.number} has succeeded`, choose);
+  throw fieldError("conflict", "release", `${name} keeps no good release before release ${latest.number}`, choose);
 };
 
 /** The stack's own configs, by the id of their version. Of several versions with one name, only the first gets that name back. */
@@ -88,20 +94,28 @@ const specToDeploy = (
   return { ...spec, replicas, task: { ...spec.task!, container: { ...container, configs, registryAuth } } };
 };
 
-/** Names each migration that later releases have run. @param history newest first, down to the restored release */
-const migrationWarnings = (tx: ReadTx, history: readonly Release[], present: ReadonlySet<string>): string[] => {
-  const runs = history.slice(0, -1).flatMap(({ number, services }, age) => {
-    const versions = new Map(history[age + 1]!.services.map(({ serviceId, specVersion }) => [serviceId, specVersion]));
-    return services
-      .filter(
-        (one) => (one.isMigration || present.has(one.serviceId)) && versions.get(one.serviceId) !== one.specVersion,
-      )
-      .map(({ revisionId }) => ({ name: specName(tx.get("revision", revisionId)?.spec), number }));
-  });
-  return [...Map.groupBy(runs.reverse(), ({ name }) => name)].map(([name, own]) => {
-    const numbers = `${own.length === 1 ? "release" : "releases"} ${own.map(({ number }) => number).join(", ")}`;
-    return `migration ${name} ran since, with ${numbers}. The rollback does not undo that, and runs no migration`;
-  });
+/** @param deployed the specs that the rollback deploys */
+const secretWarnings = (tx: ReadTx, { number, services }: Release, deployed: readonly ServiceSpec[]): string[] => {
+  const secretsOf = (spec: ServiceSpec | undefined): FileReference[] => spec?.task?.container?.secrets ?? [];
+  const kept = new Set(
+    services.flatMap((one) => secretsOf(tx.get("revision", one.revisionId)?.spec).map(({ id }) => id)),
+  );
+  const newer = deployed.flatMap((spec) =>
+    secretsOf(spec).flatMap(({ id, name }) => (kept.has(id) ? [] : { name, service: specName(spec) })),
+  );
+  return [...Map.groupBy(newer, ({ name }) => name)].map(
+    ([name, uses]) =>
+      `secret ${name} does not return to its value of release ${number} in ${listSome(uses.map(({ service }) => service))}. ` +
+      `To change it: tsctl secret rotate ${name} FILE`,
+  );
+};
+
+const manualChangeWarnings = (tx: ReadTx, latest: Release, restored: Release): string[] => {
+  const changed = latest === restored || !isGood(latest) ? [] : changedSince(tx, latest).map(objectName);
+  if (changed.length === 0) return [];
+  return [
+    `the rollback also undoes a change of ${listSome(changed)} after release ${latest.number}. To undo only that, use --to ${latest.number}`,
+  ];
 };
 
 /** Throws TswarmError: not_found (stack, release), conflict (no release to return to, removed secret). */
@@ -115,6 +129,10 @@ export const deploymentOfRelease = (
   const members = tx.servicesOfStack(request.name).filter(({ pendingDelete }) => !pendingDelete);
   const byName = new Map(members.map((service) => [objectName(service), service]));
   const migrationIds = migrationsOf(tx, members, history[0]);
+  const since = history.slice(0, history.indexOf(release) + 1);
+  // What has run until the next release is a server, even if a later version of it has exited with 0.
+  for (const one of since.at(-2)?.services ?? [])
+    if (one.wasRunning && !one.isMigration) migrationIds.delete(one.serviceId);
   const kept = release.services.map((one) => {
     const { spec, imagePlatforms } = tx.get("revision", one.revisionId)!;
     const name = specName(spec);
@@ -131,17 +149,24 @@ export const deploymentOfRelease = (
   });
   const imagePlatforms = new Map(kept.map((one) => [one.name, one.imagePlatforms]));
   const later = request.prune ? [] : [...byName.keys()].filter((name) => !imagePlatforms.has(name));
+  const pending = pendingMigrations(
+    tx,
+    release,
+    [...migrations, ...later].flatMap((name) => byName.get(name) ?? []),
+  );
   const warnings = [
     ...(release.status === "succeeded"
       ? []
       : [`release ${release.number} has not succeeded. Its status is: ${release.status}`]),
-    ...migrationWarnings(tx, history.slice(0, history.indexOf(release) + 1), migrationIds),
+    ...migrationWarnings(tx, since, migrationIds, pending),
+    ...secretWarnings(tx, release, services),
+    ...manualChangeWarnings(tx, history[0]!, release),
     ...later.map((name) => `service ${name} is not in release ${release.number}, and stays. --prune removes it`),
   ];
   const networks = release.networks.filter((spec) => {
     const present = tx.networkByName(specName(spec));
     return present?.pendingDelete !== false || !sameData(present.spec, spec);
   });
-  const restored = { number: release.number, imagePlatforms, migrations, warnings };
+  const restored = { number: release.number, imagePlatforms, migrations, pending, warnings };
   return { networks, files: [...configs.values()], services, restored };
 };

@@ -33,6 +33,14 @@ const hasSameTasks = (tx: ReadTx, { revisionId }: ReleasedService, service: Serv
   return sameData(taskOf(tx.get("revision", revisionId)?.spec), taskOf(portableSpec(tx, service.spec!)));
 };
 
+/** The services of a release that have got other tasks since, without a deployment. */
+export const changedSince = (tx: ReadTx, { services }: Release): Service[] =>
+  services.flatMap((released) => {
+    const service = tx.get("service", released.serviceId);
+    const isSame = !service || service.specVersion === released.specVersion || hasSameTasks(tx, released, service);
+    return isSame ? [] : service;
+  });
+
 const resultOfService = (tx: ReadTx, released: ReleasedService, now: number): Result => {
   const service = tx.get("service", released.serviceId);
   if (service === undefined || service.pendingDelete) return { status: "superseded" };
@@ -52,8 +60,7 @@ const resultOfService = (tx: ReadTx, released: ReleasedService, now: number): Re
 };
 
 /** Whether the status of a stack's latest release can still change. A paused update may be continued. */
-export const isOpen = (release: Release | undefined): release is Release =>
-  release?.status === "deploying" || release?.status === "failed";
+export const isOpen = ({ status }: Release): boolean => status === "deploying" || status === "failed";
 
 /** @param release the latest one of its stack */
 export const resultOf = (tx: ReadTx, release: Release, now: number): Result => {

@@ -26,8 +26,8 @@ const obstacleOf = (
   dependent: Service,
   { service: name, completed, started, optional }: Dependency,
 ): Obstacle | undefined => {
-  const mayFail = optional || (completed && dependent.updateStatus?.restoresRelease);
-  const failure = (text: string): Obstacle | undefined => (mayFail ? undefined : { text, isFinal: true });
+  if (completed && dependent.updateStatus?.restoresRelease) return undefined;
+  const failure = (text: string): Obstacle | undefined => (optional ? undefined : { text, isFinal: true });
   const service = tx.serviceByName(name);
   if (service === undefined || service.pendingDelete) return failure(`${name}, which does not exist`);
   const slots = [...slotsOf({ tx, service }, tx.tasksOfService(service.id)).values()];
