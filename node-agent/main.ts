@@ -121,7 +121,7 @@ const openImages = async ({
   const registry = createRegistry({ images, credentials: join(dataDir, "registry-auth.json"), runDir, logger });
   const fetch: SupplyOptions["fetch"] = (request, signal) => dispatcherOf(membership).fetchImage(request, { signal });
   const supplyImage = createImageSupply({ images, registry, fetch, logger });
-  const { copies, tags, findBase } = connectImages(images, membership, descriptionChanges.publish, logger);
+  const { copies, tags, findBase } = connectImages(dataDir, images, membership, descriptionChanges.publish, logger);
   const builder = createBuilders({
     dir: join(dataDir, "build"),
     runDir: join(runDir, "build"),
@@ -347,13 +347,14 @@ const acceptSessions = (
   { config, logger }: Core,
   networking: Networking,
   managers: ManagerContact,
-  { copies }: ImageParts,
+  { copies, tags }: ImageParts,
 ) => {
   const setPort = keepDataPathPort(join(config.dataDir, "data-path-port"), networking.setDataPathPort, logger);
   return ({ dataPathPort, hasImageCopies = false }: SessionAccepted): void => {
     setPort(dataPathPort);
     managers.accepted();
     copies.sessionAccepted(hasImageCopies);
+    tags.sessionAccepted();
   };
 };
 

@@ -142,7 +142,8 @@ async function* importImage(call: Call, { local, events }: Api): AsyncGenerator<
 }
 
 async function* loadImages({ request, signal }: Call, { local, events }: Api): AsyncGenerator<object> {
-  const { loaded } = await local.loadImage(inPieces(request), { signal });
+  const { loaded, warning } = await local.loadImage(inPieces(request), { signal });
+  if (warning) yield { stream: `warning: ${warning}\n` };
   for (const { names, digest } of loaded) {
     events.add(imageEvent("load", digest, Date.now()));
     for (const name of names) yield { stream: `Loaded image: ${name}\n` };

@@ -1,4 +1,4 @@
-// The calls that give names to images. On a manager, they only succeed once the cluster has recorded these.
+// The calls that give names to images. On a manager, they end when the cluster has recorded these, or with a warning.
 import { fieldError } from "#base/errors.ts";
 import type { Builder } from "#node-agent/build/build-image.ts";
 import type { BuildNetworks } from "#node-agent/build/build-network.ts";
@@ -21,16 +21,16 @@ export const namingCalls = (
 ): Pick<Handlers<NodeLocalDefinition>, "loadImage" | "buildImage" | "importImage" | "tagImage"> => ({
   async loadImage(requests, { signal, user }) {
     const loaded = await images.load(bytesOf(requests), undefined, signal);
-    await tags.named(loaded, { user });
-    return { loaded };
+    return { loaded, warning: await tags.named(loaded, { user }) };
   },
   async *buildImage(requests, { signal, user }) {
     let start: BuildStart | undefined;
     const again = await withStart(requests, "start", "a build", (given) => (start = given));
     const { names, limits, stack } = start!;
     for await (const response of builder.build(again, networks, signal)) {
-      if (response.output?.$case === "image")
-        await tags.named([{ digest: response.output.value, names }], { user, deployerId: limits?.userId, stack });
+      const built = response.output?.$case === "image" ? [{ digest: response.output.value, names }] : [];
+      const warning = await tags.named(built, { user, deployerId: limits?.userId, stack });
+      if (warning !== undefined) yield { output: { $case: "stderr", value: Buffer.from(`warning: ${warning}\n`) } };
       yield response;
     }
   },
@@ -41,13 +41,11 @@ export const namingCalls = (
       return start;
     });
     const { digest } = await importImage(again, images, signal);
-    await tags.named([{ digest, names }], { user });
-    return { digest };
+    return { digest, warning: await tags.named([{ digest, names }], { user }) };
   },
   async tagImage({ source, target, isCopy }, { user }) {
     if (target === "") throw fieldError("invalid", "target", "it is empty", "Use `tsctl image tag SOURCE TARGET`");
     await images.tag(source, target);
-    if (!isCopy) await tags.named([{ digest: target, names: [target] }], { user });
-    return {};
+    return isCopy ? {} : { warning: await tags.named([{ digest: target, names: [target] }], { user }) };
   },
 });

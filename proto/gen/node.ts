@@ -275,6 +275,7 @@ export interface LoadImageRequest {
 
 export interface LoadImageResponse {
   loaded: NodeImage[];
+  warning?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -297,6 +298,7 @@ export interface ImportImageStart {
 
 export interface ImportImageResponse {
   digest: string;
+  warning?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -650,6 +652,7 @@ export interface TagImageRequest {
 }
 
 export interface TagImageResponse {
+  warning?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3374,6 +3377,9 @@ export const LoadImageResponse: MessageFns<LoadImageResponse> = {
     for (const v of message.loaded) {
       NodeImage.encode(v!, writer.uint32(10).fork()).join();
     }
+    if (message.warning !== undefined) {
+      writer.uint32(18).string(message.warning);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -3406,6 +3412,14 @@ export const LoadImageResponse: MessageFns<LoadImageResponse> = {
             message.loaded.push(NodeImage.decode(reader, reader.uint32()));
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.warning = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3436,6 +3450,7 @@ export const LoadImageResponse: MessageFns<LoadImageResponse> = {
   fromPartial(object: DeepPartial<LoadImageResponse>): LoadImageResponse {
     const message = createBaseLoadImageResponse();
     message.loaded = object.loaded?.map((e) => NodeImage.fromPartial(e)) || [];
+    message.warning = object.warning ?? undefined;
     return message;
   },
 };
@@ -3661,6 +3676,9 @@ export const ImportImageResponse: MessageFns<ImportImageResponse> = {
     if (message.digest !== "") {
       writer.uint32(10).string(message.digest);
     }
+    if (message.warning !== undefined) {
+      writer.uint32(18).string(message.warning);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -3693,6 +3711,14 @@ export const ImportImageResponse: MessageFns<ImportImageResponse> = {
             message.digest = reader.string();
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.warning = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3723,6 +3749,7 @@ export const ImportImageResponse: MessageFns<ImportImageResponse> = {
   fromPartial(object: DeepPartial<ImportImageResponse>): ImportImageResponse {
     const message = createBaseImportImageResponse();
     message.digest = object.digest ?? "";
+    message.warning = object.warning ?? undefined;
     return message;
   },
 };
@@ -7826,6 +7853,9 @@ function createBaseTagImageResponse(): TagImageResponse {
 
 export const TagImageResponse: MessageFns<TagImageResponse> = {
   encode(message: TagImageResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.warning !== undefined) {
+      writer.uint32(10).string(message.warning);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -7850,6 +7880,14 @@ export const TagImageResponse: MessageFns<TagImageResponse> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.warning = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7877,8 +7915,9 @@ export const TagImageResponse: MessageFns<TagImageResponse> = {
   create(base?: DeepPartial<TagImageResponse>): TagImageResponse {
     return TagImageResponse.fromPartial(base ?? {});
   },
-  fromPartial(_: DeepPartial<TagImageResponse>): TagImageResponse {
+  fromPartial(object: DeepPartial<TagImageResponse>): TagImageResponse {
     const message = createBaseTagImageResponse();
+    message.warning = object.warning ?? undefined;
     return message;
   },
 };

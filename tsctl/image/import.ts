@@ -2,6 +2,7 @@ import { fieldError } from "#base/errors.ts";
 import { upload } from "#client/archives.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 import { collect } from "#tsctl/output/list.ts";
 
 type Options = { change: string[]; message?: string; platform?: string };
@@ -21,6 +22,7 @@ export const imageImport: Verb = (noun, cli) =>
       const { change: changes, message: comment = "", platform = "" } = options;
       await disableOptimizer();
       const start = { image: image ?? "", comment, changes, platform };
-      const { digest } = await (await cli.local()).importImage(upload(start, cli.pieces(file)));
+      const { digest, warning } = await (await cli.local()).importImage(upload(start, cli.pieces(file)));
+      if (warning) warn(cli, warning);
       cli.out.write(`${digest}\n`);
     });

@@ -3,6 +3,7 @@ import { inPieces } from "#client/archives.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
 import { refusedOptions } from "#tsctl/flags/refused-options.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 
 const PLATFORM = {
   flags: ["--platform <platform>"],
@@ -21,7 +22,8 @@ export const imageLoad: Verb = (noun, cli) =>
           "no archive was specified. Use --input FILE, or pipe an archive to this command.",
         );
       await disableOptimizer();
-      const { loaded } = await (await cli.local()).loadImage(inPieces(cli.pieces(options.input)));
+      const { loaded, warning } = await (await cli.local()).loadImage(inPieces(cli.pieces(options.input)));
+      if (warning) warn(cli, warning);
       if (options.quiet) return;
       for (const image of loaded)
         for (const name of image.names.length > 0 ? image.names : [image.digest])

@@ -1,4 +1,5 @@
 import type { Verb } from "#tsctl/cli.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 
 export const imageTag: Verb = (noun, cli) =>
   noun
@@ -7,5 +8,6 @@ export const imageTag: Verb = (noun, cli) =>
     .argument("<source>", "name or digest of the image")
     .argument("<target>", "new name")
     .action(async (source: string, target: string) => {
-      await (await cli.local()).tagImage({ source, target });
+      const { warning } = await (await cli.local()).tagImage({ source, target });
+      if (warning) warn(cli, warning);
     });

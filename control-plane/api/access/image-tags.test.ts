@@ -5,11 +5,11 @@ import { createImageRelay } from "#control-plane/nodes/dispatcher/image-relay.ts
 import { pinImage } from "#control-plane/operations/images.ts";
 import { reasonToKeep } from "#control-plane/operations/stack-volumes.ts";
 import { discardImages } from "#control-plane/operations/tags/discard.ts";
-import { DEPLOYMENT_WAIT_MS } from "#control-plane/operations/tags/record.ts";
+import { DEPLOYMENT_WAIT_MS, recordTags } from "#control-plane/operations/tags/record.ts";
 import { planUpkeep } from "#control-plane/operations/tags/upkeep.ts";
 import { fixedFilters, missingImages } from "#control-plane/scheduler/filters.ts";
 import { ResolveImage } from "#proto/gen/control.ts";
-import { TagAction } from "#proto/gen/dispatcher.ts";
+import { RecordTagsRequest, TagAction } from "#proto/gen/dispatcher.ts";
 import { NodeState } from "#proto/gen/types.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
 import { APP, withBuilds } from "./testing/built-images.ts";
@@ -42,6 +42,19 @@ describe("built images", () => {
       await cluster.record("m2", "two", { action: TagAction.TAG_REMOVED });
       await cluster.collect(2 * DEPLOYMENT_WAIT_MS);
       expect(await failure(cluster.release(""))).to.contain("no node has the image");
+    });
+
+    it("that is recorded late does not replace a later build", async () => {
+      await cluster.store("m2", "late");
+      await cluster.build("m1", "one");
+      const change = { action: TagAction.TAG_NAMED, name: APP, digest: digestOf("late"), architecture: "amd64" };
+      const record = async (ageMs) => {
+        const request = RecordTagsRequest.fromPartial({ changes: [{ ...change, ageMs }] });
+        await cluster.write((tx, ctx) => recordTags(tx, ctx, "m2", request));
+        return cluster.release("");
+      };
+      cluster.clock.skip(60_000);
+      expect([await record(600_000), await record(30_000)]).to.eql([digestOf("one"), digestOf("late")]);
     });
 
     it("has an image for each architecture", async () => {

@@ -51,7 +51,7 @@ const giveName = (tx: Tx, now: number, change: TagChange, { nodeId, user, deploy
     digest,
     architecture,
     user,
-    at: now,
+    at: Math.max(0, now - change.ageMs),
     nodeIds: [...new Set([...(before.isSuperseded ? [] : before.nodeIds), nodeId])],
     inRegistry: change.action === TagAction.TAG_IN_REGISTRY || (before.inRegistry && !before.isSuperseded),
     byDeployer: deployerId !== "",
@@ -85,8 +85,8 @@ export const recordTags = (tx: Tx, { now }: WriteContext, nodeId: string, reques
   if (!hasTable(tx, "tag")) return;
   for (const change of request.changes) {
     const [latest] = tx.get("tag", change.name)?.images ?? [];
-    const isOvertaken = latest === undefined || (change.ageMs > 0 && latest.at > now - change.ageMs);
-    if (change.action !== TagAction.TAG_NAMED && isOvertaken) continue;
+    const isOvertaken = change.ageMs > 0 && latest !== undefined && latest.at > now - change.ageMs;
+    if (isOvertaken || (latest === undefined && change.action !== TagAction.TAG_NAMED)) continue;
     if (change.action === TagAction.TAG_REMOVED) removeName(tx, change.name, nodeId);
     else giveName(tx, now, change, { ...request, nodeId });
   }

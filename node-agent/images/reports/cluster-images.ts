@@ -1,5 +1,6 @@
 // Connects the image store to the records of the cluster.
 
+import { join } from "node:path";
 import type { Logger } from "#base/log.ts";
 import { realClock } from "#base/node/system.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
@@ -7,6 +8,7 @@ import { dispatcherOf, type Membership } from "#node-agent/membership/current-me
 import type { FindBaseRequest, FindBaseResponse } from "#proto/gen/dispatcher.ts";
 import { NodeRole } from "#proto/gen/types.ts";
 import { CopyReports } from "./copy-reports.ts";
+import { postponedTagsIn } from "./postponed-tags.ts";
 import { TagReports } from "./tag-reports.ts";
 
 const DEADLINE = { deadlineMs: 15_000 };
@@ -19,6 +21,7 @@ export type ClusterImages = {
 };
 
 export const connectImages = (
+  dataDir: string,
   images: ImageStore,
   membership: Membership,
   describe: () => Promise<void>,
@@ -41,6 +44,7 @@ export const connectImages = (
       ...common,
       images,
       isManager,
+      saved: postponedTagsIn(join(dataDir, "postponed-tags.json"), logger),
       record: (request, options) => leader().recordTags(request, options),
     }),
     async findBase(request) {

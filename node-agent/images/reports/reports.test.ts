@@ -1,9 +1,13 @@
+import { existsSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import { silentLogger as logger } from "#base/log.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
 import { NodeImage } from "#proto/gen/types.ts";
 import { CopyReports } from "./copy-reports.ts";
+import { postponedTagsIn } from "./postponed-tags.ts";
 import { TagReports } from "./tag-reports.ts";
 
 describe("reports of images", () => {
@@ -35,7 +39,7 @@ describe("reports of images", () => {
     expect([sent, ...recorded]).to.deep.equal([2_001, "d0", "new"]);
   });
 
-  const withLeader = (problem) => {
+  const withLeader = (problem, saved = { read: () => [], write() {} }) => {
     const clock = createManualClock();
     const leader = { problem, names: [] };
     const record = async ({ changes }, { deadlineMs }) => {
@@ -44,13 +48,19 @@ describe("reports of images", () => {
       throw new TswarmError(leader.problem, "no answer");
     };
     const images = { identify: (digest) => ({ digest, architecture: "amd64" }) };
-    return { clock, leader, tags: new TagReports({ images, isManager: () => true, record, clock, logger }) };
+    return { clock, leader, tags: new TagReports({ images, isManager: () => true, record, saved, clock, logger }) };
   };
 
-  it("fail for a new name without a leader, but not with one of an earlier version", async () => {
-    const name = (problem) => withLeader(problem).tags.named([{ digest: "d", names: ["web"] }], {});
-    expect(await name("unavailable").catch(String)).to.contain("have not recorded the name");
-    await name("unsupported");
+  it("warn of a new name without a leader, and record it after a restart", async () => {
+    const file = join(tmpdir(), `tswarm-postponed-${process.pid}`);
+    const saved = postponedTagsIn(file, logger);
+    const name = (problem) => withLeader(problem, saved).tags.named([{ digest: "d", names: ["web"] }], {});
+    expect(await name("unsupported")).to.equal(undefined);
+    expect(await name("unavailable")).to.contain("have not recorded");
+    const { clock, leader, tags } = withLeader(undefined, saved);
+    tags.sessionAccepted();
+    await clock.pass(1);
+    expect([leader.names, existsSync(file)]).to.deep.equal([["web:latest"], false]);
   });
 
   it("warn of a removal without a leader, and record it later", async () => {

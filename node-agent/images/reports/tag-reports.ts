@@ -1,7 +1,8 @@
 // Lets the leader record the names that users give to images on a manager, or take from them.
+
 import { randomUUID } from "node:crypto";
 import type { Clock } from "#base/clock.ts";
-import { fieldError, TswarmError } from "#base/errors.ts";
+import { TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
 import { sleepWith } from "#base/sleep.ts";
 import { canonicalName } from "#node-agent/images/reference.ts";
@@ -10,6 +11,7 @@ import { RecordTagsRequest, TagAction, TagChange } from "#proto/gen/dispatcher.t
 import { inCalls } from "#proto/model/image.ts";
 import { ROOT } from "#proto/model/user.ts";
 import type { RpcOptions } from "#proto/rpc/client.ts";
+import type { Origin, Postponed, PostponedTags } from "./postponed-tags.ts";
 
 /** Long enough for an election. */
 const NAMING_MS = 15_000;
@@ -22,28 +24,35 @@ export type TagReportOptions = {
   readonly images: Pick<ImageStore, "identify">;
   readonly isManager: () => boolean;
   readonly record: (request: RecordTagsRequest, options: RpcOptions) => Promise<unknown>;
+  readonly saved: PostponedTags;
   readonly clock: Clock;
   readonly logger: Logger;
 };
 
 type Named = { readonly digest: string; readonly names: readonly string[] };
-type Origin = { readonly [Key in "user" | "deployerId" | "stack"]?: string | undefined };
 
 export class TagReports {
   readonly #options: TagReportOptions;
-  /** By name, the changes that have not reached the leader, with their monotonic time. */
-  readonly #postponed = new Map<string, { readonly change: TagChange; readonly at: number }>();
+  /** By name, the changes that have not reached the leader. */
+  readonly #postponed = new Map<string, Postponed>();
   #cancelRetry = (): void => {};
 
   constructor(options: TagReportOptions) {
     this.#options = options;
+    for (const one of options.saved.read()) this.#postponed.set(one.change.name, one);
   }
 
-  /** Throws `unavailable` if the names were not recorded. A later attempt could overwrite a newer build, so there is none. */
-  async named(images: readonly Named[], origin: Origin): Promise<void> {
+  /** Call it when a leader has accepted this node. */
+  sessionAccepted(): void {
+    void this.#sendOrPostpone([]);
+  }
+
+  /** Waits for an election. Returns a warning if the leader will only be told later. */
+  async named(images: readonly Named[], origin: Origin): Promise<string | undefined> {
     const { clock } = this.#options;
     const all = images.flatMap((image) => this.#changesOf(TagAction.TAG_NAMED, image));
-    for (const { name } of all) this.#postponed.delete(name);
+    const at = clock.now();
+    if (all.filter(({ name }) => this.#postponed.delete(name)).length > 0) this.#save();
     for (const changes of inCalls(all)) {
       const until = clock.monotonic() + NAMING_MS;
       const options = { requestId: randomUUID(), deadlineMs: NAMING_MS };
@@ -52,16 +61,9 @@ export class TagReports {
         await sleepWith(clock)(PAUSE_MS);
         error = await this.#send(changes, origin, options);
       }
-      if (error === undefined) continue;
-      const reason = `this node has ${changes[0]!.name} now, but services may still get an earlier image, because the managers have not recorded the name (${error.message})`;
-      const { message, issues } = fieldError(
-        "unavailable",
-        "image",
-        reason,
-        "Repeat the command when the cluster has a leader",
-      );
-      throw new TswarmError("unavailable", message, { issues, retryable: false });
+      if (error !== undefined) return this.#sendOrPostpone(all.slice(all.indexOf(changes[0]!)), origin, at);
     }
+    return undefined;
   }
 
   /** Returns a warning if the leader will only be told later. */
@@ -94,21 +96,30 @@ export class TagReports {
     }
   }
 
-  async #sendOrPostpone(all: readonly TagChange[], origin: Origin = {}): Promise<string | undefined> {
+  #save(): void {
+    this.#options.saved.write([...this.#postponed.values()]);
+  }
+
+  /** With the age of a change, the leader can tell whether a later build has overtaken it. */
+  async #sendOrPostpone(all: readonly TagChange[], origin: Origin = {}, at?: number): Promise<string | undefined> {
     const { clock, logger } = this.#options;
-    const now = clock.monotonic();
-    for (const change of all) this.#postponed.set(change.name, { change, at: now });
-    for (const batch of inCalls([...this.#postponed.values()])) {
-      const changes = batch.map(({ change, at }) => ({ ...change, ageMs: Math.round(now - at) }));
-      const error = await this.#send(changes, origin, { deadlineMs: ANSWER_MS });
+    const now = clock.now();
+    for (const change of all) this.#postponed.set(change.name, { change, origin, at: at ?? now });
+    const byOrigin = Map.groupBy(this.#postponed.values(), (one) => JSON.stringify(one.origin));
+    for (const batch of [...byOrigin.values()].flatMap((same) => [...inCalls(same)])) {
+      const changes = batch.map((one) => ({ ...one.change, ageMs: Math.max(0, Math.round(now - one.at)) }));
+      const error = await this.#send(changes, batch[0]!.origin, { deadlineMs: ANSWER_MS });
       if (error !== undefined) {
-        if (all.length > 0) logger.warn("failed to record the names of images, retrying", { error });
         this.#cancelRetry();
         this.#cancelRetry = clock.after(RETRY_MS, () => void this.#sendOrPostpone([]));
-        return `the managers have not recorded this yet, so services may still get the image: ${error.message}`;
+        if (all.length === 0) return undefined;
+        logger.warn("failed to record the names of images, retrying", { error });
+        this.#save();
+        return `the managers have not recorded this yet, so services may get the former image of ${all[0]!.name} until this node reaches a leader: ${error.message}`;
       }
       for (const sent of batch)
         if (this.#postponed.get(sent.change.name) === sent) this.#postponed.delete(sent.change.name);
+      this.#save();
     }
     return undefined;
   }
