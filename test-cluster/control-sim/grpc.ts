@@ -3,7 +3,7 @@
 import { Duplex } from "node:stream";
 import { type Client, Metadata, type Server, type ServiceError, status as Status } from "@grpc/grpc-js";
 import type { Random } from "#base/random.ts";
-import { CLIENT_VERSION_HEADER } from "#proto/rpc/definition.ts";
+import { CLIENT_VERSION_HEADER, TOKEN_HEADER } from "#proto/rpc/definition.ts";
 import type { Peer } from "#proto/rpc/server.ts";
 import type { Direction, Links } from "#test-cluster/control-sim/links.ts";
 import type { Actor } from "#test-cluster/sim-kit/event-heap.ts";
@@ -26,6 +26,7 @@ export const collectMethods = (methods: Map<string, Implementation>): Server =>
 export type Caller = {
   /** The cluster version that tsctl sends with its calls. */
   readonly version?: number;
+  readonly token?: string | undefined;
   readonly host: string;
   readonly actor: Actor;
   readonly peer: Peer | undefined;
@@ -331,6 +332,7 @@ export class ServerEnd extends Duplex {
     this.listener = call.listener!;
     this.metadata = metadata;
     if (caller.version !== undefined) metadata.set(CLIENT_VERSION_HEADER, String(caller.version));
+    if (caller.token !== undefined) metadata.set(TOKEN_HEADER, `Bearer ${caller.token}`);
     this.on("error", (error: Partial<Trailer>) => {
       const { code = Status.UNKNOWN, details = "", metadata: trailing = new Metadata() } = error;
       this.#trailer = { code, details, metadata: trailing };

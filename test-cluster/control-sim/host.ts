@@ -3,13 +3,15 @@
 // runtime and the networking component are replaced by simple records.
 
 import { mkdirSync, rmSync } from "node:fs";
-import { join } from "node:path";
+import { basename, dirname, join } from "node:path";
+import { PassThrough, Readable } from "node:stream";
 import type { Client } from "@grpc/grpc-js";
 import { TswarmError } from "#base/errors.ts";
 import type { Random } from "#base/random.ts";
 import { createSupervisor } from "#base/supervisor.ts";
 import { withReports } from "#node-agent/description/reported-volumes.ts";
-import type { ResolvedImage } from "#node-agent/images/store.ts";
+import { createImageSupply, type SupplyOptions } from "#node-agent/images/supply.ts";
+import { dispatcherOf } from "#node-agent/membership/current-membership.ts";
 import type { Networking } from "#node-agent/networking/networking.ts";
 import { startTaskRunner, type TaskRunner } from "#node-agent/reconcile/task-runner.ts";
 import { createTaskTable } from "#node-agent/reconcile/task-table.ts";
@@ -26,38 +28,22 @@ import type { StreamContext } from "#node-agent/streams/stream-context.ts";
 import type { StreamRequest } from "#proto/gen/dispatcher.ts";
 import { NodeDescription, type NodeRole, type Task, type TaskStatus } from "#proto/gen/types.ts";
 import { CLUSTER_VERSION } from "#proto/versions.ts";
+import { serveBuilds } from "#test-cluster/control-sim/builds.ts";
 import type { SimNet } from "#test-cluster/control-sim/grpc.ts";
 import { simulatedProbes } from "#test-cluster/control-sim/host-probes.ts";
+import { SimImages } from "#test-cluster/control-sim/images.ts";
 import { type LoadOf, reportLoad } from "#test-cluster/control-sim/load-reports.ts";
-import { CLUSTER, managerAddress } from "#test-cluster/control-sim/manager.ts";
+import { agentAddress, CLUSTER, managerAddress } from "#test-cluster/control-sim/manager.ts";
 import { simulatedProber } from "#test-cluster/control-sim/probe-answers.ts";
 import { slowProbe } from "#test-cluster/control-sim/slow-start.ts";
 import { clockOf, EPOCH, loggerOf, newActor, type World } from "#test-cluster/control-sim/world.ts";
 import { between, chance, exponential, fork, pick } from "#test-cluster/sim-kit/draw.ts";
 import type { Actor } from "#test-cluster/sim-kit/event-heap.ts";
 
-export const IMAGE = "localhost/web:1";
 /** As in node-agent/description/description-changes.ts. */
 const CONFIRMATION_MS = 10_000;
-const DIGEST = "sha256:web";
-const image: ResolvedImage = {
-  digest: DIGEST,
-  names: [IMAGE],
-  pulled: [],
-  config: {
-    env: [],
-    entrypoint: [],
-    cmd: ["/app"],
-    workdir: "",
-    user: "",
-    stopSignal: "",
-    exposedPorts: [],
-    labels: {},
-    healthCheck: undefined,
-  },
-  layers: ["/layer"],
-  sizeBytes: 1,
-};
+/** The streams that the real code of the agent serves. */
+const REAL_STREAMS: readonly unknown[] = ["probe", "image", "prefetch", "attach"];
 
 export type Container = {
   readonly id: string;
@@ -120,6 +106,9 @@ export class SimHost {
   /** The node's role according to its manager; undefined until the manager has sent it. */
   wantedRole: NodeRole | undefined;
   readonly containers = new Map<string, Container>();
+  readonly images = new SimImages();
+  /** By task id, the digest of the image in its root filesystem. */
+  readonly mountedImages = new Map<string, string>();
   /** The tasks whose networks are attached on this host. */
   readonly attachedTasks = new Map<string, Task>();
   /** The view that the networking has last applied. It survives the agent, but not a loss of power. */
@@ -239,24 +228,24 @@ export class SimHost {
     const random = fork(this.#random);
     const networking = this.#networking(actor);
     const managers = createManagerContact({ clock, session: () => instance.session, isOnlyManager: () => false });
-    const reportVolumes = async (): Promise<void> => {
-      await world.time.wait(this.workload!.reportMs, actor);
-      await Promise.race([instance.session?.describe(), world.time.wait(CONFIRMATION_MS, actor)]);
-    };
+    const wait = (ms: number): Promise<void> => world.time.wait(ms, actor);
+    const report = (): Promise<void> => Promise.race([instance.session?.describe(), wait(CONFIRMATION_MS)]);
+    const reportVolumes = (): Promise<void> => wait(this.workload!.reportMs).then(report);
+    const images = this.images.asStore();
+    this.images.onChange = () => void report();
+    const fetch: SupplyOptions["fetch"] = (request, signal) =>
+      dispatcherOf({ session: () => instance.session }).fetchImage(request, { signal });
+    const registry = { pull: () => Promise.reject(new TswarmError("not_found", "there is no registry")) };
+    const supplyImage = createImageSupply({ images, registry, fetch, logger });
+    const runtime = this.#runtime(actor, random);
     const runner = await startTaskRunner({
       table: createTaskTable(),
       managers,
       onRemoved: () => {},
       tasksDir: join(this.#dir, "tasks"),
-      runtime: this.#runtime(actor, random),
-      images: {
-        resolve: (ref: string) => (ref === IMAGE || ref === DIGEST ? image : undefined),
-        removeIf: async () => undefined,
-        removeOrphanedLayers: async () => {},
-      },
-      supplyImage: async ({ image }) => {
-        throw new TswarmError("not_found", `no node has the image ${image}`);
-      },
+      runtime,
+      images,
+      supplyImage,
       networking,
       clock,
       logger,
@@ -292,7 +281,10 @@ export class SimHost {
       })),
       rootfs: {
         create: () => {},
-        mount: ({ dir }) => ({ merged: join(dir, "merged"), upper: join(dir, "upper") }),
+        mount: ({ dir, image }) => {
+          this.mountedImages.set(basename(dirname(dir)), image.digest);
+          return { merged: join(dir, "merged"), upper: join(dir, "upper") };
+        },
         unmount: async () => {},
         remove: async () => {},
         mark: () => {},
@@ -312,18 +304,19 @@ export class SimHost {
     };
     const { nodeId } = this;
     const caller = { host: this.name, actor, peer: { nodeId, clusterId: CLUSTER, role: "worker" as const } };
-    const images = [{ digest: DIGEST, names: [IMAGE] }];
+    const methods = serveBuilds({ images: this.images, wait, report });
+    this.#net.listeners.set(agentAddress(this.name), { host: this.name, actor, methods });
     const description = NodeDescription.fromPartial({
       hostname: this.name,
       os: "linux",
       arch: "amd64",
-      images,
       resources: { nanoCpus: 8e9, memoryBytes: 16e9 },
       routes: ["192.0.2.0/24"],
       capabilities: { policy: "" },
       ...(world.mix.hasWitnesses && { clusterVersion: CLUSTER_VERSION }),
     });
     const prober = simulatedProber(this, this.#hosts, clock);
+    const context: Partial<StreamContext> = { prober, images, supplyImage, runtime, tasks: runner };
     instance.session = startSession({
       clock,
       random,
@@ -331,7 +324,7 @@ export class SimHost {
       addr: this.address,
       managers: () => this.managerAddresses,
       dial: (address) => this.#net.dial(caller, address),
-      description: async () => ({ ...description, ...this.workload?.volumes() }),
+      description: async () => ({ ...description, images: this.images.describe(), ...this.workload?.volumes() }),
       statuses: () => runner.statuses(),
       witness: world.mix.hasWitnesses ? new Witness(clock, simulatedProbes(clock, this.#pings)) : undefined,
       onAccepted: managers.accepted,
@@ -345,9 +338,8 @@ export class SimHost {
         this.wantedRole = node?.role;
       },
       onStream: (stream, channel) => {
-        if (stream.request?.$case === "probe") void serveStream(stream, channel, { prober } as StreamContext);
+        if (REAL_STREAMS.includes(stream.request?.$case)) void serveStream(stream, channel, context as StreamContext);
         const describe = async (): Promise<void> => instance.session?.describe();
-        const wait = (ms: number) => world.time.wait(ms, instance.actor);
         void reportLoad((task) => this.loadOf(task), { tasks: runner.holders, wait }, stream, channel);
         this.workload?.serve({ tasks: runner.holders, describe, wait }, stream, channel);
       },
@@ -500,6 +492,13 @@ export class SimHost {
         return wait(id);
       },
       wait,
+      attach: () => ({
+        stdin: new PassThrough(),
+        stdout: Readable.from([]),
+        stderr: Readable.from([]),
+        resize: () => {},
+        detach: () => {},
+      }),
       probe: (id, args) => slowProbe(args, () => time.now - (this.containers.get(id)?.startedAt ?? time.now)),
       remove: (id) =>
         step(() => {

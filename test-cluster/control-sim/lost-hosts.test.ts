@@ -4,7 +4,7 @@ import { ServiceMode } from "#proto/gen/types.ts";
 import { isLost, nodeState } from "#proto/model/node.ts";
 import { isLive, isRunning } from "#proto/model/task.ts";
 import type { FaultMix } from "#test-cluster/control-sim/fault-mix.ts";
-import { IMAGE } from "#test-cluster/control-sim/host.ts";
+import { IMAGE } from "#test-cluster/control-sim/images.ts";
 import { QuietCluster } from "#test-cluster/control-sim/quiet-cluster.ts";
 
 /** Leaves a second to start replicas. */

@@ -3,6 +3,7 @@
 
 import { newId } from "#base/ids.ts";
 import type { Random } from "#base/random.ts";
+import { createUserServices } from "#control-plane/api/access/user-services.ts";
 import { createControlService } from "#control-plane/api/control/control-service.ts";
 import { managersOnly, nodesOnly } from "#control-plane/api/control/guards.ts";
 import { createStateAccess } from "#control-plane/api/control/handlers/state-access.ts";
@@ -12,6 +13,7 @@ import { createLeaderLoop } from "#control-plane/controllers/leader-loop.ts";
 import { followTraffic } from "#control-plane/controllers/traffic/follow-traffic.ts";
 import { findLeader } from "#control-plane/manager/find-leader.ts";
 import { managerMembership } from "#control-plane/manager/membership.ts";
+import { ownAgentHandlers } from "#control-plane/manager/own-agent.ts";
 import { expireRegistrations } from "#control-plane/manager/registrations.ts";
 import { createDispatcher } from "#control-plane/nodes/dispatcher/dispatcher.ts";
 import { presentPeer } from "#control-plane/nodes/identity/present-peer.ts";
@@ -29,6 +31,7 @@ import { followVolumeMoves } from "#control-plane/volumes/move/mover.ts";
 import { beginRestore } from "#control-plane/volumes/restore/begin.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { DispatcherDefinition } from "#proto/gen/dispatcher.ts";
+import { NodeLocalDefinition } from "#proto/gen/node.ts";
 import { QuorumDefinition } from "#proto/gen/quorum.ts";
 import { ClusterSpec } from "#proto/gen/types.ts";
 import { addService, type Handlers, type Peer } from "#proto/rpc/server.ts";
@@ -68,6 +71,7 @@ export type ManagerEnvironment = {
 export const managerAddress = (host: string): string => `${host}:2377`;
 /** The simulated address of a manager's Unix socket. */
 export const localAddress = (host: string): string => `${host}:local`;
+export const agentAddress = (host: string): string => `${host}:agent`;
 
 export class SimManager {
   readonly raftId: number;
@@ -182,7 +186,7 @@ export class SimManager {
       log,
       [
         { start: () => this.#bootstrap(replicated), stop: () => {} },
-        createLeaderLoop({ replicated: decisions.observe(replicated), clock, logger }),
+        createLeaderLoop({ replicated: decisions.observe(replicated), prefetch: dispatcher.prefetch, clock, logger }),
         dispatcher,
         managerMembership({ log, state: replicated.state, dispatcher, clock, logger }),
         expireRegistrations({ log, replicated, clock, logger }),
@@ -217,20 +221,6 @@ export class SimManager {
       net.listeners.set(address, { host: this.host, actor, methods });
       return methods;
     };
-    const identify = presentPeer(replicated.state, CLUSTER);
-    const server = collectMethods(listen(managerAddress(this.host)));
-    addService(server, ControlDefinition, control, {
-      identify,
-      forwardTo: elsewhere,
-      guard: managersOnly(replicated.state),
-    });
-    addService(server, DispatcherDefinition, dispatcher.handlers, {
-      identify,
-      refresh: dispatcher.ready,
-      guard: nodesOnly,
-    });
-    const local = collectMethods(listen(localAddress(this.host)));
-    addService(local, ControlDefinition, control, { forwardTo: elsewhere, local: peer });
     const quorum = createQuorumService({
       log,
       state: replicated.state,
@@ -242,7 +232,34 @@ export class SimManager {
       metrics: async () => "",
       eventBus: () => undefined,
     });
-    for (const methods of [server, local]) addService(methods, QuorumDefinition, quorum, { local: peer });
+    const users = createUserServices({
+      replicated,
+      control,
+      quorum,
+      node: ownAgentHandlers(() => net.dial(caller, agentAddress(this.host))),
+      connections: { isKnown: () => false, onKnown: () => {} },
+      toLeader: elsewhere,
+      clock,
+      logger,
+    });
+    const identify = presentPeer(replicated.state, CLUSTER);
+    const server = collectMethods(listen(managerAddress(this.host)));
+    addService(server, ControlDefinition, control, {
+      identify,
+      forwardTo: elsewhere,
+      guard: managersOnly(replicated.state),
+      users: users.control,
+    });
+    addService(server, NodeLocalDefinition, undefined, { needsToken: true, users: users.node });
+    addService(server, DispatcherDefinition, dispatcher.handlers, {
+      identify,
+      refresh: dispatcher.ready,
+      guard: nodesOnly,
+    });
+    const local = collectMethods(listen(localAddress(this.host)));
+    addService(local, ControlDefinition, control, { forwardTo: elsewhere, local: peer });
+    for (const methods of [server, local])
+      addService(methods, QuorumDefinition, quorum, { local: peer, users: users.quorum });
   }
 
   /** Same as control-plane/manager/bootstrap.ts, with all hosts already joined. */

@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { ControlDefinition, ProbeKind, ProbeRequest } from "#proto/gen/control.ts";
 import { createClient } from "#proto/rpc/client.ts";
-import { IMAGE } from "#test-cluster/control-sim/host.ts";
+import { IMAGE } from "#test-cluster/control-sim/images.ts";
 import { localAddress } from "#test-cluster/control-sim/manager.ts";
 import { QuietCluster } from "#test-cluster/control-sim/quiet-cluster.ts";
 

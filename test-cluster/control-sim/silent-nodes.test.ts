@@ -4,7 +4,7 @@ import { expect } from "chai";
 import { ServiceMode, UpdateOrder } from "#proto/gen/types.ts";
 import { nodeState } from "#proto/model/node.ts";
 import { closePort, freeze, hangDisk } from "#test-cluster/control-sim/control-faults.ts";
-import { IMAGE } from "#test-cluster/control-sim/host.ts";
+import { IMAGE } from "#test-cluster/control-sim/images.ts";
 import { QuietCluster } from "#test-cluster/control-sim/quiet-cluster.ts";
 
 const MANAGERS = ["m1", "m2", "m3"];

@@ -1,6 +1,6 @@
 // Canaries and autoscaling with the real managers, sessions and tsctl, in simulated time.
 import { expect } from "chai";
-import { IMAGE } from "#test-cluster/control-sim/host.ts";
+import { IMAGE } from "#test-cluster/control-sim/images.ts";
 import { typeCommand } from "#test-cluster/control-sim/operators/terminal.ts";
 import { QuietCluster } from "#test-cluster/control-sim/quiet-cluster.ts";
 
@@ -12,7 +12,9 @@ describe("a service that follows its traffic", () => {
   };
   const tsctl = async (line) => {
     const outcomes = [];
-    typeCommand(cluster.world, cluster.net, cluster.leader.host, { line }, (outcome) => outcomes.push(outcome));
+    typeCommand(cluster.world, cluster.net, { host: cluster.leader.host }, { line }, (outcome) =>
+      outcomes.push(outcome),
+    );
     while (outcomes.length === 0) await cluster.pass(200);
     return outcomes[0];
   };

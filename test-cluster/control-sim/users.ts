@@ -23,7 +23,7 @@ import { specName } from "#proto/model/object-names.ts";
 import { createClient, type RpcClient } from "#proto/rpc/client.ts";
 import type { Excuses } from "#test-cluster/control-sim/excuses.ts";
 import type { SimNet } from "#test-cluster/control-sim/grpc.ts";
-import { IMAGE } from "#test-cluster/control-sim/host.ts";
+import { IMAGE } from "#test-cluster/control-sim/images.ts";
 import { localAddress, type SimManager } from "#test-cluster/control-sim/manager.ts";
 import type { Reference } from "#test-cluster/control-sim/reference.ts";
 import { healthyAfter } from "#test-cluster/control-sim/slow-start.ts";

@@ -1,11 +1,13 @@
 // What simulated operators do, and what each of their commands asks for.
 import type { Random } from "#base/random.ts";
-import { IMAGE, type SimHost } from "#test-cluster/control-sim/host.ts";
+import type { SimHost } from "#test-cluster/control-sim/host.ts";
+import { IMAGE } from "#test-cluster/control-sim/images.ts";
+import type { Request } from "#test-cluster/control-sim/operators/command-log.ts";
 import { ROTATED, releaseOf, SECRET, type Shop } from "#test-cluster/control-sim/operators/shop.ts";
-import type { Outcome, Typed } from "#test-cluster/control-sim/operators/terminal.ts";
+import type { Outcome } from "#test-cluster/control-sim/operators/terminal.ts";
 import { between, chance, pick } from "#test-cluster/sim-kit/draw.ts";
 
-export type Action = Typed & {
+export type Action = Request & {
   /** What the story says besides the command line. */
   readonly remark?: string;
   /** Whether the containers are as the command has asked. */
@@ -14,8 +16,6 @@ export type Action = Typed & {
   readonly removes?: SimHost;
   /** Migrations fail while it runs. */
   readonly breaksMigration?: boolean;
-  /** The release that it deploys. */
-  readonly deploys?: string;
   /** What the same operator does next. */
   readonly next?: (outcome: Outcome) => Action | undefined;
 };
@@ -24,13 +24,16 @@ export const WAIT = "--quiet --timeout 30s";
 const UPDATE = `service update ${WAIT}`;
 
 const runsRelease = (shop: Shop, service: string, release: string): boolean =>
-  shop.presumed(service).some(({ task }) => releaseOf(task) === release) &&
+  (shop.isScaledToZero(service) || shop.presumed(service).some(({ task }) => releaseOf(task) === release)) &&
   shop.wanted(service).every(({ task }) => releaseOf(task) === release);
+
+export const runsStack = (shop: Shop, release: string): boolean =>
+  ["shop_web", "shop_app"].every((service) => runsRelease(shop, service, release));
 
 const usesPassword = (shop: Shop, password: string): boolean =>
   shop.wanted().every((instance) => [undefined, password].includes(instance.password));
 
-const inTurn = (first: Action, ...rest: Action[]): Action => {
+export const inTurn = (first: Action, ...rest: Action[]): Action => {
   const [second, ...others] = rest;
   return second === undefined ? first : { ...first, next: () => inTurn(second, ...others) };
 };
@@ -41,9 +44,9 @@ export const deploy = (shop: Shop, release: string, password: string, flags = ""
   stdin: shop.prepare(release, password),
   remark: shop.layout.hasSecretFile ? `${release} with ${password}` : release,
   deploys: release,
+  ...(shop.layout.hasSecretFile && { password }),
   isTrue: () =>
-    ["shop_web", "shop_app"].every((service) => runsRelease(shop, service, release)) &&
-    (!shop.layout.hasSecretFile || usesPassword(shop, shop.passwordAfter(password))),
+    runsStack(shop, release) && (!shop.layout.hasSecretFile || usesPassword(shop, shop.passwordAfter(password))),
 });
 
 export const activate = ({ name }: SimHost): Action => ({ line: `node update --availability active ${name}` });
@@ -53,21 +56,21 @@ export const createSecret = (name: string, value: string): Action => ({
   stdin: value,
 });
 
-const releaseWeb = (shop: Shop, release: string, flags = ""): Action => ({
+export const releaseWeb = (shop: Shop, release: string, flags = ""): Action => ({
   line: `${UPDATE} ${flags} --env-add RELEASE=${release} shop_web`,
   isTrue: () => runsRelease(shop, "shop_web", release),
 });
 
 const ROLLBACK: Action = { line: `service rollback ${WAIT} shop_web` };
 
-const rotate = (shop: Shop, password: string): Action => ({
+export const rotate = (shop: Shop, password: string): Action => ({
   line: `secret rotate ${WAIT} ${SECRET} -`,
   stdin: password,
   remark: password,
   isTrue: () => usesPassword(shop, password),
 });
 
-const scale = (shop: Shop, service: string, replicas: number): Action => ({
+export const scale = (shop: Shop, service: string, replicas: number): Action => ({
   line: `service scale ${WAIT} ${service}=${replicas}`,
   isTrue: () => shop.wanted(service).length <= replicas && shop.presumed(service).length >= replicas,
 });
@@ -114,17 +117,18 @@ export const drawDataAction = (random: Random, shop: Shop, hosts: readonly SimHo
   ]);
 };
 
+export const preview = (release: string): Action => ({
+  line: `${UPDATE} --detach --canary share=0%,for=1s,promote=manual --env-add RELEASE=${release} shop_web`,
+});
+
 /** Only for runs in which `web` has a canary. */
 export const drawTrafficAction = (random: Random, shop: Shop, number: number): Action => {
   const promote: Action = { line: `service promote ${WAIT} shop_web` };
-  const preview: Action = {
-    line: `${UPDATE} --detach --canary share=0%,for=1s,promote=manual --env-add RELEASE=r${number} shop_web`,
-  };
   return pick(random, [
     releaseWeb(shop, `r${number}-refusing`),
     releaseWeb(shop, `r${number}`, "--canary share=50%,for=10s"),
-    inTurn(preview, pick(random, [promote, ROLLBACK])),
-    preview,
+    inTurn(preview(`r${number}`), pick(random, [promote, ROLLBACK])),
+    preview(`r${number}`),
     promote,
     { line: `${UPDATE} --canary off shop_web` },
     { line: `${UPDATE} --autoscale ${pick(random, ["off", "min=3,max=6,cpu=20%", "max=1,cpu=50%"])} shop_web` },

@@ -2,6 +2,7 @@
 // remedies of `status`, undo what keeps the application from running, and deploy it again. The run goes on after a violation
 // of the operators' rules, so that one broken guarantee does not hide the others.
 
+import { crc32 } from "node:zlib";
 import { type Random, seededRandom } from "#base/random.ts";
 import { WITHIN_BUDGET } from "#test-cluster/control-sim/budget/rule.ts";
 import {
@@ -17,11 +18,17 @@ import { describeChange } from "#test-cluster/control-sim/operators/describe-cha
 import { Disk } from "#test-cluster/control-sim/operators/disk.ts";
 import { drawFault, type Fault } from "#test-cluster/control-sim/operators/faults.ts";
 import { drawOverlap, reopen } from "#test-cluster/control-sim/operators/overlaps.ts";
+import {
+  buildAndDeploy,
+  createUsers,
+  drawLogin,
+  drawReleaseAction,
+} from "#test-cluster/control-sim/operators/releases.ts";
 import { FOLLOW_REMEDY, remedyIn, STATUS } from "#test-cluster/control-sim/operators/remedies.ts";
 import { setRepository } from "#test-cluster/control-sim/operators/repository.ts";
 import { OperatorRules, type Rule } from "#test-cluster/control-sim/operators/rules.ts";
-import { drawLayout, SECRET, Shop } from "#test-cluster/control-sim/operators/shop.ts";
-import { type Outcome, typeCommand } from "#test-cluster/control-sim/operators/terminal.ts";
+import { drawLayout, hasBuilds, SECRET, Shop } from "#test-cluster/control-sim/operators/shop.ts";
+import { type Login, type Outcome, typeCommand } from "#test-cluster/control-sim/operators/terminal.ts";
 import { QuietCluster } from "#test-cluster/control-sim/quiet-cluster.ts";
 import { KEEP_WORKING } from "#test-cluster/control-sim/working-containers.ts";
 import { between, chance, fork, pick } from "#test-cluster/sim-kit/draw.ts";
@@ -52,6 +59,7 @@ class Operation implements Operated {
   readonly violations = new Map<Rule, string>();
   readonly story: string[] = [];
   readonly #options: OperateOptions;
+  readonly #seed: number;
   readonly #random: Random;
   readonly #cluster: QuietCluster;
   readonly #shop: Shop;
@@ -63,7 +71,7 @@ class Operation implements Operated {
 
   constructor(seed: number, options: OperateOptions) {
     const random = seededRandom(seed);
-    const managers = pick(random, [1, 1, 3]);
+    const managers = pick(random, hasBuilds(seed) ? [1, 3, 3] : [1, 1, 3]);
     const reportMs = pick(random, [0, 0, 6_000]);
     const layout = drawLayout(random, seed);
     const cluster = new QuietCluster({ managers, workers: managers === 1 ? 2 : 1 }, seed);
@@ -77,12 +85,13 @@ class Operation implements Operated {
       if (options.isVerbose) for (const line of events.flatMap(describeChange)) this.#tell(`    ${line}`);
     });
     this.#options = options;
+    this.#seed = seed;
     this.#random = random;
     this.#movesData = seed % 4 === 3;
     this.#cluster = cluster;
     this.#shop = shop;
     this.#rules = rules;
-    this.#lastDeployment = deploy(shop, "r0", "p0");
+    this.#lastDeployment = (layout.hasBuilds ? buildAndDeploy : deploy)(shop, "r0", "p0");
     this.#tell(JSON.stringify({ managers, reportMs, ...layout }));
     this.#look();
   }
@@ -111,6 +120,10 @@ class Operation implements Operated {
   async #install(): Promise<void> {
     await this.#cluster.pass(START_MS);
     if (this.#shop.layout.hasOverlaps) this.#cluster.write(setRepository);
+    if (this.#shop.layout.hasBuilds) {
+      this.#cluster.write(createUsers);
+      await this.#cluster.pass(START_MS);
+    }
     const external = this.#shop.layout.hasSecretFile ? [] : [createSecret(SECRET, "p0")];
     for (const action of [...external, this.#lastDeployment]) {
       const { code, err } = await this.#complete(action);
@@ -129,7 +142,9 @@ class Operation implements Operated {
       else if (chance(random, faultRate)) this.#inject(drawFault(random, cluster));
       else {
         await this.#until(() => this.#commands < OPERATORS);
-        if (this.#movesData && chance(random, 0.4)) this.#begin(drawDataAction(random, this.#shop, cluster.hosts));
+        if (this.#shop.layout.hasBuilds && chance(random, 0.6))
+          this.#begin(drawReleaseAction(random, this.#shop, number));
+        else if (this.#movesData && chance(random, 0.4)) this.#begin(drawDataAction(random, this.#shop, cluster.hosts));
         else if (this.#shop.layout.followsTraffic && chance(random, 0.4))
           this.#begin(drawTrafficAction(random, this.#shop, number));
         else this.#begin(chance(random, 0.1) ? FOLLOW_REMEDY : drawAction(random, this.#shop, cluster.hosts, number));
@@ -180,10 +195,10 @@ class Operation implements Operated {
     // Later commands mostly replace a failed migration, so some runs end with one.
     if (chance(this.#random, 0.25))
       await this.#complete({ ...deploy(this.#shop, "last", "p0"), breaksMigration: true });
-    const { line, stdin, remark, isTrue } = this.#lastDeployment;
+    const { line, signal, breaksMigration, next, ...repeated } = this.#lastDeployment;
     // Up to six slow replicas are replaced one after the other.
     const patience = this.#shop.layout.startMs > 0 ? " --timeout 90s" : "";
-    const { code, err } = await this.#complete({ line: line + patience, stdin, remark, isTrue } as Action);
+    const { code, err } = await this.#complete({ ...repeated, line: line + patience });
     if (code !== 0) this.#violate("repeated", err.trim().split("\n").at(-1)!);
   }
 
@@ -214,10 +229,19 @@ class Operation implements Operated {
     this.#commands++;
     if (breaksMigration) this.#shop.isMigrationBroken = true;
     if (action.deploys?.endsWith("-bad") === false) this.#lastDeployment = action;
-    const remarks = [remark, signal?.name, breaksMigration && "migrations fail meanwhile"].filter(Boolean);
+    const login = this.#loginFor(action);
+    const logEnd = this.#shop.commands.begin(action);
+    const remarks = [
+      remark,
+      login.host !== "m1" && `on ${login.host}`,
+      login.token,
+      signal?.name,
+      breaksMigration && "migrations fail meanwhile",
+    ].filter(Boolean);
     this.#tell(`tsctl ${line.replace(/ +/g, " ")}${remarks.length > 0 ? `  # ${remarks.join(", ")}` : ""}`);
-    typeCommand(world, net, "m1", action, (outcome) => {
+    typeCommand(world, net, login, action, (outcome) => {
       const { code, out, err } = outcome;
+      logEnd(outcome);
       this.#commands--;
       if (breaksMigration) this.#shop.isMigrationBroken = false;
       const output = this.#options.isVerbose ? `\n${out}${err}`.trimEnd() : err.trim().split("\n").at(-1);
@@ -227,6 +251,17 @@ class Operation implements Operated {
       const next = action.next?.(outcome);
       if (next !== undefined) this.#begin(next);
     });
+  }
+
+  /** Depends only on the seed and the command, so that it stays the same when steps are left out. */
+  #loginFor(action: Action): Login {
+    if (!this.#shop.layout.hasBuilds) return { host: "m1" };
+    const random = seededRandom(crc32(`${action.line} ${action.remark}`, this.#seed));
+    return drawLogin(
+      random,
+      this.#cluster.managers.map(({ host }) => host),
+      action,
+    );
   }
 
   async #complete(action: Action): Promise<Outcome> {

@@ -6,7 +6,10 @@ import { NodeAvailability, NodeState, type Service, type Task, TaskState, Update
 import { WITHIN_BUDGET } from "#test-cluster/control-sim/budget/rule.ts";
 import type { SimHost } from "#test-cluster/control-sim/host.ts";
 import type { Action } from "#test-cluster/control-sim/operators/actions.ts";
+import { Approvals, versionText } from "#test-cluster/control-sim/operators/approvals.ts";
+import { BuiltImages } from "#test-cluster/control-sim/operators/built-images.ts";
 import { mountsOf } from "#test-cluster/control-sim/operators/disk.ts";
+import { SecretValues } from "#test-cluster/control-sim/operators/secret-values.ts";
 import { CLOSED_LABEL, type Instance, releaseOf, type Shop } from "#test-cluster/control-sim/operators/shop.ts";
 import type { Outcome } from "#test-cluster/control-sim/operators/terminal.ts";
 import type { World } from "#test-cluster/control-sim/world.ts";
@@ -19,13 +22,15 @@ export const RULES = {
   named: "G2: the removal of a node names the volumes that it gives up",
   done: "G3: exit code 0 means that the containers are as the command has asked",
   drained: "G3: a drain empties the node, and names what stays down",
-  secret: "G4: a replaced or removed secret reaches no new container",
+  secret: "G4: a retired value of a secret reaches no new container",
   open: "G5: a policy is not lifted without a warning",
   migration: "G6: a migration starts when its database runs",
   repeated: "G6: repeating a deployment repairs",
   silent: "G7: what has waited for a minute has a finding",
   deadline: "G7: an update ends at its deadline",
   remedy: "G7: the remedy of a finding is not refused",
+  built: "G8: a container has the image that was built for its release",
+  approved: "G8: no container gets an unapproved version outside of its rollout",
   simulator: "the other rules of the simulator",
 } as const;
 
@@ -65,8 +70,10 @@ export class OperatorRules {
   readonly #openings = new Set<Opening>();
   /** The releases whose deployment has ended without an answer. It may take effect, and can't show a warning. */
   readonly #unanswered = new Set<string>();
-  /** When each former value of a secret was replaced or removed, and when each task was created. */
-  readonly #replacedAt = new Map<string, number>();
+  readonly #secrets: SecretValues;
+  readonly #approvals: Approvals;
+  readonly #images: BuiltImages;
+  /** When each task was created. */
   readonly #createdAt = new Map<string, number>();
   /** Where the data of each volume is. Replicas of `queue` each have their own, also under one name. */
   readonly #homes = new Map<string, Home>();
@@ -80,19 +87,25 @@ export class OperatorRules {
     this.#state = state;
     this.#shop = shop;
     this.#violate = violate;
+    this.#secrets = new SecretValues(world.time, state, shop);
+    this.#approvals = new Approvals(world.time, state, shop.commands, this.#secrets);
+    this.#images = new BuiltImages(shop.commands);
   }
 
   committed(events: readonly StateEvent[]): void {
     const { now } = this.#world.time;
+    for (const { table, object } of events) if (table === "file") this.#secrets.fileChanged(object);
     for (const { table, action, object, previous } of events) {
       if (table === "node" && (action === "remove" || !this.#takesTasks(object.id))) this.#nodeLeftAt = now;
       if (table === "node" && object.spec?.annotations?.labels[CLOSED_LABEL] === "yes") this.#nodeLeftAt = now;
-      if (table === "file") this.#secretChanged(object.spec!.data.toString());
       if (action === "remove") continue;
+      if (table === "service") this.#secrets.serviceChanged(object);
+      if (table === "service" && previous !== undefined) this.#images.serviceChanged(object, previous);
       if (table === "service" && previous !== undefined) this.#serviceChanged(object, previous);
       if (table === "task" && previous === undefined) this.#taskCreated(object);
       if (table === "task" && previous !== undefined) this.#taskChanged(object, previous);
     }
+    this.#approvals.committed(events);
   }
 
   /** Call the result when the fault has ended. */
@@ -109,15 +122,16 @@ export class OperatorRules {
     // A removed host that has not learned of that restarts its tasks after a loss of power. It is no part of the cluster.
     if (this.#state.get("node", task.nodeId) === undefined) return;
     this.#checkData(instance);
+    this.#checkVersion(instance);
     for (const value of secrets) {
-      const replacedAt = this.#replacedAt.get(value) ?? Number.POSITIVE_INFINITY;
-      if (this.#createdAt.get(task.id)! > replacedAt + IN_FLIGHT_MS)
+      const retiredAt = this.#secrets.retiredAt(value, task.runsAs || task.serviceId);
+      if (this.#createdAt.get(task.id)! > retiredAt + IN_FLIGHT_MS)
         this.#violate("secret", `${task.name} starts with ${value}`);
     }
   }
 
   begin(action: Action): Running {
-    const leaving = this.#shop.running().filter(({ host }) => host === action.drains);
+    const leaving = this.#shop.running().filter(({ host, task }) => host === action.drains && !task.runsAs);
     const lost = [...this.#homes.values()].filter((home) => home.host === action.removes && this.#exists(home));
     const running = { action, leaving, lost, wasTrue: false };
     this.#commands.add(running);
@@ -135,6 +149,7 @@ export class OperatorRules {
     this.#commands.delete(running);
     const { line, drains, deploys } = running.action;
     if (deploys !== undefined && code !== 0 && out === "") this.#unanswered.add(deploys);
+    if (deploys !== undefined && code === 0) this.#approvals.deployed();
     if (code === 0 && !running.wasTrue) this.#violate("done", line);
     for (const { volume } of code === 0 ? running.lost : [])
       if (!(out + err).includes(volume)) this.#violate("named", `${line} does not name ${volume}`);
@@ -202,13 +217,16 @@ export class OperatorRules {
     }
   }
 
-  /** A user who gives a secret a former value again names that version, unless it is only left over in a file after a rotation. */
-  #secretChanged(value: string): void {
-    const isCurrent = [...this.#state.all("file")].some(
-      ({ retired, spec }) => !retired && String(spec!.data) === value,
-    );
-    if (isCurrent && !this.#shop.leaked.has(value)) this.#replacedAt.delete(value);
-    else if (!this.#replacedAt.has(value)) this.#replacedAt.set(value, this.#world.time.now);
+  #checkVersion({ host, task, password }: Instance): void {
+    const release = releaseOf(task);
+    const digest = host.mountedImages.get(task.id)!;
+    const version = { release, digest, password };
+    const start = `${task.name} starts with ${versionText(version)}`;
+    const built = this.#shop.layout.hasBuilds && release !== undefined && this.#images.digestsOf(release);
+    if (built && !built.includes(digest)) this.#violate("built", `${start} instead of ${built.join(" or ")}`);
+    const approved = this.#approvals.insteadOf(task, version);
+    if (approved)
+      this.#violate("approved", `${start} instead of ${[...new Set(approved.map(versionText))].join(" or ")}`);
   }
 
   #checkDrain({ action, leaving }: Running, output: string): void {

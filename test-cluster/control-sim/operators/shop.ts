@@ -1,11 +1,13 @@
 // The application that simulated operators run: its stack file, and what its programs do.
 
-import { writeFileSync } from "node:fs";
+import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Random } from "#base/random.ts";
 import type { State } from "#control-plane/state/types.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
-import { IMAGE, type SimHost, type Workload } from "#test-cluster/control-sim/host.ts";
+import type { SimHost, Workload } from "#test-cluster/control-sim/host.ts";
+import { IMAGE } from "#test-cluster/control-sim/images.ts";
+import { CommandLog } from "#test-cluster/control-sim/operators/command-log.ts";
 import type { Disk } from "#test-cluster/control-sim/operators/disk.ts";
 import { createRepository } from "#test-cluster/control-sim/operators/repository.ts";
 import { serveVolumes } from "#test-cluster/control-sim/operators/volume-streams.ts";
@@ -18,6 +20,7 @@ export const SECRET = "password";
 export const ROTATED = "rotated";
 /** In runs with overlaps, `web` must leave the nodes on which this label is "yes". */
 export const CLOSED_LABEL = "closed";
+export const BUILT_IMAGE = "localhost/shop-app:latest";
 const CRASH_MS = 300;
 const WORK_MS = 400;
 
@@ -40,6 +43,8 @@ export type Layout = {
   readonly parallelism: number;
   /** They have three replicas, `queue` has backups, and operators play the scenes of overlaps.ts. */
   readonly hasOverlaps?: boolean;
+  /** Releases are built, and operators use tokens, all managers and the actions of releases.ts. */
+  readonly hasBuilds?: boolean;
 };
 
 const drawPlainLayout = (random: Random): Layout => ({
@@ -52,10 +57,12 @@ const drawPlainLayout = (random: Random): Layout => ({
   parallelism: 1,
 });
 
+export const hasBuilds = (seed: number): boolean => seed % 3 === 1;
+
 /** The number of the seed selects the kind of run, so that any few seeds in a row have each kind. */
 export const drawLayout = (random: Random, seed: number): Layout => {
   const layout = { ...drawPlainLayout(random), ...(seed % 4 === 2 && { followsTraffic: true, hasHostPort: false }) };
-  if (seed % 3 !== 0) return seed % 5 === 0 ? { ...layout, startMs: 3_000 } : layout;
+  if (seed % 3 !== 0) return { ...layout, startMs: seed % 5 === 0 ? 3_000 : 0, hasBuilds: hasBuilds(seed) };
   return {
     ...layout,
     hasOverlaps: true,
@@ -68,11 +75,19 @@ export const drawLayout = (random: Random, seed: number): Layout => {
 
 export const releaseOf = (task: Task): string | undefined => task.spec?.container?.env.RELEASE;
 
+export const dockerfileOf = (release: string): string => `FROM scratch\nLABEL release=${release}\n`;
+
 /** JSON is YAML too. */
-const stackFile = (layout: Layout, release: string, secretFile: string): string => {
+const stackFile = (layout: Layout, release: string, secretFile: string, context: string): string => {
   const update_config = { monitor: "1s", failure_action: layout.failureAction };
   const plain = { image: IMAGE, stop_grace_period: "1s" };
-  const released = { ...plain, secrets: [SECRET], environment: { RELEASE: release } };
+  const build = layout.hasBuilds ? { context, dockerfile_inline: dockerfileOf(release) } : undefined;
+  const released = {
+    ...plain,
+    image: build ? BUILT_IMAGE : IMAGE,
+    secrets: [SECRET],
+    environment: { RELEASE: release },
+  };
   const { startMs, parallelism, hasOverlaps } = layout;
   const { test, startIntervalMs } = healthyAfter(startMs);
   const healthcheck = startMs > 0 ? { test, start_interval: `${startIntervalMs}ms` } : undefined;
@@ -83,6 +98,7 @@ const stackFile = (layout: Layout, release: string, secretFile: string): string 
     migrate: { ...released, restart: "no", depends_on: { db: { condition: "service_healthy" } } },
     app: {
       ...released,
+      build,
       volumes: ["uploads:/uploads"],
       depends_on: { migrate: { condition: "service_completed_successfully" } },
       deploy: { update_config },
@@ -123,6 +139,7 @@ export class Shop {
   isMigrationBroken = false;
   /** The values of the secret that a rotation has replaced. */
   readonly leaked = new Set<string>();
+  readonly commands: CommandLog;
   readonly disks = new Map<SimHost, Disk>();
   onStart: (instance: Instance) => void = () => {};
   readonly #world: World;
@@ -136,6 +153,7 @@ export class Shop {
     this.#world = world;
     this.#state = state;
     this.layout = layout;
+    this.commands = new CommandLog(world.time);
     state.watch(() => {
       const password = String(state.fileByName("secret", SECRET)?.spec?.data);
       if (password !== this.#password && password.startsWith(ROTATED)) this.leaked.add(this.#password);
@@ -152,7 +170,13 @@ export class Shop {
   prepare(release: string, password: string): string {
     const secretFile = join(this.#dir, `${password}.txt`);
     writeFileSync(secretFile, password);
-    return stackFile(this.layout, release, secretFile);
+    const context = join(this.#dir, "source");
+    mkdirSync(context, { recursive: true });
+    return stackFile(this.layout, release, secretFile, context);
+  }
+
+  isScaledToZero(service: string): boolean {
+    return this.#state.serviceByName(service)?.spec?.replicas === 0;
   }
 
   /** The containers that really run. */
@@ -213,7 +237,7 @@ export class Shop {
       const hasDatabase = this.running("shop_db").some((db) => db.password === password);
       const code = hasDatabase && !this.isMigrationBroken ? 0 : 1;
       time.after(WORK_MS, time.world, () => exit(code));
-    } else if (task.serviceName === "backup") time.after(WORK_MS, time.world, () => exit(0));
+    } else if (task.serviceName === "backup" || task.runsAs) time.after(WORK_MS, time.world, () => exit(0));
     else if (releaseOf(task)?.endsWith("-bad")) time.after(CRASH_MS, time.world, () => exit(1));
   }
 }

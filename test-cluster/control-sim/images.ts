@@ -1,0 +1,74 @@
+// The image store of a simulated host. An image is only its digest, so that is all that a transfer carries.
+import { createHash } from "node:crypto";
+import { TswarmError } from "#base/errors.ts";
+import type { ImageStore, ResolvedImage } from "#node-agent/images/store.ts";
+import { NodeImage } from "#proto/gen/types.ts";
+
+/** All hosts have it from the start. */
+export const IMAGE = "localhost/web:1";
+const DIGEST = "sha256:web";
+
+const CONFIG: ResolvedImage["config"] = {
+  env: [],
+  entrypoint: [],
+  cmd: ["/app"],
+  workdir: "",
+  user: "",
+  stopSignal: "",
+  exposedPorts: [],
+  labels: {},
+  healthCheck: undefined,
+};
+
+export const digestOfBuild = (dockerfile: string): string =>
+  `sha256:${createHash("sha256").update(dockerfile).digest("hex")}`;
+
+export class SimImages {
+  onChange = (): void => {};
+  readonly #digests = new Set([DIGEST]);
+  readonly #tags = new Map([[IMAGE, DIGEST]]);
+
+  add(digest: string, names: readonly string[]): void {
+    this.#digests.add(digest);
+    for (const name of names) this.#tags.set(name, digest);
+    this.onChange();
+  }
+
+  describe(): NodeImage[] {
+    return [...this.#digests].map((digest) => NodeImage.fromPartial({ digest, names: this.#namesOf(digest) }));
+  }
+
+  /** The methods that tasks and transfers use. */
+  asStore(): ImageStore {
+    const store: Partial<ImageStore> = {
+      resolve: (ref) => this.#resolve(ref),
+      tag: async (digest, name) => this.add(digest, [name]),
+      save: async ([ref]) => this.#save(ref!),
+      load: async (source) => {
+        for await (const piece of source) if (piece.length > 0) this.add(String(piece), []);
+        return [];
+      },
+      blobs: () => [],
+      restore: async () => false,
+      removeIf: async () => undefined,
+      removeOrphanedLayers: async () => {},
+    };
+    return store as ImageStore;
+  }
+
+  #namesOf(digest: string): string[] {
+    return [...this.#tags.keys()].filter((name) => this.#tags.get(name) === digest);
+  }
+
+  #resolve(ref: string): ResolvedImage | undefined {
+    const digest = this.#tags.get(ref) ?? ref;
+    if (!this.#digests.has(digest)) return undefined;
+    return { digest, names: this.#namesOf(digest), pulled: [], config: CONFIG, layers: ["/layer"], sizeBytes: 1 };
+  }
+
+  async *#save(ref: string): AsyncGenerator<Buffer> {
+    const image = this.#resolve(ref);
+    if (image === undefined) throw new TswarmError("not_found", `no such image: ${ref}`);
+    yield Buffer.from(image.digest);
+  }
+}
