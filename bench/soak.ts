@@ -4,10 +4,8 @@
 // of the run exceeds that in the second third by more than 5 %, or if a request or the job has failed.
 // Usage, as root: node bench/soak.ts [MINUTES = 45]
 
-import { createReadStream, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { SnapshotReader } from "#control-plane/state/snapshot.ts";
-import { decodeBackup, openBackup } from "#control-plane/store/backup-file/format.ts";
 import { SharedFileSpec, TaskState } from "#proto/gen/types.ts";
 import { REQUEST_LOG } from "#proto/model/requests.ts";
 import { observed } from "#proto/model/task.ts";
@@ -18,6 +16,7 @@ import { run, sleep } from "#test-cluster/netns/system.ts";
 import { parseCount } from "./measure/arguments.ts";
 import { type Control, restartAgent, withCluster } from "./measure/cluster.ts";
 import { spread } from "./measure/figures.ts";
+import { stateBytes } from "./measure/state-bytes.ts";
 
 type Sample = Record<string, number>;
 
@@ -74,19 +73,6 @@ const KERNEL_OBJECTS = {
 };
 const IN_ALL_NAMESPACES = `sh -c "$1"
 for netns in $(findmnt -rn -t nsfs -o TARGET | grep "^$0/"); do nsenter --net="$netns" sh -c "$1"; done 2>/dev/null; true`;
-
-/** Leaves out the bounded list of command ids, whose size would hide a leak of objects. Each id has a tag and a length. */
-const stateBytes = async (cluster: TestCluster): Promise<number> => {
-  const file = join(cluster.layout.dir, "state");
-  tsctl(cluster.node("node1"), "cluster", "backup", "--key-file", `${file}.key`, file);
-  const { chunks, bytes } = openBackup(
-    await decodeBackup(createReadStream(file)),
-    readFileSync(`${file}.key`, "utf8").trim(),
-  );
-  const reader = new SnapshotReader();
-  for (const chunk of chunks) reader.add(chunk);
-  return reader.finish().header.recentCommandIds.reduce((rest, id) => rest - id.length - 2, bytes);
-};
 
 const sampleOf = async (cluster: TestCluster): Promise<Sample> => {
   const sample: Sample = {};

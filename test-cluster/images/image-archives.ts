@@ -127,7 +127,7 @@ const imageTar = (recipe: Recipe, layerTars: readonly Uint8Array[]): Promise<Uin
 };
 
 /** Packs entries with fixed owners and times, so that the archive depends only on their content. */
-const tar = async (
+export const tar = async (
   entries: readonly (Partial<Header> & { name: string; content?: Uint8Array })[],
 ): Promise<Uint8Array> => {
   const packer = pack();
@@ -142,4 +142,4 @@ const tar = async (
   return Buffer.concat(chunks);
 };
 
-const sha256 = (bytes: Uint8Array): string => createHash("sha256").update(bytes).digest("hex");
+export const sha256 = (bytes: Uint8Array): string => createHash("sha256").update(bytes).digest("hex");

@@ -109,6 +109,13 @@ const CONTROL_PLANE = [
 
 const FEATURES = [
   area(
+    `control-plane/**/*{image,release,stack}*.ts control-plane/state/reports/** node-agent/{images,build,usage}/** tsctl/stack/**
+     docs/guides/pipelines.md test-cluster/aged/**`,
+    "e2e/{aged-cluster,lost-builder}.long",
+  ),
+  area("control-plane/orchestrator/** control-plane/operations/{services,rollback}.ts", "e2e/upgraded-rollouts.long"),
+  area("control-plane/api/access/** node-agent/images/supply.ts tsctl/build/**", "operators"),
+  area(
     `control-plane/controllers/traffic/** control-plane/orchestrator/rollout/canary.ts control-plane/api/control/requests.ts node-agent/usage/load.ts node-agent/proxy/**
      net/kernel/handshakes.ts net/plan/nat/balanced-sets.ts tsctl/route/{logs,stats}.ts docs/guides/releases.md test-cluster/routes/releases/**`,
     "e2e/traffic.long",

@@ -61,6 +61,9 @@ const MACHINE_MINUTES = 3;
 /** Files that take much longer than the others of their suite. */
 const MINUTES: Readonly<Record<string, number>> = {
   "e2e/acme.long": 2,
+  "e2e/aged-cluster.long": 4,
+  "e2e/lost-builder.long": 2,
+  "e2e/upgraded-rollouts.long": 4,
   "e2e/copied-disk.long": 2,
   "e2e/control-plane-faults.long": 4,
   "e2e/dashboard.long": 2,
