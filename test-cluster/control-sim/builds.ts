@@ -1,4 +1,9 @@
-// The socket of a simulated agent. It only builds images.
+// The socket of a simulated agent. It only builds images, whose names the real code records.
+
+import { namingCalls } from "#node-agent/api/naming-calls.ts";
+import type { Builder } from "#node-agent/build/build-image.ts";
+import type { BuildNetworks } from "#node-agent/build/build-network.ts";
+import type { TagReports } from "#node-agent/images/reports/tag-reports.ts";
 import { type BuildStart, NodeLocalDefinition } from "#proto/gen/node.ts";
 import { addService, type Handlers } from "#proto/rpc/server.ts";
 import { collectMethods, type Listener } from "#test-cluster/control-sim/grpc.ts";
@@ -6,16 +11,17 @@ import { digestOfBuild, type SimImages } from "#test-cluster/control-sim/images.
 
 const BUILD_MS = 500;
 
-type Builder = {
+type Parts = {
+  readonly tags: TagReports;
   readonly images: SimImages;
   wait(ms: number): Promise<unknown>;
   /** Resolves when the managers know the images, or can't be told in time. */
   report(): Promise<void>;
 };
 
-export const serveBuilds = ({ images, wait, report }: Builder): Listener["methods"] => {
-  const handlers: Partial<Handlers<NodeLocalDefinition>> = {
-    async *buildImage(inputs) {
+export const serveBuilds = ({ images, tags, wait, report }: Parts): Listener["methods"] => {
+  const builder: Pick<Builder, "build"> = {
+    async *build(inputs) {
       let start: BuildStart | undefined;
       for await (const { input } of inputs) if (input?.$case === "start") start = input.value;
       await wait(BUILD_MS);
@@ -24,6 +30,9 @@ export const serveBuilds = ({ images, wait, report }: Builder): Listener["method
       await report();
       yield { output: { $case: "image", value: digest } };
     },
+  };
+  const handlers: Partial<Handlers<NodeLocalDefinition>> = {
+    ...namingCalls({ images: images.asStore(), builder: builder as Builder, tags }, {} as BuildNetworks),
     reportImages: async () => ({}),
   };
   const methods: Listener["methods"] = new Map();

@@ -10,6 +10,7 @@ import { TswarmError } from "#base/errors.ts";
 import type { Random } from "#base/random.ts";
 import { createSupervisor } from "#base/supervisor.ts";
 import { withReports } from "#node-agent/description/reported-volumes.ts";
+import { TagReports } from "#node-agent/images/reports/tag-reports.ts";
 import { createImageSupply, type SupplyOptions } from "#node-agent/images/supply.ts";
 import { dispatcherOf } from "#node-agent/membership/current-membership.ts";
 import type { Networking } from "#node-agent/networking/networking.ts";
@@ -233,8 +234,8 @@ export class SimHost {
     const reportVolumes = (): Promise<void> => wait(this.workload!.reportMs).then(report);
     const images = this.images.asStore();
     this.images.onChange = () => void report();
-    const fetch: SupplyOptions["fetch"] = (request, signal) =>
-      dispatcherOf({ session: () => instance.session }).fetchImage(request, { signal });
+    const leader = () => dispatcherOf({ session: () => instance.session });
+    const fetch: SupplyOptions["fetch"] = (request, signal) => leader().fetchImage(request, { signal });
     const registry = { pull: () => Promise.reject(new TswarmError("not_found", "there is no registry")) };
     const supplyImage = createImageSupply({ images, registry, fetch, logger });
     const runtime = this.#runtime(actor, random);
@@ -303,8 +304,16 @@ export class SimHost {
       this.#watch.viewApplied(this, view);
     };
     const { nodeId } = this;
-    const caller = { host: this.name, actor, peer: { nodeId, clusterId: CLUSTER, role: "worker" as const } };
-    const methods = serveBuilds({ images: this.images, wait, report });
+    // Certificates are not simulated. The managers treat this one as a worker's while the node is a worker.
+    const caller = { host: this.name, actor, peer: { nodeId, clusterId: CLUSTER, role: "manager" as const } };
+    const tags = new TagReports({
+      images,
+      isManager: () => true,
+      record: (request, options) => leader().recordTags(request, options),
+      clock,
+      logger,
+    });
+    const methods = serveBuilds({ images: this.images, tags, wait, report });
     this.#net.listeners.set(agentAddress(this.name), { host: this.name, actor, methods });
     const description = NodeDescription.fromPartial({
       hostname: this.name,
@@ -316,7 +325,9 @@ export class SimHost {
       ...(world.mix.hasWitnesses && { clusterVersion: CLUSTER_VERSION }),
     });
     const prober = simulatedProber(this, this.#hosts, clock);
-    const context: Partial<StreamContext> = { prober, images, supplyImage, runtime, tasks: runner };
+    const containers = { list: (_ref: string) => ({ tasks: [...runner.holders()] }) };
+    const disk = { images, containers } as StreamContext["disk"];
+    const context: Partial<StreamContext> = { prober, images, supplyImage, runtime, disk, tasks: runner };
     instance.session = startSession({
       clock,
       random,

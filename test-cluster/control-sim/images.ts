@@ -2,6 +2,7 @@
 import { createHash } from "node:crypto";
 import { TswarmError } from "#base/errors.ts";
 import type { ImageStore, ResolvedImage } from "#node-agent/images/store.ts";
+import type { ImageRemoval } from "#proto/gen/dispatcher.ts";
 import { NodeImage } from "#proto/gen/types.ts";
 
 /** All hosts have it from the start. */
@@ -34,11 +35,15 @@ export class SimImages {
     this.onChange();
   }
 
+  has(digest: string): boolean {
+    return this.#digests.has(digest);
+  }
+
   describe(): NodeImage[] {
     return [...this.#digests].map((digest) => NodeImage.fromPartial({ digest, names: this.#namesOf(digest) }));
   }
 
-  /** The methods that tasks and transfers use. */
+  /** The methods that tasks, builds and the leader use. */
   asStore(): ImageStore {
     const store: Partial<ImageStore> = {
       resolve: (ref) => this.#resolve(ref),
@@ -48,12 +53,24 @@ export class SimImages {
         for await (const piece of source) if (piece.length > 0) this.add(String(piece), []);
         return [];
       },
+      identify: (digest) => ({ digest, architecture: "amd64" }),
+      removeMany: async (removals, presentUse) => {
+        const isInUse = presentUse();
+        for (const removal of removals) if (!removal.isUnused || !isInUse(removal.digest)) this.#remove(removal);
+        return { untagged: [], deleted: [] };
+      },
       blobs: () => [],
       restore: async () => false,
       removeIf: async () => undefined,
       removeOrphanedLayers: async () => {},
     };
     return store as ImageStore;
+  }
+
+  #remove({ digest, names, isUnused }: ImageRemoval): void {
+    for (const name of names) if (this.#tags.get(name) === digest) this.#tags.delete(name);
+    if (isUnused && this.#namesOf(digest).length === 0) this.#digests.delete(digest);
+    this.onChange();
   }
 
   #namesOf(digest: string): string[] {

@@ -9,6 +9,7 @@ import { managersOnly, nodesOnly } from "#control-plane/api/control/guards.ts";
 import { createStateAccess } from "#control-plane/api/control/handlers/state-access.ts";
 import { createQuorumService } from "#control-plane/api/quorum/quorum-service.ts";
 import { followReleases } from "#control-plane/controllers/follow-releases.ts";
+import { followImages } from "#control-plane/controllers/image-upkeep.ts";
 import { createLeaderLoop } from "#control-plane/controllers/leader-loop.ts";
 import { followTraffic } from "#control-plane/controllers/traffic/follow-traffic.ts";
 import { findLeader } from "#control-plane/manager/find-leader.ts";
@@ -193,6 +194,7 @@ export class SimManager {
         followReleases({ replicated, clock, logger }),
         followTraffic({ replicated, broker: dispatcher.broker, clock, logger }),
         followVolumeMoves({ replicated, dispatcher, clock, logger }),
+        followImages({ replicated, dispatcher, clock, logger }),
         followBackups({ replicated, broker: dispatcher.broker, log, clock, logger }),
       ],
       clock,

@@ -31,6 +31,10 @@ describe("a stack whose building manager is lost", function () {
     at("node update --label-add web=yes node1");
     for (const release of ["v1", "v2", "v3", "v4", "v5", "v6"]) await deploy(release);
     for (const node of SURVIVORS) at(`node update --label-add web=yes ${node}`);
+    const imagesOn = (node) => list(cluster, node, "image", "ls").map(({ ID }) => ID);
+    await eventually("each image has a second copy", 10_000, () =>
+      expect(SURVIVORS.flatMap(imagesOn)).to.include.members(imagesOn("node1")),
+    );
     await cluster.kill("node1");
     cluster.setLink("node1", false);
     await eventually("the replicas run on the other nodes", 60_000, () => {

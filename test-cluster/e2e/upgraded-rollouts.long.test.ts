@@ -111,7 +111,7 @@ for (const isUpgraded of [true, false])
       await tsctl("service promote promoted");
       await expectEnd("promoted", "completed", "2,2");
       await tsctl("service rollback promoted");
-      await expectEnd("promoted", "rollback_completed", "1,1");
+      await expectEnd("promoted", "rollback-completed", "1,1");
     });
 
     it("are promoted by their traffic", async () => {
@@ -127,7 +127,7 @@ for (const isUpgraded of [true, false])
       for (const service of ["rejected", "reverted"]) {
         const former = (await running(service)).filter(({ SpecVersion }) => Number(SpecVersion) === 1);
         await tsctl(`service rollback ${service}`);
-        await expectEnd(service, "rollback_completed", "1,1");
+        await expectEnd(service, "rollback-completed", "1,1");
         expect(former).not.to.be.empty;
         expect((await running(service)).map(({ ID }) => ID)).to.include.members(former.map(({ ID }) => ID));
       }

@@ -40,7 +40,7 @@ export const inTurn = (first: Action, ...rest: Action[]): Action => {
 
 /** @param password the content of the secret's file, if the stack has one */
 export const deploy = (shop: Shop, release: string, password: string, flags = ""): Action => ({
-  line: `stack deploy ${WAIT} ${flags} -c - shop`,
+  line: `stack deploy ${WAIT} ${flags} --message ${release} -c - shop`,
   stdin: shop.prepare(release, password),
   remark: shop.layout.hasSecretFile ? `${release} with ${password}` : release,
   deploys: release,

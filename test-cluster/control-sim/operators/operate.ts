@@ -122,7 +122,8 @@ class Operation implements Operated {
     if (this.#shop.layout.hasOverlaps) this.#cluster.write(setRepository);
     if (this.#shop.layout.hasBuilds) {
       this.#cluster.write(createUsers);
-      await this.#cluster.pass(START_MS);
+      // With a short history, images are collected within a run.
+      await this.#complete({ line: `cluster update --release-history-limit ${pick(this.#random, [3, 10])}` });
     }
     const external = this.#shop.layout.hasSecretFile ? [] : [createSecret(SECRET, "p0")];
     for (const action of [...external, this.#lastDeployment]) {

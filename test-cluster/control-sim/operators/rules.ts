@@ -259,6 +259,9 @@ export class OperatorRules {
   /** The managers can only know what nodes have reported, so this rule judges by the state. */
   #taskCreated(task: Task): void {
     this.#createdAt.set(task.id, this.#world.time.now);
+    const { imageDigest } = task.spec!.container!;
+    if (!this.#shop.disks.keys().some(({ images }) => images.has(imageDigest)))
+      this.#violate("built", `${task.name} needs ${imageDigest}, which no host has any more`);
     if (task.serviceName !== "shop_migrate") return;
     const passwordOf = ({ spec }: Task): string => spec!.container!.secrets[0]!.id;
     const serves = (db: Task): boolean => isServing(db) && passwordOf(db) === passwordOf(task);

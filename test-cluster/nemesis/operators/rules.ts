@@ -136,7 +136,10 @@ const drained: Check = (evidence) =>
     });
   });
 
-/** A value is replaced once a rotation has taken effect that began after this value had taken effect. */
+/**
+ * A value is retired once a rotation has taken effect that began after this value had taken effect. Deployments retire none
+ * here, because the shop's secret is external.
+ */
 const secret: Check = ({ commands, containers, createdAt }) => {
   const effectiveAt = (password: string): number => {
     const firstUse = containers.find((container) => container.password === password)?.startedAt;
