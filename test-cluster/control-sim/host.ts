@@ -309,6 +309,7 @@ export class SimHost {
     const tags = new TagReports({
       images,
       isManager: () => true,
+      saved: this.images.postponedTags,
       record: (request, options) => leader().recordTags(request, options),
       clock,
       logger,
@@ -326,7 +327,7 @@ export class SimHost {
     });
     const prober = simulatedProber(this, this.#hosts, clock);
     const containers = { list: (_ref: string) => ({ tasks: [...runner.holders()] }) };
-    const disk = { images, containers } as StreamContext["disk"];
+    const disk = { images, containers } as unknown as StreamContext["disk"];
     const context: Partial<StreamContext> = { prober, images, supplyImage, runtime, disk, tasks: runner };
     instance.session = startSession({
       clock,
@@ -338,7 +339,10 @@ export class SimHost {
       description: async () => ({ ...description, images: this.images.describe(), ...this.workload?.volumes() }),
       statuses: () => runner.statuses(),
       witness: world.mix.hasWitnesses ? new Witness(clock, simulatedProbes(clock, this.#pings)) : undefined,
-      onAccepted: managers.accepted,
+      onAccepted: () => {
+        managers.accepted();
+        tags.sessionAccepted();
+      },
       onAssignments: (message, applied) => {
         const view = instance.kept.apply(message);
         this.#watch.viewReceived(this, view);

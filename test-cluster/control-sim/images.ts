@@ -1,6 +1,7 @@
 // The image store of a simulated host. An image is only its digest, so that is all that a transfer carries.
 import { createHash } from "node:crypto";
 import { TswarmError } from "#base/errors.ts";
+import type { PostponedTags } from "#node-agent/images/reports/postponed-tags.ts";
 import type { ImageStore, ResolvedImage } from "#node-agent/images/store.ts";
 import type { ImageRemoval } from "#proto/gen/dispatcher.ts";
 import { NodeImage } from "#proto/gen/types.ts";
@@ -26,6 +27,13 @@ export const digestOfBuild = (dockerfile: string): string =>
 
 export class SimImages {
   onChange = (): void => {};
+  readonly postponedTags: PostponedTags = {
+    read: () => this.#postponed,
+    write: (all) => {
+      this.#postponed = [...all];
+    },
+  };
+  #postponed: ReturnType<PostponedTags["read"]> = [];
   readonly #digests = new Set([DIGEST]);
   readonly #tags = new Map([[IMAGE, DIGEST]]);
 

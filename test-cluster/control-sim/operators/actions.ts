@@ -46,7 +46,8 @@ export const deploy = (shop: Shop, release: string, password: string, flags = ""
   deploys: release,
   ...(shop.layout.hasSecretFile && { password }),
   isTrue: () =>
-    runsStack(shop, release) && (!shop.layout.hasSecretFile || usesPassword(shop, shop.passwordAfter(password))),
+    runsStack(shop, release) &&
+    (!shop.layout.hasSecretFile || shop.passwordsAfter(password).some((value) => usesPassword(shop, value))),
 });
 
 export const activate = ({ name }: SimHost): Action => ({ line: `node update --availability active ${name}` });

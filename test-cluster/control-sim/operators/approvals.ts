@@ -25,8 +25,7 @@ type Rollout = {
 /** A task that is committed so soon after a change may have been planned before it. */
 const PLANNED_MS = 200;
 const RESUMING = /^(service (update|rollback)|stack (deploy|rollback)|secret rotate) /;
-const { UPDATE_PAUSED, UPDATE_COMPLETED, UPDATE_ROLLBACK_STARTED, UPDATE_ROLLBACK_PAUSED, UPDATE_ROLLBACK_COMPLETED } =
-  UpdateState;
+const { UPDATE_PAUSED, UPDATE_COMPLETED, UPDATE_ROLLBACK_STARTED, UPDATE_ROLLBACK_COMPLETED } = UpdateState;
 
 const isIn = ({ updateStatus }: Service, ...states: UpdateState[]): boolean =>
   updateStatus !== undefined && states.includes(updateStatus.state);
@@ -59,6 +58,7 @@ export class Approvals {
       const service = this.#state.serviceByName(name);
       if (service === undefined || service.updateStatus !== undefined || this.#rollouts.has(service.id)) continue;
       const stable = this.#versionOf(service.spec!.task);
+      this.#secrets.setStable(service.id, stable.password!);
       const until = Number.POSITIVE_INFINITY;
       this.#rollouts.set(service.id, [{ service, stable, candidate: stable, hold: undefined, until }]);
     }
@@ -92,8 +92,11 @@ export class Approvals {
     const candidate = this.#versionOf(service.spec!.task);
     const hold = this.#holdAfter(before, service, candidate);
     const hasEndedWell = hold === undefined && isIn(service, UPDATE_COMPLETED, UPDATE_ROLLBACK_COMPLETED);
-    const stable = hasEndedWell ? candidate : before.stable;
-    this.#secrets.becameStable(service.id, before.stable.password, stable.password);
+    // A rollback rejects the present version at once.
+    const returnsToApproved =
+      isIn(service, UPDATE_ROLLBACK_STARTED) && rollouts.some((earlier) => isSameCode(earlier.stable, candidate));
+    const stable = hasEndedWell || returnsToApproved ? candidate : before.stable;
+    this.#secrets.setStable(service.id, stable.password!);
     before.until = this.#time.now;
     rollouts.push({ service, stable, candidate, hold, until: Number.POSITIVE_INFINITY });
   }
@@ -122,10 +125,7 @@ export class Approvals {
     const allowed = recent.flatMap(({ service, stable, candidate, hold }) => {
       const isRolling =
         !task.runsAs && service.waitsFor === "" && (hold === undefined || (hold === "canary" && task.isCanary));
-      const returnsToApproved =
-        isIn(service, UPDATE_ROLLBACK_STARTED, UPDATE_ROLLBACK_PAUSED) &&
-        rollouts.some((earlier) => isSameCode(earlier.stable, candidate));
-      return isRolling || returnsToApproved ? [stable, candidate] : [stable];
+      return isRolling ? [stable, candidate] : [stable];
     });
     const { stable, candidate } = rollouts.at(-1)!;
     for (const { spec } of task.runsAs ? [] : this.#predecessorsOf(task, events)) {

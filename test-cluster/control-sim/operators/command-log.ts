@@ -34,9 +34,10 @@ export class CommandLog {
     const never = Number.POSITIVE_INFINITY;
     const logged: Logged = { request, beganAt: this.#time.now, answeredAt: never, endedAt: never };
     this.all.push(logged);
-    return ({ code, out }) => {
+    return ({ code, out, err }) => {
       logged.endedAt = this.#time.now;
-      if (code === 0 || out !== "") logged.answeredAt = logged.endedAt;
+      const isPostponed = err.includes("have not recorded this yet");
+      if ((code === 0 || out !== "") && !isPostponed) logged.answeredAt = logged.endedAt;
     };
   }
 

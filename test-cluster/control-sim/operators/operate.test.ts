@@ -23,6 +23,12 @@ describe("simulated operators", function () {
       expect(stories).to.contain(text);
   });
 
+  it("build, use tokens and other managers, run commands in services, and roll stacks back", () => {
+    const stories = runs.flatMap(({ story }) => story).join("\n");
+    for (const text of ["--build", "token of ci", "on m3", "=0 ", "0 of service run", "0 of stack rollback"])
+      expect(stories).to.contain(text);
+  });
+
   it("back up and restore volumes, and rebalance", async () => {
     const stories = [...runs, await operate(27)].flatMap(({ story }) => story).join("\n");
     for (const command of ["backup now", "volume restore", "cluster rebalance"])
@@ -40,6 +46,6 @@ describe("simulated operators", function () {
   it("have a mutant for each guarantee, which fits the code", () => {
     expect(staleEdits(MUTANTS)).to.deep.equal([]);
     const guarantees = new Set(MUTANTS.map(({ name }) => name.split(":")[0]));
-    expect([...guarantees]).to.deep.equal(["G1", "G2", "G3", "G4", "G5", "G6", "G7"]);
+    expect([...guarantees]).to.deep.equal(["G1", "G2", "G3", "G4", "G5", "G6", "G7", "G8"]);
   });
 });

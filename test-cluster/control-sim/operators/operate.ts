@@ -122,6 +122,7 @@ class Operation implements Operated {
     if (this.#shop.layout.hasOverlaps) this.#cluster.write(setRepository);
     if (this.#shop.layout.hasBuilds) {
       this.#cluster.write(createUsers);
+      await this.#cluster.pass(START_MS);
       // With a short history, images are collected within a run.
       await this.#complete({ line: `cluster update --release-history-limit ${pick(this.#random, [3, 10])}` });
     }

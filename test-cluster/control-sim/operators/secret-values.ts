@@ -20,6 +20,8 @@ export class SecretValues {
   /** By the id of a version, also after its removal. */
   readonly #contents = new Map<string, string>();
   readonly #values = new Map<string, Value>();
+  /** By the id of a service, the value with which it is stable. */
+  readonly #stable = new Map<string, string>();
 
   constructor(time: { readonly now: number }, state: State, shop: Shop) {
     this.#time = time;
@@ -42,7 +44,9 @@ export class SecretValues {
     const content = String(spec!.data);
     const isNew = !this.#values.has(content);
     const isRemoved = this.#state.fileByName("secret", secret) === undefined;
-    if (isRemoved || (isNew && content.startsWith(ROTATED)))
+    const isRotation = isNew && content.startsWith(ROTATED);
+    if (isRotation) this.#noteLeaked();
+    if (isRemoved || isRotation)
       for (const value of this.#values.values())
         if (value.secret === secret) value.retiredAt = Math.min(value.retiredAt, this.#time.now);
     if (isNew) this.#values.set(content, { secret, retiredAt: NEVER, leftAt: new Map() });
@@ -59,7 +63,15 @@ export class SecretValues {
     value.leftAt.delete(id);
   }
 
-  becameStable(serviceId: string, former: string | undefined, present: string | undefined): void {
-    if (former !== undefined && former !== present) this.#values.get(former)!.leftAt.set(serviceId, this.#time.now);
+  setStable(serviceId: string, content: string): void {
+    const former = this.#stable.get(serviceId) ?? content;
+    if (former !== content) this.#values.get(former)!.leftAt.set(serviceId, this.#time.now);
+    this.#stable.set(serviceId, content);
+  }
+
+  #noteLeaked(): void {
+    for (const content of this.#values.keys()) this.#shop.olderThanRotation.add(content);
+    for (const [id, content] of this.#stable)
+      if (this.#state.get("service", id)?.pendingDelete === false) this.#shop.leaked.add(content);
   }
 }

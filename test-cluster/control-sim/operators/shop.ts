@@ -139,6 +139,8 @@ export class Shop {
   isMigrationBroken = false;
   /** The values of the secret that a rotation has replaced. */
   readonly leaked = new Set<string>();
+  /** Those too that no service was stable with any more. The managers may have forgotten them. */
+  readonly olderThanRotation = new Set<string>();
   readonly commands: CommandLog;
   readonly disks = new Map<SimHost, Disk>();
   onStart: (instance: Instance) => void = () => {};
@@ -161,9 +163,10 @@ export class Shop {
     });
   }
 
-  /** The password that a deployment with this value in its file asks for. It does not undo a rotation. */
-  passwordAfter(inFile: string): string {
-    return this.leaked.has(inFile) ? this.#password : inFile;
+  /** The passwords that a deployment with this value in its file may give. It does not undo a rotation. */
+  passwordsAfter(inFile: string): string[] {
+    if (this.leaked.has(inFile)) return [this.#password];
+    return this.olderThanRotation.has(inFile) ? [inFile, this.#password] : [inFile];
   }
 
   /** Writes the secret's file, which tsctl reads from the real disk, and returns the text of the stack file. */
