@@ -23,6 +23,9 @@ const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 /** How long an interrupted benchmark may take to notice that its hosts are gone. */
 const GRACE_MS = 3_000;
 
+/** After a signal, the process ends when the last of its clusters is removed. */
+let clusters = 0;
+
 export type Control = RpcClient<ControlDefinition>;
 
 /** Copies the logs of the nodes to a new folder, because they are removed with the cluster. */
@@ -51,6 +54,7 @@ export const withHosts = async (
   };
   for (const signal of SIGNALS) process.on(signal, interrupt);
   await findCluster(identity.name)?.down();
+  clusters++;
   const finished = createCluster({ ...identity, nodes }).then(bench);
   try {
     await Promise.race([finished, interruption.promise]);
@@ -65,8 +69,8 @@ export const withHosts = async (
       // The benchmark was still running, and may have started something during the removal.
       await Promise.race([finished.catch(() => {}), sleep(GRACE_MS)]);
       await cluster?.down();
-      process.exit(1);
     }
+    if (--clusters === 0 && isInterrupted) process.exit(1);
     for (const signal of SIGNALS) process.off(signal, interrupt);
   }
 };
