@@ -34,6 +34,8 @@ type Figure = {
   readonly name: string;
   /** Less than any leftover of a release would take. */
   readonly noisePerRelease: number;
+  /** By how much it varies without a leftover. */
+  readonly jitter?: number;
   read(): number | Promise<number>;
 };
 
@@ -44,7 +46,12 @@ const figuresOf = (cluster: TestCluster): Figure[] => {
     Number.parseInt(run("sh", ["-c", 'du -sxk "$@" || true', "du", ...args]), 10);
   const ofNodes = cluster.layout.nodes.flatMap(({ name, dir }): Figure[] => [
     { name: `images of ${name}`, noisePerRelease: 0.2, read: () => list(cluster, name, "image", "ls").length },
-    { name: `KiB of ${name}`, noisePerRelease: 3, read: () => kib("--exclude=manager", join(dir, "data")) },
+    {
+      name: `KiB of ${name}`,
+      noisePerRelease: 1,
+      jitter: 256,
+      read: () => kib("--exclude=manager", join(dir, "data")),
+    },
   ]);
   return [{ name: "bytes of the state", noisePerRelease: 30, read: () => stateBytes(cluster) }, ...ofNodes];
 };
@@ -58,10 +65,10 @@ const measureGrowth = async (cluster: TestCluster, pipeline: Pipeline): Promise<
     console.log(`after ${made} releases: ${figures.map(({ name, values }) => `${values.at(-1)} ${name}`).join(", ")}`);
   }
   // Leftovers may be collected in batches, so compare the peaks of both halves.
-  for (const { name, noisePerRelease, values } of figures) {
+  for (const { name, noisePerRelease, jitter = 0, values } of figures) {
     const half = SAMPLES / 2 + 1;
     const growth = (Math.max(...values.slice(half)) - Math.max(...values.slice(0, half))) / (releases / 2);
-    const isBounded = growth <= noisePerRelease;
+    const isBounded = growth <= noisePerRelease + jitter / (releases / 2);
     console.log(
       `${name}: ${growth.toFixed(2)} for each release of the second half, ${isBounded ? "bounded" : "GROWING"}`,
     );
