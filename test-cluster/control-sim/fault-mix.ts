@@ -16,6 +16,7 @@ export type FaultMix = {
   readonly taskHistory: number;
   readonly snapshotEvery: number;
   readonly keepEntries: number;
+  readonly segmentBytes: number;
   readonly syncMs: number;
   readonly managerSkewMs: number;
   readonly delayMs: number;
@@ -84,6 +85,7 @@ export const drawFaultMix = (random: Random): FaultMix => ({
   heartbeatMs: pick(random, [1_000, 1_000, 2_000, 5_000]),
   taskHistory: pick(random, [1, 2, 5]),
   snapshotEvery: pick(random, [15, 40, 100, 10_000]),
+  segmentBytes: 1 << 16,
   keepEntries: pick(random, [3, 20, 500]),
   syncMs: between(random, 0.1, 8),
   managerSkewMs: pick(random, [0, 0, 100, 3_000]),

@@ -156,7 +156,7 @@ export class SimManager {
       logger,
       snapshotEvery: mix.snapshotEvery,
       keepEntries: mix.keepEntries,
-      segmentBytes: 1 << 16,
+      segmentBytes: mix.segmentBytes,
       disk: this.#disk.mount({
         wait: async (ms) => {
           await time.wait(ms, actor);

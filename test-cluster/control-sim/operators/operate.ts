@@ -40,6 +40,11 @@ const LOOK_MS = 50;
 const BUSY_MS = 300_000;
 const START_MS = 3_000;
 const SETTLE_MS = 60_000;
+/**
+ * Room for the log of a whole run. The size of a command's receipt depends on how V8 stores its numbers at the moment, so
+ * smaller segments would fill at different times in two runs of one seed.
+ */
+const SEGMENT_BYTES = 4 << 20;
 
 export type Operated = {
   /** The first violation of each rule. */
@@ -74,7 +79,7 @@ class Operation implements Operated {
     const managers = pick(random, hasBuilds(seed) ? [1, 3, 3] : [1, 1, 3]);
     const reportMs = pick(random, [0, 0, 6_000]);
     const layout = drawLayout(random, seed);
-    const cluster = new QuietCluster({ managers, workers: managers === 1 ? 2 : 1 }, seed);
+    const cluster = new QuietCluster({ managers, workers: managers === 1 ? 2 : 1, segmentBytes: SEGMENT_BYTES }, seed);
     const { world, hosts, reference } = cluster;
     const shop = new Shop(world, reference.state, cluster.dir, layout);
     const rules = new OperatorRules(world, reference.state, shop, (rule, detail) => this.#violate(rule, detail));
