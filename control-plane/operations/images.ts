@@ -243,7 +243,8 @@ type Destination = { readonly on?: Node | undefined; readonly placement?: Placem
 const ownImageOf = (tx: ReadTx, image: string, field: string, node: Node): string | undefined => {
   const successor = successorOn(tx, image, node);
   if (successor !== undefined && mayFetch(tx, node, successor.digest)) return successor.digest;
-  return findImage(tx, [node], image, field) ?? taggedOn(tx, image, node)[0]?.digest;
+  const getsLater = isManager(node) && tagOf(tx, image)?.images.some(isCurrent);
+  return findImage(tx, [node], image, field) ?? (getsLater ? undefined : taggedOn(tx, image, node)[0]?.digest);
 };
 
 /** Throws `not_found` if the image is lost: an earlier one must not take its place. */

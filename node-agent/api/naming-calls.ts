@@ -30,7 +30,8 @@ export const namingCalls = (
     for await (const response of builder.build(again, networks, signal)) {
       const built = response.output?.$case === "image" ? [{ digest: response.output.value, names }] : [];
       const warning = await tags.named(built, { user, deployerId: limits?.userId, stack });
-      if (warning !== undefined) yield { output: { $case: "stderr", value: Buffer.from(`warning: ${warning}\n`) } };
+      if (warning !== undefined)
+        yield { output: { $case: "stderr", value: Buffer.from(`warning: ${warning}\n`) }, isWarning: true };
       yield response;
     }
   },

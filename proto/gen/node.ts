@@ -438,6 +438,8 @@ export interface BuildImageResponse {
     /** with `is_classic`, the digest of an earlier stage; sent before `image` */
     { $case: "stage"; value: string }
     | undefined;
+  /** `stderr` is a warning of the node, which a quiet client shows too */
+  isWarning?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -4980,6 +4982,9 @@ export const BuildImageResponse: MessageFns<BuildImageResponse> = {
         writer.uint32(74).string(message.output.value);
         break;
     }
+    if (message.isWarning !== undefined) {
+      writer.uint32(80).bool(message.isWarning);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -5076,6 +5081,14 @@ export const BuildImageResponse: MessageFns<BuildImageResponse> = {
             message.output = { $case: "stage", value: reader.string() };
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.isWarning = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5161,6 +5174,7 @@ export const BuildImageResponse: MessageFns<BuildImageResponse> = {
         break;
       }
     }
+    message.isWarning = object.isWarning ?? undefined;
     return message;
   },
 };

@@ -52,10 +52,10 @@ export const runBuild = async (cli: Cli, build: Build, isQuiet: boolean): Promis
   let digest = "";
   try {
     const inputs = requests(start, files(), answersOfAgents);
-    for await (const { output } of local.buildImage(inputs, { signal: cli.interrupt() })) {
+    for await (const { output, isWarning } of local.buildImage(inputs, { signal: cli.interrupt() })) {
       if (output?.$case === "image") digest = output.value;
       if (output?.$case === "ssh") askAgent(output.value);
-      else if (output !== undefined && !isQuiet) show(cli, output, start.names);
+      else if (output !== undefined && (!isQuiet || isWarning)) show(cli, output, start.names);
     }
   } finally {
     answersOfAgents.end();

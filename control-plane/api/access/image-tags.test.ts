@@ -101,6 +101,16 @@ describe("built images", () => {
       expect(questions()).to.equal(1);
     });
 
+    it("of a deployer does not leave a manager with its own earlier build", async () => {
+      const name = "shop-express:latest";
+      const { id } = [...cluster.state.all("user")].find(({ spec }) => spec.name === "ci");
+      await cluster.build("m1", "old", { name });
+      await cluster.build("m2", "new", { name, deployerId: id, user: "ci" });
+      const answers = new Map([[name, new TswarmError("not_found", "no such image")]]);
+      const on = cluster.state.get("node", "m1");
+      expect(pinImage(cluster.state, name, "image", answers, { on })).to.equal(digestOf("new"));
+    });
+
     it("that also fits the stacks of another deployer is refused with one that works", async () => {
       await cluster.addUser("previews", { role: "deployer", stacks: ["shop-*"] });
       const build = (name) =>
