@@ -1,6 +1,6 @@
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { RestartCondition, type Service, type ServiceSpec, TaskState } from "#proto/gen/types.ts";
-import { isJob } from "#proto/model/service.ts";
+import { isJob, isSkipped } from "#proto/model/service.ts";
 import { isLive, isRunning, observed } from "#proto/model/task.ts";
 
 export const hasRunningTask = (tx: ReadTx, serviceId: string): boolean =>
@@ -17,7 +17,9 @@ export const mayBeMigration = ({ task, schedule }: ServiceSpec): boolean =>
  * no job must have shown it by completing.
  * @param hasCompleted it has done so in tasks that may be gone
  */
-export const isMigration = (tx: ReadTx, { id, spec }: Service, hasCompleted = false): boolean => {
+export const isMigration = (tx: ReadTx, service: Service, hasCompleted = false): boolean => {
+  const { id, spec } = service;
+  if (isSkipped(service)) return true;
   if (isJob(spec)) return spec!.schedule === undefined;
   if (!mayBeMigration(spec!)) return false;
   if (hasRunningTask(tx, id)) return false;

@@ -11,6 +11,7 @@ import { type Network, type Service, type ServiceSpec, StableRevision } from "#p
 import { objectName } from "#proto/model/object-names.ts";
 import { stableRevisionOf } from "#proto/model/revision.ts";
 import { usedImages } from "#proto/model/used-images.ts";
+import { isMigration } from "./migrations.ts";
 import { refuseLeftBehind, restoreNetwork } from "./networks.ts";
 import { refuseRouteConflicts } from "./routes/checks.ts";
 import { updateService } from "./services.ts";
@@ -46,7 +47,9 @@ const whyItStays = (tx: Tx, service: Service): string | undefined => {
   const suspect = service.updateStatus?.suspectSecret;
   if (suspect)
     return `it would give all replicas the new version of secret ${suspect}, with which the update has failed`;
-  return isIrreversible(tx, service) ? "only its secrets have changed, and its former versions are retired" : undefined;
+  return isIrreversible(tx, service)
+    ? "only its secrets have changed, and it has become stable with them or they were rotated"
+    : undefined;
 };
 
 /** The ids of the services whose previous routes and ports are free if all of these are rolled back. */
@@ -103,6 +106,10 @@ export const rollBackStack = function* (
     warnings.push(`service ${objectName(service)} was not rolled back: ${reason}`);
     return [];
   });
+  for (const name of deployed.filter((service) => isMigration(tx, service)).map(objectName))
+    warnings.push(
+      `migration ${name} returns to its previous version, which may run again. \`tsctl stack rollback\` runs no migration`,
+    );
   const together = yield* returningTogether(tx, deployed);
   yield* forEachInSteps(deployed, (service) => {
     const { id } = service;

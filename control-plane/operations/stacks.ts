@@ -7,10 +7,12 @@ import { forEachInSteps, type Steps } from "#base/steps.ts";
 import { naturalOrder } from "#base/text/natural-order.ts";
 import { nameKey } from "#base/text/same-name.ts";
 import { retryFailed } from "#control-plane/orchestrator/jobs/retry-failed.ts";
+import { skipped } from "#control-plane/orchestrator/jobs/skipped.ts";
+import { rolloutOf } from "#control-plane/orchestrator/rollout/progress.ts";
 import { isCurrent } from "#control-plane/orchestrator/slot.ts";
 import { kindOfFile } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
-import { type ReplacedTask, StackAction } from "#proto/gen/control.ts";
+import { type ReplacedTask, RolloutPhase, StackAction } from "#proto/gen/control.ts";
 import type {
   Annotations,
   Network,
@@ -149,6 +151,16 @@ type StackContext = {
   readonly given: Omit<ServiceInput, "spec">;
 };
 
+/** It gets its earlier spec back, so that no rotation runs the later one. Neither does it run now, nor repeat what has failed. */
+const restoreMigration = (tx: Tx, nameOf: NetworkNames, existing: Service, next: Service): StackAction => {
+  const { phase } = rolloutOf({ tx, service: existing }, tx.tasksOfService(existing.id), 0);
+  const isDone = next.specVersion === existing.specVersion && phase === RolloutPhase.ROLLOUT_ARRIVED;
+  const written = isDone ? next : skipped(next);
+  if (sameData(written, existing)) return actionOf("service", existing, "unchanged");
+  tx.put("service", written);
+  return actionOf("service", existing, "update", { changes: serviceChanges(nameOf, existing.spec, next.spec) });
+};
+
 const deployService = (
   tx: Tx,
   ctx: WriteContext,
@@ -181,6 +193,7 @@ const deployService = (
     spec: withAutoscaledCount(kept, before.replicas),
     rollback: false,
   });
+  if (given.restored?.migrations.has(name)) return restoreMigration(tx, nameOf, existing, next);
   if (!sameData(next, existing)) tx.put("service", next);
   const resumes = retryFailed(tx, next) || isPaused(existing);
   if (sameData(next.spec, before)) return actionOf("service", existing, resumes ? "resume" : "unchanged");

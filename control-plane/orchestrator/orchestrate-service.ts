@@ -2,12 +2,14 @@
 
 import { type Service, type TaskReason, TaskState } from "#proto/gen/types.ts";
 import { stableRevisionOf } from "#proto/model/revision.ts";
+import { isSkipped } from "#proto/model/service.ts";
 import { applySteps, endTask } from "./apply.ts";
 import { createBudget } from "./budget.ts";
 import { type ClassifiedSlot, classify, classifyAll } from "./classify.ts";
 import { createGrantor } from "./grant.ts";
 import { endRun, startDueRun } from "./jobs/job-runs.ts";
 import { renewStuck } from "./jobs/renew-stuck.ts";
+import { endSkipped } from "./jobs/skipped.ts";
 import type { Pass, TaskPass } from "./pass.ts";
 import { planSlot } from "./plan-slot.ts";
 import { orphanTasks, reapHistory, reapRemoved } from "./reap.ts";
@@ -105,6 +107,10 @@ const removeService = ({ tx }: TaskPass, id: string): void => {
 export type Planned = { readonly pass: Pass; readonly busySlots: ReadonlySet<number> };
 
 const planService = (first: Pass): Planned | undefined => {
+  if (isSkipped(first.service)) {
+    applyAll(first, endSkipped(first));
+    return undefined;
+  }
   // What has happened to tasks comes first, because the end of a job's run and the verdict on a version depend on it.
   applyAll(first, reclaim(first));
   applyAll(first, restart(first));

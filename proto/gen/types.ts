@@ -1504,7 +1504,11 @@ export interface Service {
     | undefined;
   /** Ids of the networks of others to which a deployer has attached it. There, only its own stack finds it by its short name. */
   privateNameNetworks: string[];
-  autoscaleStatus?: AutoscaleStatus | undefined;
+  autoscaleStatus?:
+    | AutoscaleStatus
+    | undefined;
+  /** the rollback of a stack has given a migration this spec_version, which must not run */
+  skippedVersion?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -13625,6 +13629,9 @@ export const Service: MessageFns<Service> = {
     if (message.autoscaleStatus !== undefined) {
       AutoscaleStatus.encode(message.autoscaleStatus, writer.uint32(266).fork()).join();
     }
+    if (message.skippedVersion !== undefined) {
+      writer.uint32(272).uint64(message.skippedVersion);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -13801,6 +13808,14 @@ export const Service: MessageFns<Service> = {
             message.autoscaleStatus = AutoscaleStatus.decode(reader, reader.uint32());
             continue;
           }
+          case 34: {
+            if (tag !== 272) {
+              break;
+            }
+
+            message.skippedVersion = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -13859,6 +13874,7 @@ export const Service: MessageFns<Service> = {
     message.autoscaleStatus = (object.autoscaleStatus !== undefined && object.autoscaleStatus !== null)
       ? AutoscaleStatus.fromPartial(object.autoscaleStatus)
       : undefined;
+    message.skippedVersion = object.skippedVersion ?? undefined;
     return message;
   },
 };

@@ -24,6 +24,9 @@ export const modeName = (mode: ServiceMode | undefined): string => wordFor(SERVI
 export const isBetweenRuns = ({ runs }: Service): boolean =>
   runs !== undefined && (runs.specVersion === 0 || runs.endedAt !== 0);
 
+/** A migration whose present version gets no tasks, and counts as completed. */
+export const isSkipped = ({ skippedVersion, specVersion }: Service): boolean => skippedVersion === specVersion;
+
 export type ReplicaCounts = Readonly<Record<"running" | "desired" | "completed" | "total", number>>;
 
 /** `desired`: the tasks that should run now. `total`: those that should run or complete, which are more for a job. */

@@ -21,7 +21,7 @@ const warningAbout = ({ id, name, action }: StackAction, services: readonly Serv
     present && `${listed(present, "use")} the new value`,
   ];
   return [
-    `secret ${name}: ${parts.filter(Boolean).join(", and ")}. If the new value is wrong, correct its file and deploy again`,
+    `secret ${name}: ${parts.filter(Boolean).join(", and ")}. To give all the same value, deploy a working release, or run: tsctl secret rotate ${name} FILE`,
   ];
 };
 

@@ -4,7 +4,7 @@ import { deleteRetiredFiles } from "#control-plane/operations/files.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
 import { DeployStackRequest, RestoreReleaseRequest } from "#proto/gen/control.ts";
-import { RestartCondition } from "#proto/gen/types.ts";
+import { RestartCondition, ServiceMode } from "#proto/gen/types.ts";
 import { updateState } from "#proto/model/service.ts";
 import { stackHandlers } from "./handlers/stacks.ts";
 
@@ -157,6 +157,27 @@ describe("the releases of a stack", () => {
         settle();
       }
       expect(seen()).to.equal("a");
+      const { spec } = c.service("web");
+      c.update("web", { ...spec, task: { ...spec.task, forceUpdate: 1 } });
+      settle();
+      expect(updateState(c.service("web"))).to.equal("completed");
+      const { actions } = await deploy("a", { web, others: [service("migrate", "a", once)] });
+      expect(actions.map(({ action }) => action)).to.eql(["unchanged", "unchanged"]);
+      await deploy("c", { web, others: [service("migrate", "c", once)] });
+      expect([seen(), versions(c.tasks("migrate"))]).to.eql(["c", "a,b,bad,c"]);
+    });
+
+  for (const kind of [once, { serviceMode: ServiceMode.REPLICATED_JOB }])
+    it(`let no rotation run the ${kind === once ? "one-off service" : "job"} of a release that was undone`, async () => {
+      c.cluster.fate = (task) => (task.serviceName === "migrate" ? "complete" : "run");
+      const { web, files } = withFiles("a");
+      const migration = (version) => service("migrate", version, { ...kind, task: { ...kind.task, ...web.task } });
+      for (const version of ["a", "b"]) await deploy(version, { web, files, others: [migration(version)] });
+      rollBack();
+      expect([versions(c.tasks("migrate")), statuses()[0]]).to.eql(["a,b", "3 succeeded"]);
+      c.rotate("key", "y");
+      settle();
+      expect(versions(c.tasks("migrate"))).to.equal("a,a,b");
     });
 
   it("stop a later migration that has not run yet, until it is deployed again", async () => {
@@ -169,9 +190,9 @@ describe("the releases of a stack", () => {
     await deploy("b", { others });
     expect(rollBack()).to.include("migrate has not completed").and.not.include("ran since");
     const runs = () => versions([...c.tasks("migrate"), ...c.tasks("added")]);
-    expect([seen(), runs()]).to.eql(["a", ""]);
+    expect([seen(), runs()]).to.eql(["a", "a"]);
     await deploy("c", { others });
-    expect(runs()).to.equal("b,b");
+    expect(runs()).to.equal("a,b,b");
   });
 
   it("don't wait for a migration that hangs", async () => {

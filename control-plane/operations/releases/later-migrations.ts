@@ -6,18 +6,20 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Release, Service } from "#proto/gen/types.ts";
 import { objectName, specName } from "#proto/model/object-names.ts";
 import { isScaledToZero } from "#proto/model/revision.ts";
+import { isSkipped } from "#proto/model/service.ts";
 import { isRunning } from "#proto/model/task.ts";
 
 /** No task of its version runs, but one would start: it waits for a database, a node or its next attempt. */
 const isPending = (tx: ReadTx, service: Service): boolean => {
   const slots = [...slotsOf({ tx, service }, tx.tasksOfService(service.id)).values()];
-  if (isScaledToZero(service.spec!) || slots.some(({ live }) => live.some(isRunning))) return false;
+  if (isSkipped(service) || isScaledToZero(service.spec!) || slots.some(({ live }) => live.some(isRunning)))
+    return false;
   return slots.length === 0 || slots.some(({ finished, current }) => !finished || current.length === 0);
 };
 
 /**
  * The migrations that would run beside the restored release, although they belong to a later one.
- * @param others the services of the stack that the rollback does not deploy
+ * @param others the migrations of that release, and the services that it lacks
  */
 export const pendingMigrations = (tx: ReadTx, restored: Release, others: readonly Service[]): Service[] => {
   const versions = new Map(restored.services.map(({ serviceId, specVersion }) => [serviceId, specVersion]));
@@ -38,7 +40,8 @@ export const migrationWarnings = (
   present: ReadonlySet<string>,
   pending: readonly Service[],
 ): string[] => {
-  const runs = history.slice(0, -1).flatMap(({ number, services }, age) => {
+  const runs = history.slice(0, -1).flatMap(({ number, services, rollbackTo }, age) => {
+    if (rollbackTo !== 0) return [];
     const versions = new Map(history[age + 1]!.services.map(({ serviceId, specVersion }) => [serviceId, specVersion]));
     return services
       .filter(

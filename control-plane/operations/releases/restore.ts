@@ -23,9 +23,9 @@ export type Restored = {
   readonly number: number;
   /** By the name of a service. Its images are pinned already. */
   readonly imagePlatforms: ReadonlyMap<string, PlatformList[]>;
-  /** The names of the migrations of the release, which are neither deployed nor pruned. */
+  /** The names of the migrations of the release, which are neither run nor pruned. */
   readonly migrations: ReadonlySet<string>;
-  /** The migrations of later releases that must not start any more. */
+  /** The migrations that later releases have added, and that must not start any more. */
   readonly pending: readonly Service[];
   readonly warnings: readonly string[];
 };
@@ -142,9 +142,11 @@ export const deploymentOfRelease = (
   const migrations = new Set(kept.flatMap(({ name, isMigration }) => (isMigration ? name : [])));
   const configs = ownConfigs(tx, release);
   const services = kept.flatMap(({ name, spec, isMigration }) => {
-    if (isMigration) return [];
-    // A service that is created again would wait for a migration that has failed or was removed.
-    const dependsOn = spec.dependsOn.filter(({ service }) => byName.has(name) || !migrations.has(service));
+    if (isMigration && byName.get(name)?.spec?.serviceMode !== spec.serviceMode) return [];
+    // A service that is created again would wait for a migration that was removed.
+    const dependsOn = spec.dependsOn.filter(
+      ({ service }) => byName.has(name) || byName.has(service) || !migrations.has(service),
+    );
     return specToDeploy(tx, { ...spec, dependsOn }, byName.get(name), configs);
   });
   const imagePlatforms = new Map(kept.map((one) => [one.name, one.imagePlatforms]));
@@ -161,12 +163,16 @@ export const deploymentOfRelease = (
     ...migrationWarnings(tx, since, migrationIds, pending),
     ...secretWarnings(tx, release, services),
     ...manualChangeWarnings(tx, history[0]!, release),
-    ...later.map((name) => `service ${name} is not in release ${release.number}, and stays. --prune removes it`),
+    ...later.map(
+      (name) =>
+        `service ${name} is not in release ${release.number}, and stays. To remove it: tsctl service rm ${name}`,
+    ),
   ];
   const networks = release.networks.filter((spec) => {
     const present = tx.networkByName(specName(spec));
     return present?.pendingDelete !== false || !sameData(present.spec, spec);
   });
-  const restored = { number: release.number, imagePlatforms, migrations, pending, warnings };
+  const added = pending.filter((service) => !services.some((spec) => specName(spec) === objectName(service)));
+  const restored = { number: release.number, imagePlatforms, migrations, pending: added, warnings };
   return { networks, files: [...configs.values()], services, restored };
 };

@@ -4,13 +4,14 @@ import { hasFailed } from "#control-plane/orchestrator/rollout/dependencies.ts";
 import { isFinal, RETRIED, slotsOf } from "#control-plane/orchestrator/slot.ts";
 import type { Tx } from "#control-plane/state/types.ts";
 import type { Service } from "#proto/gen/types.ts";
+import { isSkipped } from "#proto/model/service.ts";
 import { hasEnded } from "#proto/model/task.ts";
 import { changeTask } from "../apply.ts";
 import { amend, stop } from "../steps.ts";
 
 /** Turns the tasks of failed slots into history, so that these get new ones. Returns whether there were any. Scheduled jobs have their next run. */
 export const retryFailed = (tx: Tx, service: Service): boolean => {
-  if (service.runs !== undefined) return false;
+  if (service.runs !== undefined || isSkipped(service)) return false;
   const slots = [...slotsOf({ tx, service }, tx.tasksOfService(service.id)).values()];
   const failed = slots.filter((slot) => hasFailed(slot) && slot.tasks.every(hasEnded));
   for (const task of failed.flatMap(({ current, tasks }) => [...current, ...tasks.filter(isFinal)])) {

@@ -19,7 +19,7 @@ import { hasCanary } from "#proto/model/canary.ts";
 import { isSilent, isUnanswered } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { isUpdateSuspended } from "#proto/model/revision.ts";
-import { isBetweenRuns, isInProgress, isJob, isPaused, isRollback } from "#proto/model/service.ts";
+import { isBetweenRuns, isInProgress, isJob, isPaused, isRollback, isSkipped } from "#proto/model/service.ts";
 import { byAge, hasExited, isLive, isRunning, isWanted, observed } from "#proto/model/task.ts";
 import { PROGRAM_ENDED } from "#proto/model/task-error.ts";
 import { awaitsFiles, filesErrorOf } from "#proto/model/task-files.ts";
@@ -43,7 +43,7 @@ const MAY_CHANGE: readonly RolloutPhase[] = [
  */
 export const rolloutOf = (target: ServiceInState, tasks: readonly Task[], now: number): ServiceRollout => {
   const { service } = target;
-  const known = tasks.map((task) => asKnown(target, task));
+  const known = isSkipped(service) ? [] : tasks.map((task) => asKnown(target, task));
   const all = [...slotsOf(target, known).values()].sort(byNumber);
   const slots = all.filter(isOccupied);
   const state = updateStateOf(service);
