@@ -1,7 +1,7 @@
 // What commands print and wait for, with the real managers and tsctl in simulated time.
 import "#tsctl/policy/impact.ts";
 import { expect } from "chai";
-import { IMAGE } from "#test-cluster/control-sim/host.ts";
+import { IMAGE } from "#test-cluster/control-sim/images.ts";
 import { typeCommand } from "#test-cluster/control-sim/operators/terminal.ts";
 import { QuietCluster } from "#test-cluster/control-sim/quiet-cluster.ts";
 
@@ -9,7 +9,9 @@ describe("commands", () => {
   let cluster: QuietCluster;
   const tsctl = async (line, stdin = "", expected = 0) => {
     const outcomes = [];
-    typeCommand(cluster.world, cluster.net, cluster.leader.host, { line, stdin }, (outcome) => outcomes.push(outcome));
+    typeCommand(cluster.world, cluster.net, { host: cluster.leader.host }, { line, stdin }, (outcome) =>
+      outcomes.push(outcome),
+    );
     while (outcomes.length === 0) await cluster.pass(200);
     const [{ code, out, err }] = outcomes;
     expect(code, `${line}: ${err}`).to.equal(expected);

@@ -176,6 +176,7 @@ describe("objects as JSON", () => {
         draining: undefined,
         oomKills: undefined,
         transfer: undefined,
+        files: undefined,
         health: {
           state: "unhealthy",
           failingSince: undefined,

@@ -84,7 +84,7 @@ export const MUTANTS: readonly OperatorMutant[] = [
   {
     name: "G6: a deployment does not repeat a failed migration",
     file: "control-plane/orchestrator/jobs/retry-failed.ts",
-    from: "if (service.runs !== undefined) return false;",
+    from: "if (service.runs !== undefined || isSkipped(service)) return false;",
     to: "return false;",
     seed: 4,
   },
