@@ -1,8 +1,10 @@
 // Gives the built images of services a second copy, and removes the builds that nothing uses. operations/tags/upkeep.ts decides.
+
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import type { Dispatcher } from "#control-plane/nodes/dispatcher/dispatcher.ts";
 import { removeImagesOn } from "#control-plane/nodes/dispatcher/remove-images.ts";
+import { currentNameOf } from "#control-plane/operations/tags/read.ts";
 import { DEPLOYMENT_WAIT_MS } from "#control-plane/operations/tags/record.ts";
 import { forgetImages, planUpkeep, type Upkeep } from "#control-plane/operations/tags/upkeep.ts";
 import type { StateEvent, Tx } from "#control-plane/state/types.ts";
@@ -104,15 +106,17 @@ class Keeper {
 
   /** One at a time, which leaves the relay to the tasks. */
   async #copyAll(copies: Upkeep["secondCopies"]): Promise<void> {
-    const { dispatcher, logger } = this.#options;
+    const { replicated, dispatcher, logger } = this.#options;
     const { signal } = this.#ending;
     for (const [digest, nodes] of copies) {
       const failures = this.#failedCopies.get(digest) ?? 0;
       const nodeId = nodes[failures % nodes.length]!.id;
+      // A task that needs the image there finds this copy, and would not name it.
+      const image = currentNameOf(replicated.state, digest) ?? digest;
       try {
         await dispatcher.prefetch.fetch(
           nodeId,
-          { image: digest, imageDigest: digest, pullPolicy: PullPolicy.PULL_NEVER },
+          { image, imageDigest: digest, pullPolicy: PullPolicy.PULL_NEVER },
           signal,
         );
       } catch (error) {

@@ -16,6 +16,10 @@ export const tagOf = (tx: ReadTx, image: string): ImageTag | undefined => {
 
 export const isCurrent = ({ isSuperseded, nodeIds }: TaggedImage): boolean => !isSuperseded && nodeIds.length > 0;
 
+/** A name that means this image now. */
+export const currentNameOf = (tx: ReadTx, digest: string): string | undefined =>
+  Iterator.from(tx.all("tag")).find(({ images }) => images.some((one) => one.digest === digest && isCurrent(one)))?.id;
+
 /** The record of an image that has or had this name. */
 export const taggedAs = (tx: ReadTx, image: string, digest: string): TaggedImage | undefined =>
   tagOf(tx, image)?.images.find((tagged) => tagged.digest === digest);
