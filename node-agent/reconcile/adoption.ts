@@ -2,6 +2,7 @@
 // Containers and files without a usable record stay until a view shows their task, or the managers confirm that there is none.
 
 import { type Entry, newEntry, noteLostContainer, unknownExit } from "#node-agent/reconcile/entry.ts";
+import { writtenFiles } from "#node-agent/reconcile/file-updates.ts";
 import type { TaskContext } from "#node-agent/reconcile/task-context.ts";
 import { deleteTask, loadTasks, taskPaths } from "#node-agent/reconcile/task-files.ts";
 import type { ContainerInfo } from "#node-agent/runtime/runtime.ts";
@@ -52,6 +53,9 @@ const entryFor = (task: Task, found: ContainerInfo | undefined, { networking, cl
     entry.exit = found.exit;
     if (found.state === "running" && entry.status.startedAt === 0)
       entry.status = { ...entry.status, startedAt: entry.status.at };
+    // Earlier agents did not report the files, and without a report no rotation waits for this container.
+    const files = entry.status.files ?? writtenFiles(task);
+    if (files !== undefined) entry.status = { ...entry.status, files };
     if (!isEnded(entry.status.state) && task.networkOwner === "") networking.adopt(task);
   }
   const reason = interruptionOf(entry);

@@ -5,7 +5,7 @@ import { TswarmError } from "#base/errors.ts";
 import { MS_BIND, MS_RDONLY, MS_REMOUNT, mount, umount } from "#base/linux/mount.ts";
 import { readLastRecord } from "#base/node/last-record.ts";
 import type { AssignedView } from "#node-agent/reconcile/task-context.ts";
-import { checkRecordsWritable } from "#node-agent/reconcile/task-files.ts";
+import { checkRecordsWritable, saveTask } from "#node-agent/reconcile/task-files.ts";
 import { createFakeHost, fakeTask, settle } from "#node-agent/reconcile/testing/fake-host.ts";
 import { emptyView } from "#node-agent/session/view.ts";
 import { ServiceEndpoint } from "#proto/gen/dispatcher.ts";
@@ -75,6 +75,18 @@ describe("task runner", () => {
     await host.pass(5_000);
     await settle();
     expect(seen()).to.deep.equal([{ specVersion: 2, error: "" }, 1]);
+  });
+
+  it("reports the files of a container whose earlier agent did not", async () => {
+    const sharedFiles = { write: () => [], has: () => true, remove() {} };
+    const save = (dir, task) => saveTask(dir, { ...task, status: { ...task.status, files: undefined } });
+    const container = { image: "app:1", secrets: [{ id: "v1", signal: "HUP" }] };
+    const first = await host.agent({ sharedFiles, save });
+    first.runner.assign(view(Task.fromPartial({ ...fakeTask("a"), specVersion: 1, spec: { container } })));
+    await settle();
+    first.runner.close();
+    const { runner } = await host.agent({ sharedFiles });
+    expect(runner.statusOf("a").status.files).to.deep.equal({ specVersion: 1, error: "" });
   });
 
   it("reports the end of a task that was missing in the view when it ended", async () => {
