@@ -16,6 +16,7 @@ describe("the agent's local server", () => {
         },
       },
       streams: {},
+      tags: { recorded() {} },
       imagesReported() {
         isHeld.resolve("held");
         return reported.promise;

@@ -34,7 +34,7 @@ const WITH_IMAGES: ReadonlySet<string> = new Set<keyof ControlDefinition["method
 export const createLocalServer = (options: LocalServerOptions): Server => {
   const server = createGrpcServer();
   const forwardTo = async (method: string) => {
-    if (WITH_IMAGES.has(method)) await options.imagesReported();
+    if (WITH_IMAGES.has(method)) await Promise.all([options.imagesReported(), options.tags.recorded()]);
     return options.node.control();
   };
   const nodeId = () => options.node.info().nodeId;

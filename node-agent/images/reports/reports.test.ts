@@ -63,6 +63,16 @@ describe("reports of images", () => {
     expect([leader.names, existsSync(file)]).to.deep.equal([["web:latest"], false]);
   });
 
+  it("let no deployment overtake a name that waits for a leader", async () => {
+    const { leader, tags } = withLeader("unavailable");
+    await tags.recorded();
+    await tags.named([{ digest: "d", names: ["web"] }], {});
+    expect(await tags.recorded().catch(({ code }) => code)).to.equal("unavailable");
+    leader.problem = undefined;
+    await tags.recorded();
+    expect(leader.names).to.deep.equal(["web:latest"]);
+  });
+
   it("warn of a removal without a leader, and record it later", async () => {
     const { clock, leader, tags } = withLeader("unavailable");
     expect(await tags.removed(["web:1"])).to.contain("not recorded");

@@ -31,6 +31,10 @@ export type TagReportOptions = {
 
 type Named = { readonly digest: string; readonly names: readonly string[] };
 
+/** The leader was not reached. A change that it refuses must hold back neither other changes nor deployments. */
+const isPassing = ({ retryable, code }: TswarmError): boolean =>
+  retryable || code === "timeout" || code === "unknown_outcome";
+
 export class TagReports {
   readonly #options: TagReportOptions;
   /** By name, the changes that have not reached the leader. */
@@ -44,7 +48,17 @@ export class TagReports {
 
   /** Call it when a leader has accepted this node. */
   sessionAccepted(): void {
-    void this.#sendOrPostpone([]);
+    void this.#sendPostponed();
+  }
+
+  /** Call it before the leader looks up a name for a client of this node. Throws `unavailable` while it would find a former image. */
+  async recorded(): Promise<void> {
+    const error = await this.#sendPostponed();
+    if (error !== undefined && isPassing(error))
+      throw new TswarmError(
+        "unavailable",
+        `the managers lack the latest names of this node's images: ${error.message}`,
+      );
   }
 
   /** Waits for an election. Returns a warning if the leader will only be told later. */
@@ -100,27 +114,36 @@ export class TagReports {
     this.#options.saved.write([...this.#postponed.values()]);
   }
 
-  /** With the age of a change, the leader can tell whether a later build has overtaken it. */
   async #sendOrPostpone(all: readonly TagChange[], origin: Origin = {}, at?: number): Promise<string | undefined> {
     const { clock, logger } = this.#options;
-    const now = clock.now();
-    for (const change of all) this.#postponed.set(change.name, { change, origin, at: at ?? now });
+    for (const change of all) this.#postponed.set(change.name, { change, origin, at: at ?? clock.now() });
+    const error = await this.#sendPostponed();
+    const left = all.find(({ name }) => this.#postponed.has(name));
+    if (error === undefined || left === undefined) return undefined;
+    logger.warn("failed to record the names of images, retrying", { error });
+    this.#save();
+    return `the managers have not recorded this yet, so services may get the former image of ${left.name} until this node reaches a leader: ${error.message}`;
+  }
+
+  /** With the age of a change, the leader can tell whether a later build has overtaken it. Returns the last error. */
+  async #sendPostponed(): Promise<TswarmError | undefined> {
+    const { clock } = this.#options;
+    let failure: TswarmError | undefined;
     const byOrigin = Map.groupBy(this.#postponed.values(), (one) => JSON.stringify(one.origin));
     for (const batch of [...byOrigin.values()].flatMap((same) => [...inCalls(same)])) {
-      const changes = batch.map((one) => ({ ...one.change, ageMs: Math.max(0, Math.round(now - one.at)) }));
+      const changes = batch.map((one) => ({ ...one.change, ageMs: Math.max(0, Math.round(clock.now() - one.at)) }));
       const error = await this.#send(changes, batch[0]!.origin, { deadlineMs: ANSWER_MS });
       if (error !== undefined) {
+        failure = error;
         this.#cancelRetry();
-        this.#cancelRetry = clock.after(RETRY_MS, () => void this.#sendOrPostpone([]));
-        if (all.length === 0) return undefined;
-        logger.warn("failed to record the names of images, retrying", { error });
-        this.#save();
-        return `the managers have not recorded this yet, so services may get the former image of ${all[0]!.name} until this node reaches a leader: ${error.message}`;
+        this.#cancelRetry = clock.after(RETRY_MS, () => void this.#sendPostponed());
+        if (isPassing(error)) break;
+        continue;
       }
       for (const sent of batch)
         if (this.#postponed.get(sent.change.name) === sent) this.#postponed.delete(sent.change.name);
       this.#save();
     }
-    return undefined;
+    return failure;
   }
 }
