@@ -107,7 +107,7 @@ export class WorkQueue {
         this.#nodes.add(event.object.id);
         this.candidates.nodeChanged(event.object.id);
         this.#capacityChanged = true;
-      } else if (event.action === "remove" || event.table === "copy") this.#retryAll();
+      } else if (event.action === "remove" || event.table === "copy" || event.table === "file") this.#retryAll();
       else if (changesFence(event)) this.#retryAll();
     }
   }

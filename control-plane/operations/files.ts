@@ -204,8 +204,8 @@ export const replaceFile = (tx: Tx, ctx: WriteContext, old: SharedFile, spec: Sh
   return store(tx, "file", SharedFile.fromPartial({ id, meta, spec: checked, rotatedDigests: old.rotatedDigests }));
 };
 
-/** Removes a secret or config. Throws TswarmError: not_found, conflict (it is in use). */
-export const removeFile = (tx: Tx, input: { readonly kind: FileKind; readonly ref: string }): void => {
+/** Removes a secret or config, and returns warnings. Throws TswarmError: not_found, conflict (it is in use). */
+export const removeFile = (tx: Tx, input: { readonly kind: FileKind; readonly ref: string }): string[] => {
   const file = resolveFile(tx, input.kind, input.ref);
   const users = usersOf(tx, file).map(objectName);
   if (users.length > 0)
@@ -218,6 +218,13 @@ export const removeFile = (tx: Tx, input: { readonly kind: FileKind; readonly re
   refuseAcmeSecret(tx, file);
   refuseBackupSecret(tx, file);
   retireFile(tx, file);
+  if (input.kind !== "secret") return [];
+  return [...tx.all("service")]
+    .filter((service) => !service.pendingDelete && referencesTo(stableSpecOf(service), file).length > 0)
+    .map(
+      (service) =>
+        `the update of ${objectName(service)} has not completed. Its former version can't be restarted or restored until you create secret ${objectName(file)} again`,
+    );
 };
 
 /**

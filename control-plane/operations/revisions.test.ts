@@ -68,6 +68,26 @@ describe("the stable revision of a service", () => {
       expect(seen()).to.equal("2 b");
     });
 
+    for (const replicas of [0, 1])
+      it(`returns if a rejected release is deployed again with ${replicas} replicas`, () => {
+        deploy("1", "a", CANARY);
+        deploy("2", "a", CANARY);
+        c.rollBack("web");
+        scale(0);
+        c.rotate("key", "b");
+        seen();
+        deploy("2", "b", { ...CANARY, replicas });
+        expect(scale(1)).to.equal("1 b, canary 2 b");
+      });
+
+    it("yields at once to a release that is new, or was promoted before", () => {
+      deploy("1", "a", CANARY);
+      deploy("2", "a", CANARY);
+      c.run((tx) => promoteService(tx, c.ctx, c.service("web")));
+      expect([seen(), scale(0), deploy("3", "a", CANARY)]).to.eql(["2 a", "", "3 a"]);
+      expect([scale(0), deploy("2", "a", CANARY)]).to.eql(["", "2 a"]);
+    });
+
     it("returns, and a paused update stays paused", () => {
       deploy("1", "a");
       deploy("bad", "a");
@@ -139,6 +159,21 @@ describe("the stable revision of a service", () => {
   it("is what new replicas get when no task has it any more", () => {
     deploy("1", "a");
     expect([deploy("bad", "a"), deploy("bad too", "a"), scale(2)]).to.eql(["", "", "1 a"]);
+  });
+
+  it("comes back although its migration fails on the newer schema", () => {
+    const web = { dependsOn: [{ service: "migrate", completed: true }] };
+    const migrate = { serviceMode: ServiceMode.REPLICATED_JOB, task: { restart: { maxAttempts: 1 } } };
+    const { fate } = c.cluster;
+    const migrations = (end) => {
+      c.cluster.fate = (task) => (task.serviceName === "web" ? fate(task) : end);
+    };
+    migrations("complete");
+    for (const version of ["1", "bad"]) deploy(version, "a", web, { migrate });
+    migrations("fail");
+    c.run((tx) => tx.delete("task", c.tasks("migrate").find(({ specVersion }) => specVersion === 1).id));
+    undo("web", "migrate");
+    expect([seen(), state()]).to.eql(["1 a", "rollback_completed"]);
   });
 
   it("is the previous spec if an earlier version has begun the update", () => {

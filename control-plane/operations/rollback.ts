@@ -4,6 +4,7 @@ import type { CodedText } from "#base/coded-text.ts";
 import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { isIrreversible, rollbackTarget } from "#control-plane/orchestrator/rollout/stable-revision.ts";
+import { isUnpromoted } from "#control-plane/orchestrator/rollout/unpromoted.ts";
 import { removedSecretOfService } from "#control-plane/scheduler/present-secrets.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { CanaryStatus } from "#proto/gen/traffic.ts";
@@ -156,6 +157,8 @@ export const statusAfter = (
   const hasFailed = isPaused(service) && updateStatus!.resumeMessage === undefined;
   const stops = isScaledToZero(next) && (hasFailed || !isScaledToZero(spec!));
   if (isUndecided && stops && hasFailed && isSameVersion) return updateStatus;
+  if (!isSameVersion && !restoresRelease && isUnpromoted(tx, service, next))
+    return { ...begun(), canary: CanaryStatus.fromPartial({}), suspended: isScaledToZero(next) || undefined };
   if (isUndecided && (stops || isUpdateSuspended(service)))
     return {
       ...begun(),

@@ -134,16 +134,22 @@ describe("a secret that was rotated or removed", () => {
     expect(seen()).to.deep.equal(["1 new"]);
   });
 
-  it("prevents an automatic rollback, and reaches no restarted task", () => {
+  it("prevents an automatic rollback, and makes restarted and new replicas wait", () => {
     c.create("web", release("1", ["key"], { update, replicas: 2 }));
     c.settle();
     c.update("web", release("bad", [], { update, replicas: 2 }));
-    c.run((tx) => ops.removeFile(tx, { kind: "secret", ref: "key" }));
+    expect(c.run((tx) => ops.removeFile(tx, { kind: "secret", ref: "key" })).join()).to.include("update of web");
     c.settle();
     expect(c.service("web").updateStatus.message).to.include("no rollback: secret key was removed");
     crash(c.running("web")[0]);
     c.settle();
-    expect(c.live("web").map(secretOf)).to.deep.equal(["", ""]);
+    c.update("web", { ...c.service("web").spec, replicas: 3 });
+    c.settle();
+    const waiting = c.live("web").filter(({ status }) => status.error.includes("secret key was removed"));
+    expect(waiting.map(({ nodeId }) => nodeId)).to.deep.equal(["", ""]);
+    c.run((tx) => ops.createFile(tx, c.ctx, { spec: file("new") }));
+    c.settle();
+    expect(seen()).to.deep.equal(["1 new", "1 new"]);
   });
 
   describe("of a stack", () => {

@@ -32,7 +32,7 @@ import {
   UpdateState,
   type UpdateStatus,
 } from "#proto/gen/types.ts";
-import { nodeNameOr, specName, stackOf } from "#proto/model/object-names.ts";
+import { nodeNameOr, specName } from "#proto/model/object-names.ts";
 import { coded, nameTaken } from "#proto/model/reasons.ts";
 import { isJob } from "#proto/model/service.ts";
 import { observed } from "#proto/model/task.ts";
@@ -57,7 +57,7 @@ import { checkRoutable, refuseRouteConflicts, routeWarnings } from "./routes/che
 import { resolveUsers } from "./routes/users.ts";
 import { type PinnedSpec, pinImages } from "./service-images.ts";
 import { silenceWarnings } from "./silence-warnings.ts";
-import { keepExternalVolumes } from "./stack-volumes.ts";
+import { keepDeclarations } from "./stack-volumes.ts";
 import { canaryWarnings, refuseUnsharedTraffic, withinAutoscale } from "./traffic.ts";
 import { volumeWarnings } from "./volume-warnings.ts";
 
@@ -447,6 +447,6 @@ export const updateService = (
 export const removeService = (tx: Tx, _ctx: WriteContext, input: { readonly ref: string }): Service => {
   const service = resolveService(tx, input.ref);
   if (service.pendingDelete) return service;
-  keepExternalVolumes(tx, stackOf(service), service.spec);
+  keepDeclarations(tx, service);
   return store(tx, "service", { ...service, pendingDelete: true });
 };

@@ -4,9 +4,9 @@ import { matchesWildcard } from "#base/text/wildcard.ts";
 import { hasTable } from "#control-plane/state/node-versions.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { Volume } from "#proto/gen/control.ts";
-import type { Mount, Service, ServiceSpec } from "#proto/gen/types.ts";
+import type { Mount, Service, ServiceSpec, VolumeDeclaration } from "#proto/gen/types.ts";
 import { keepersOf } from "#proto/model/container-volumes.ts";
-import { objectName, STACK_LABEL, stackOf } from "#proto/model/object-names.ts";
+import { nodeNameOr, STACK_LABEL, specName, stackOf } from "#proto/model/object-names.ts";
 
 const mountsOf = (spec: ServiceSpec | undefined): readonly Mount[] => spec?.task?.container?.mounts ?? [];
 
@@ -42,26 +42,37 @@ export const foreignVolumesCheck = (tx: ReadTx, stack: string): ((spec: ServiceS
 };
 
 const volumesOf = (spec: ServiceSpec | undefined): Mount[] =>
-  mountsOf(spec).filter(({ type }) => type === "volume" || type === "");
+  mountsOf(spec)
+    .filter(({ type }) => type === "volume" || type === "")
+    .map((mount) => ({ ...mount, source: mount.source.replace(/\{\{\s*\.Service\.Name\s*\}\}/g, specName(spec)) }));
 
-/**
- * Records the external volumes of a service that are named like those of its stack. A volume has the label of the stack whose task
- * has created it, so once the service is gone, nothing else tells them apart.
- */
-export const keepExternalVolumes = (tx: Tx, stack: string, spec: ServiceSpec | undefined): void => {
-  for (const mount of volumesOf(spec)) {
-    const isAmbiguous = stack !== "" && mount.source.startsWith(`${stack}_`) && ownerOf(mount) === "";
-    if (isAmbiguous && tx.get("external", mount.source) === undefined && hasTable(tx, "external"))
-      tx.put("external", { id: mount.source, meta: undefined, stack });
-  }
+/** A volume is only the stack's own if none of these mounts calls it external. */
+const declarationsOf = (stack: string, specs: readonly ServiceSpec[]): VolumeDeclaration[] => {
+  const mounts = specs.flatMap(volumesOf).filter(({ source }) => stack !== "" && source.startsWith(`${stack}_`));
+  return [...Map.groupBy(mounts, ({ source }) => source)].map(([source, same]) => {
+    const isOwn = same.every((mount) => ownerOf(mount) === stack);
+    return { id: `${stack}/${source}`, meta: undefined, stack, source, isOwn };
+  });
 };
 
-/** Like `keepExternalVolumes` for a deployment, which may also make such a volume the stack's own again. */
-export const recordExternalVolumes = (tx: Tx, stack: string, specs: readonly ServiceSpec[]): void => {
-  for (const mount of specs.flatMap(volumesOf))
-    if (ownerOf(mount) === stack && tx.get("external", mount.source)?.stack === stack)
-      tx.delete("external", mount.source);
-  for (const spec of specs) keepExternalVolumes(tx, stack, spec);
+const declare = (tx: Tx, declaration: VolumeDeclaration): void => {
+  const known = tx.get("declaration", declaration.id);
+  if (known?.isOwn !== declaration.isOwn && hasTable(tx, "declaration"))
+    tx.put("declaration", { ...declaration, meta: known?.meta });
+};
+
+/**
+ * Records which volumes of a deployment are the stack's own. An external volume also has the label of the stack whose task has
+ * created it, so once the services are gone, nothing else tells them apart.
+ */
+export const declareVolumes = (tx: Tx, stack: string, specs: readonly ServiceSpec[]): void => {
+  for (const declaration of declarationsOf(stack, specs)) declare(tx, declaration);
+};
+
+/** The same for a service that is removed, which Docker's clients or an earlier version may have deployed. What is external stays so. */
+export const keepDeclarations = (tx: Tx, service: Service): void => {
+  for (const declaration of declarationsOf(stackOf(service), [service.spec!]))
+    if (tx.get("declaration", declaration.id)?.isOwn !== false) declare(tx, declaration);
 };
 
 /** The source of a mount may have templates. */
@@ -71,13 +82,13 @@ export const mayBeVolume = (source: string, name: string): boolean =>
 /** Why a volume with the label of a removed stack must stay. Undefined if it can be removed. */
 export const reasonToKeep = (tx: ReadTx, stack: string, { name, nodeId }: Volume): string | undefined => {
   if (!name.startsWith(`${stack}_`)) return "it is external, or has a name of its own";
-  if (Iterator.from(tx.all("external")).some(({ id }) => mayBeVolume(id, name))) return "it is external";
-  const uses = (service: Service): boolean =>
-    volumesOf(service.spec).some(({ source }) =>
-      mayBeVolume(source.replace(/\{\{\s*\.Service\.Name\s*\}\}/g, objectName(service)), name),
-    );
+  const declared = [...tx.all("declaration")].filter(({ source }) => mayBeVolume(source, name));
+  if (declared.some(({ isOwn }) => !isOwn)) return "it is external";
+  const uses = ({ spec }: Service): boolean => volumesOf(spec).some(({ source }) => mayBeVolume(source, name));
   const isLeaving = (service: Service): boolean => stackOf(service) === stack && service.pendingDelete;
   if (Iterator.from(tx.all("service")).some((service) => !isLeaving(service) && uses(service)))
     return "another service uses it";
-  return keepersOf(name, tx.tasksOfNode(nodeId)).length > 0 ? "a container uses it" : undefined;
+  if (keepersOf(name, tx.tasksOfNode(nodeId)).length > 0) return "a container uses it";
+  if (declared.some((declaration) => declaration.stack === stack)) return undefined;
+  return `no record says that it is the stack's own, so it may be external. To remove it: tsctl volume rm --node ${nodeNameOr(tx.get("node", nodeId), nodeId)} ${name}`;
 };

@@ -9,20 +9,23 @@ import { STACK_LABEL, specName } from "#proto/model/object-names.ts";
 import { isJob } from "#proto/model/service.ts";
 import { isAssigned, observed } from "#proto/model/task.ts";
 import { withoutLiveSettings } from "#specs/policy/live-settings.ts";
+import { isHeldBack } from "./rollout/stable-revision.ts";
 import type { EndState, NewTask, Step, TaskChange } from "./steps.ts";
 
 const BLANK = Task.fromPartial({});
 const BLANK_STATUS = TaskStatus.fromPartial({});
 
 /**
- * Creates a task for the slot, from the service's current spec or, with `from`, from the spec of the replaced task, unless that has a removed secret. The
+ * Creates a task for the slot, from the service's current spec or, with `from`, from the spec of the replaced task. The
  * agent prepares it immediately unless `wait` says otherwise. `planStart` decides when it starts.
  */
 export const createTask = (tx: Tx, ctx: WriteContext, service: Service, slot: number, options: NewTask = {}): Task => {
   const { from, wait, replacesRunning = false, fixedNodeId = "", moveTo = "", isCanary = from?.isCanary } = options;
   const annotations = service.spec?.annotations;
   const current = { spec: service.spec?.task, specVersion: service.specVersion, attempts: 0, attemptsSince: 0 };
-  const base = from === undefined || removedSecretOf(tx, from.spec, current.spec) !== undefined ? current : from;
+  // A task with a removed secret gets no node, so it is better off with the current spec if it may have that.
+  const isUpdatedEarly = removedSecretOf(tx, from?.spec, current.spec) !== undefined && !isHeldBack(service);
+  const base = from === undefined || isUpdatedEarly ? current : from;
   const { specVersion, attempts, attemptsSince } = base;
   // Credentials for registries change without a new version, and the new task needs the present ones.
   const spec = withPresentSecrets(

@@ -54,6 +54,8 @@ export type Wanted = {
   readonly namesakes: ReadonlySet<string>;
   /** The ids of nodes that have a network of their own with the bridge name of one of the networks. */
   readonly withSameBridge: ReadonlySet<string>;
+  /** The name of a secret that the spec needs, and that no new container may get. */
+  readonly removedSecret?: string | undefined;
 };
 
 export type Filter = {
@@ -306,9 +308,17 @@ const antiAffinity: Filter = {
   },
 };
 
+const secret: Filter = {
+  name: "secret",
+  accepts: (_, { removedSecret }) => removedSecret === undefined,
+  explain: (_, { removedSecret }) =>
+    `secret ${removedSecret} was removed, and this replica needs it until it is updated`,
+};
+
 /** Filters run in this order. */
 export const fixedFilters: readonly Filter[] = [
   available,
+  secret,
   healthy,
   image,
   constraint,

@@ -3,9 +3,10 @@ import { matchesConstraints } from "#specs/constraint.ts";
 import type { Candidate } from "./candidate.ts";
 import { allFilters, type Wanted } from "./filters.ts";
 
-/** The constraint or resource that the filter misses, or the service that is avoided. */
+/** The constraint, resource or secret that the filter misses, or the service that is avoided. */
 const subjectOf = (filter: string, { node, freeCpus, tenants }: Candidate, wanted: Wanted): string => {
   const { spec } = wanted;
+  if (filter === "secret") return wanted.removedSecret!;
   if (filter === "avoid") return tenants.conflictWith(wanted)!.avoided;
   if (filter === "resources") return (spec.reservations?.nanoCpus ?? 0) > Math.max(freeCpus, 0) ? "cpu" : "memory";
   if (filter !== "constraint") return "";

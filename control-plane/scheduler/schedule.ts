@@ -26,7 +26,7 @@ import {
 } from "./filters.ts";
 import { closesNode, movesOf } from "./moving-volumes.ts";
 import { obstacleOf } from "./obstacle.ts";
-import { withPresentSecrets } from "./present-secrets.ts";
+import { removedSecretOf, withPresentSecrets } from "./present-secrets.ts";
 import { waitForReturns } from "./returning-nodes.ts";
 import { rivalsOf, spareRivals } from "./rivals.ts";
 import { type NodeGroup, nodeGroupOf, nodesOfGroup } from "./same-node.ts";
@@ -186,6 +186,7 @@ export const requirementsOf = (
   isPublished: boolean,
 ): Wanted => {
   const networks = networksFor(tx, spec, isPublished);
+  const service = tx.serviceByName(serviceName);
   return {
     spec,
     serviceName,
@@ -195,6 +196,7 @@ export const requirementsOf = (
     userNamespace: getsUserNamespace(tx, spec),
     namesakes: NONE,
     withSameBridge: nodesWithSameBridge(tx, networks),
+    removedSecret: service && removedSecretOf(tx, spec, service.spec?.task),
   };
 };
 

@@ -20,7 +20,7 @@ export const TABLE_NAMES = [
   "user",
   "tag",
   "copy",
-  "external",
+  "declaration",
 ] as const satisfies readonly TableName[];
 
 export const isTableName = (name: string): name is TableName => (TABLE_NAMES as readonly string[]).includes(name);

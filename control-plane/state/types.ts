@@ -6,7 +6,6 @@ import type { Change, Command } from "#proto/gen/store.ts";
 import type {
   BackupSeries,
   Cluster,
-  ExternalVolume,
   HostCertificate,
   ImageCopy,
   ImageTag,
@@ -20,6 +19,7 @@ import type {
   SharedFile,
   Task,
   User,
+  VolumeDeclaration,
   VolumeMove,
   VolumeRestore,
 } from "#proto/gen/types.ts";
@@ -47,7 +47,7 @@ export type Tables = {
   user: User;
   tag: ImageTag;
   copy: ImageCopy;
-  external: ExternalVolume;
+  declaration: VolumeDeclaration;
 };
 export type TableName = keyof Tables;
 export type FileKind = "secret" | "config";

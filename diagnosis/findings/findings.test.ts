@@ -151,6 +151,12 @@ const FAULTS: Readonly<Record<string, Changes>> = {
     cluster: { cluster: sampleAbout({ volumeWaits: [{ subject: "volume data", wait: budgetWait }] }) },
   },
   run_skipped: service({ skipped: { count: 1, since: 1, reason: "x", code: "run_active" } }),
+  secret_split: {
+    service: {
+      "service-1": sampleService({ name: "service-1", secretVersions: { key: "a" } }),
+      "service-2": sampleService({ name: "service-2", secretVersions: { key: "b" } }),
+    },
+  },
   canary_undecided: service({ undecidedCanary: "node-1 sends no measurements" }),
   load_missing: service({ missingLoad: "node-1 sends no measurements" }),
   data_lost: service({ lostData: { node: "node-4", volumes: ["data"], at: NOW } }),

@@ -18,6 +18,7 @@ import { MANAGER_KINDS, NODE_KINDS } from "./kinds/nodes.ts";
 import { POLICY_KINDS } from "./kinds/policy.ts";
 import { ROUTE_KINDS } from "./kinds/routes.ts";
 import { nodeDuplicated } from "./kinds/second-host.ts";
+import { SECRET_KINDS } from "./kinds/secrets.ts";
 import { SERVICE_KINDS } from "./kinds/services.ts";
 import { TRAFFIC_KINDS } from "./kinds/traffic.ts";
 import { WAIT_KINDS } from "./kinds/waits.ts";
@@ -45,6 +46,7 @@ export const KINDS: readonly Kind[] = [
   WAIT_KINDS,
   BUDGET_KINDS,
   TRAFFIC_KINDS,
+  SECRET_KINDS,
   BACKUP_KINDS,
   ROUTE_KINDS,
   POLICY_KINDS,

@@ -40,6 +40,8 @@ export const placementRemedy = (args: typeof OBSTACLE & { readonly service: stri
       return commandLine`tsctl service update --generic-resource-add KIND=N ${service}`;
     case "volumes":
       return "tsctl volume ls";
+    case "secret":
+      return commandLine`tsctl secret create ${subject} FILE`;
     case "image":
       return "tsctl image load --input FILE";
     case "max-replicas":

@@ -35,6 +35,7 @@ import { componentErrors, diskWarningText, isReady, nodeAvailability, nodeRole, 
 import { nodeName, objectName, specName, stackOf } from "#proto/model/object-names.ts";
 import { routeUrl } from "#proto/model/route.ts";
 import { isBetweenRuns, isJob, isPaused, isRollback, modeName, replicaCounts } from "#proto/model/service.ts";
+import { secretVersionsOf } from "#proto/model/split-secrets.ts";
 import { hasEnded, isAssigned, isRunning, isStandalone, isUnhealthy, observed, statusTime } from "#proto/model/task.ts";
 import { errorInfoOf, PROGRAM_ENDED, restartInfoOf, withoutTaskPrefix } from "#proto/model/task-error.ts";
 import { shownReason } from "#proto/model/task-reasons.ts";
@@ -185,6 +186,11 @@ const trafficOf = (service: Service) => {
   };
 };
 
+const secretsOf = (service: Service): { readonly secretVersions?: Record<string, string> } => {
+  const secretVersions = secretVersionsOf(service);
+  return secretVersions ? { secretVersions } : {};
+};
+
 export const serviceRecord = (service: Service, view: ServiceView) => ({
   name: specName(service.spec),
   /** The name of its stack. May be empty. */
@@ -212,6 +218,7 @@ export const serviceRecord = (service: Service, view: ServiceView) => ({
   isBetweenRuns: isBetweenRuns(service),
   ...runsOf(service),
   ...trafficOf(service),
+  ...secretsOf(service),
   /** Set if the node with these volumes was removed. `at` is in ms. */
   ...(service.lostData && {
     lostData: { node: service.lostData.node, volumes: service.lostData.volumes, at: service.lostData.at },

@@ -189,9 +189,12 @@ export const serveFiles = async (
       }
       case "commit": {
         const digest = await commitPaused(files, request.value, tasks, images);
-        await tags.named([{ digest, names: [request.value.image] }], {});
+        const warning = await tags.named([{ digest, names: [request.value.image] }], {});
         await describe();
-        return send({ $case: "image", value: digest });
+        send({ $case: "image", value: digest });
+        // Earlier clients take the first answer for the image.
+        if (warning !== undefined) send({ $case: "warning", value: warning });
+        return;
       }
     }
   } catch (error) {

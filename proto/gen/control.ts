@@ -797,6 +797,7 @@ export interface RemoveFileRequest {
 }
 
 export interface RemoveFileResponse {
+  warnings: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2237,6 +2238,7 @@ export interface FilesOutput {
     | { $case: "data"; value: Buffer }
     | { $case: "changes"; value: FileChanges }
     | { $case: "image"; value: string }
+    | { $case: "warning"; value: string }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -10152,11 +10154,14 @@ export const RemoveFileRequest: MessageFns<RemoveFileRequest> = {
 };
 
 function createBaseRemoveFileResponse(): RemoveFileResponse {
-  return {};
+  return { warnings: [] };
 }
 
 export const RemoveFileResponse: MessageFns<RemoveFileResponse> = {
   encode(message: RemoveFileResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.warnings) {
+      writer.uint32(10).string(v!);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -10181,6 +10186,14 @@ export const RemoveFileResponse: MessageFns<RemoveFileResponse> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.warnings.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -10208,8 +10221,9 @@ export const RemoveFileResponse: MessageFns<RemoveFileResponse> = {
   create(base?: DeepPartial<RemoveFileResponse>): RemoveFileResponse {
     return RemoveFileResponse.fromPartial(base ?? {});
   },
-  fromPartial(_: DeepPartial<RemoveFileResponse>): RemoveFileResponse {
+  fromPartial(object: DeepPartial<RemoveFileResponse>): RemoveFileResponse {
     const message = createBaseRemoveFileResponse();
+    message.warnings = object.warnings?.map((e) => e) || [];
     return message;
   },
 };
@@ -25028,6 +25042,9 @@ export const FilesOutput: MessageFns<FilesOutput> = {
       case "image":
         writer.uint32(34).string(message.output.value);
         break;
+      case "warning":
+        writer.uint32(42).string(message.output.value);
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -25085,6 +25102,14 @@ export const FilesOutput: MessageFns<FilesOutput> = {
             message.output = { $case: "image", value: reader.string() };
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.output = { $case: "warning", value: reader.string() };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -25136,6 +25161,12 @@ export const FilesOutput: MessageFns<FilesOutput> = {
       case "image": {
         if (object.output?.value !== undefined && object.output?.value !== null) {
           message.output = { $case: "image", value: object.output.value };
+        }
+        break;
+      }
+      case "warning": {
+        if (object.output?.value !== undefined && object.output?.value !== null) {
+          message.output = { $case: "warning", value: object.output.value };
         }
         break;
       }

@@ -570,11 +570,13 @@ export interface ImageCopy {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** A volume that is named like those of a stack, but which that stack has used as an external one. `id`: its name */
-export interface ExternalVolume {
+/** What a stack has declared about a volume that is named like its own. It outlasts the stack. `id`: STACK/SOURCE */
+export interface VolumeDeclaration {
   id: string;
   meta: Meta | undefined;
   stack: string;
+  source: string;
+  isOwn: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1509,6 +1511,13 @@ export interface Service {
     | undefined;
   /** the rollback of a stack has given a migration this spec_version, which must not run */
   skippedVersion?: number | undefined;
+  unpromoted?: Unpromoted | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The latest revisions of a service that have had a canary, but no promotion. */
+export interface Unpromoted {
+  digests: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2181,7 +2190,7 @@ export interface StoreObject {
     { $case: "copy"; value: ImageCopy }
     | //
     /** never sent to clients */
-    { $case: "external"; value: ExternalVolume }
+    { $case: "declaration"; value: VolumeDeclaration }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -5087,12 +5096,12 @@ export const ImageCopy: MessageFns<ImageCopy> = {
   },
 };
 
-function createBaseExternalVolume(): ExternalVolume {
-  return { id: "", meta: undefined, stack: "" };
+function createBaseVolumeDeclaration(): VolumeDeclaration {
+  return { id: "", meta: undefined, stack: "", source: "", isOwn: false };
 }
 
-export const ExternalVolume: MessageFns<ExternalVolume> = {
-  encode(message: ExternalVolume, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+export const VolumeDeclaration: MessageFns<VolumeDeclaration> = {
+  encode(message: VolumeDeclaration, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.id !== "") {
       writer.uint32(10).string(message.id);
     }
@@ -5101,6 +5110,12 @@ export const ExternalVolume: MessageFns<ExternalVolume> = {
     }
     if (message.stack !== "") {
       writer.uint32(26).string(message.stack);
+    }
+    if (message.source !== "") {
+      writer.uint32(34).string(message.source);
+    }
+    if (message.isOwn !== false) {
+      writer.uint32(40).bool(message.isOwn);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -5113,7 +5128,7 @@ export const ExternalVolume: MessageFns<ExternalVolume> = {
     return writer;
   },
 
-  decode(input: BinaryReader | Uint8Array, length?: number): ExternalVolume {
+  decode(input: BinaryReader | Uint8Array, length?: number): VolumeDeclaration {
     const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
     const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
     if (previousRecursionDepth >= 100) {
@@ -5122,7 +5137,7 @@ export const ExternalVolume: MessageFns<ExternalVolume> = {
     (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
     try {
       const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseExternalVolume();
+      const message = createBaseVolumeDeclaration();
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
@@ -5150,6 +5165,22 @@ export const ExternalVolume: MessageFns<ExternalVolume> = {
             message.stack = reader.string();
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.source = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.isOwn = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5174,14 +5205,16 @@ export const ExternalVolume: MessageFns<ExternalVolume> = {
     }
   },
 
-  create(base?: DeepPartial<ExternalVolume>): ExternalVolume {
-    return ExternalVolume.fromPartial(base ?? {});
+  create(base?: DeepPartial<VolumeDeclaration>): VolumeDeclaration {
+    return VolumeDeclaration.fromPartial(base ?? {});
   },
-  fromPartial(object: DeepPartial<ExternalVolume>): ExternalVolume {
-    const message = createBaseExternalVolume();
+  fromPartial(object: DeepPartial<VolumeDeclaration>): VolumeDeclaration {
+    const message = createBaseVolumeDeclaration();
     message.id = object.id ?? "";
     message.meta = (object.meta !== undefined && object.meta !== null) ? Meta.fromPartial(object.meta) : undefined;
     message.stack = object.stack ?? "";
+    message.source = object.source ?? "";
+    message.isOwn = object.isOwn ?? false;
     return message;
   },
 };
@@ -13632,6 +13665,9 @@ export const Service: MessageFns<Service> = {
     if (message.skippedVersion !== undefined) {
       writer.uint32(272).uint64(message.skippedVersion);
     }
+    if (message.unpromoted !== undefined) {
+      Unpromoted.encode(message.unpromoted, writer.uint32(282).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -13816,6 +13852,14 @@ export const Service: MessageFns<Service> = {
             message.skippedVersion = longToNumber(reader.uint64());
             continue;
           }
+          case 35: {
+            if (tag !== 282) {
+              break;
+            }
+
+            message.unpromoted = Unpromoted.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -13875,6 +13919,84 @@ export const Service: MessageFns<Service> = {
       ? AutoscaleStatus.fromPartial(object.autoscaleStatus)
       : undefined;
     message.skippedVersion = object.skippedVersion ?? undefined;
+    message.unpromoted = (object.unpromoted !== undefined && object.unpromoted !== null)
+      ? Unpromoted.fromPartial(object.unpromoted)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseUnpromoted(): Unpromoted {
+  return { digests: [] };
+}
+
+export const Unpromoted: MessageFns<Unpromoted> = {
+  encode(message: Unpromoted, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.digests) {
+      writer.uint32(10).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Unpromoted {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseUnpromoted();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.digests.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Unpromoted>): Unpromoted {
+    return Unpromoted.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Unpromoted>): Unpromoted {
+    const message = createBaseUnpromoted();
+    message.digests = object.digests?.map((e) => e) || [];
     return message;
   },
 };
@@ -19053,8 +19175,8 @@ export const StoreObject: MessageFns<StoreObject> = {
       case "copy":
         ImageCopy.encode(message.object.value, writer.uint32(130).fork()).join();
         break;
-      case "external":
-        ExternalVolume.encode(message.object.value, writer.uint32(138).fork()).join();
+      case "declaration":
+        VolumeDeclaration.encode(message.object.value, writer.uint32(138).fork()).join();
         break;
     }
     if (message._unknownFields !== undefined) {
@@ -19214,7 +19336,7 @@ export const StoreObject: MessageFns<StoreObject> = {
               break;
             }
 
-            message.object = { $case: "external", value: ExternalVolume.decode(reader, reader.uint32()) };
+            message.object = { $case: "declaration", value: VolumeDeclaration.decode(reader, reader.uint32()) };
             continue;
           }
         }
@@ -19343,9 +19465,9 @@ export const StoreObject: MessageFns<StoreObject> = {
         }
         break;
       }
-      case "external": {
+      case "declaration": {
         if (object.object?.value !== undefined && object.object?.value !== null) {
-          message.object = { $case: "external", value: ExternalVolume.fromPartial(object.object.value) };
+          message.object = { $case: "declaration", value: VolumeDeclaration.fromPartial(object.object.value) };
         }
         break;
       }

@@ -1,5 +1,6 @@
+import { callFiles } from "#client/archives.ts";
 import type { Verb } from "#tsctl/cli.ts";
-import { askFiles } from "#tsctl/container/files/files.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 import { collect } from "#tsctl/output/list.ts";
 
 type Options = { author?: string; change: string[]; message?: string; pause: boolean };
@@ -17,6 +18,8 @@ export const containerCommit: Verb = (program, cli) =>
     .action(async (ref: string, image: string | undefined, options: Options) => {
       const { author = "", change: changes, message: comment = "", pause } = options;
       const value = { image: image ?? "", author, comment, changes, noPause: !pause };
-      const answer = await askFiles(cli, ref, { $case: "commit", value });
-      if (answer?.$case === "image") cli.out.write(`${answer.value}\n`);
+      for await (const answer of callFiles(await cli.control(), ref, { $case: "commit", value })) {
+        if (answer.$case === "image") cli.out.write(`${answer.value}\n`);
+        if (answer.$case === "warning") warn(cli, answer.value);
+      }
     });

@@ -8,6 +8,7 @@ import { objectName, specName } from "#proto/model/object-names.ts";
 import { labelPairs } from "#specs/flags/pairs.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { readFileOf } from "#tsctl/flags/read-file.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 import { changeEach, findEach } from "#tsctl/output/each.ts";
 import { renderFields } from "#tsctl/output/fields.ts";
 import { ago } from "#tsctl/output/human.ts";
@@ -135,7 +136,10 @@ const rm =
       .argument(`<${kind}...>`, "name, id or unique prefix of an id")
       .action(async (refs: string[]) => {
         const control = await cli.control();
-        await changeEach(cli, refs, (ref) => control.removeFile({ secret: kind === "secret", ref }));
+        await changeEach(cli, refs, async (ref) => {
+          const { warnings } = await control.removeFile({ secret: kind === "secret", ref });
+          warn(cli, ...warnings);
+        });
       });
 
 const rotate =

@@ -9,6 +9,7 @@ import { describeAction } from "#tsctl/stack/describe-action.ts";
 import { CHANGES, describePlanned } from "#tsctl/stack/describe-plan.ts";
 import { followDeployment } from "#tsctl/stack/follow-deployment.ts";
 import { messageOption } from "#tsctl/stack/request.ts";
+import { refuseSplitSecrets } from "#tsctl/stack/secret-values.ts";
 import { timeoutOption } from "#tsctl/waiting.ts";
 
 type Options = FollowOptions & { to?: number; plan?: true; prune?: true; detach?: true; message?: string };
@@ -62,5 +63,7 @@ Examples:
       for (const action of actions) cli.out.write(describeAction(action));
       if (options.detach) return;
       const { outcome, followed } = await followDeployment(cli, actions, options);
-      if (outcome === "stable") await printUrls(cli, followed, options);
+      if (outcome !== "stable") return;
+      refuseSplitSecrets(followed);
+      await printUrls(cli, followed, options);
     });

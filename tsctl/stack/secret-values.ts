@@ -1,9 +1,11 @@
 // After a failed deployment, its services may have different values of one secret.
+import { TswarmError } from "#base/errors.ts";
 import { isSameName } from "#base/text/same-name.ts";
 import type { StackAction } from "#proto/gen/control.ts";
 import type { Service } from "#proto/gen/types.ts";
 import { objectName, STACK_LABEL } from "#proto/model/object-names.ts";
 import { stableSpecOf } from "#proto/model/revision.ts";
+import { secretVersionsOf, splitSecrets } from "#proto/model/split-secrets.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 
@@ -32,4 +34,14 @@ export const reportSecretValues = async (cli: Cli, stack: string, actions: reado
   const filters = [{ key: "label", values: [`${STACK_LABEL}=${stack}`] }];
   const services = (await (await cli.control()).listServices({ filters })).services.map(({ service }) => service!);
   warn(cli, ...secrets.flatMap((secret) => warningAbout(secret, services)));
+};
+
+/** A release whose services no longer agree on a secret has not come back whole. Throws TswarmError `conflict`. */
+export const refuseSplitSecrets = (services: readonly Service[]): void => {
+  const users = services.map((service) => ({ name: objectName(service), secretVersions: secretVersionsOf(service) }));
+  const problems = splitSecrets(users).map(
+    ({ secret, values }) =>
+      `the services were rolled back, but secret ${secret} has different values: ${values}. To give all the same value: tsctl secret rotate ${secret} FILE`,
+  );
+  if (problems.length > 0) throw new TswarmError("conflict", problems.join("\n"));
 };

@@ -424,6 +424,6 @@ describe("a deployer", () => {
   it("gets the earlier answer when it repeats a removal", async () => {
     const remove = () => cluster.call("ci", "removeFile", { ref: "shop_settings" }, { requestId: "once" });
     await remove();
-    expect(await remove()).to.deep.equal({});
+    expect(await remove()).to.deep.equal({ warnings: [] });
   });
 });

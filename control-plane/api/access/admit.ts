@@ -137,7 +137,7 @@ const WRITES: { readonly [T in TableName]?: (scope: Scope, write: Write<T>) => I
   revision: ofHistory,
   // Its calls only change what these say about the stack that they deploy or remove. Agents record the names of builds.
   tag: () => [],
-  external: () => [],
+  declaration: () => [],
   // Released addresses.
   lease: () => [],
   backup: ofVolume,

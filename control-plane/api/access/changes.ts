@@ -34,16 +34,19 @@ const ownFile = (asking: Asking, kind: FileKind, ref: string): SharedFile => {
   throw refusal(kind, needsStack(asking.scope, `${kind} ${objectName(file)}`, stackOf(file)));
 };
 
+const inOwnStack = async <Request extends { readonly name: string }, Response>(
+  request: Request,
+  next: (request: Request) => Response | Promise<Response>,
+  asking: Asking,
+): Promise<Response> => {
+  requireStack(asking, request.name);
+  return next(request);
+};
+
 export const STACKS = {
   deployStack: async (request, next, asking) => next(checkStack(request, asking)),
-  async listReleases(request, next, asking) {
-    requireStack(asking, request.name);
-    return next(request);
-  },
-  async restoreRelease(request, next, asking) {
-    requireStack(asking, request.name);
-    return next(request);
-  },
+  listReleases: inOwnStack,
+  restoreRelease: inOwnStack,
   async rollBackStack(request, next, asking) {
     const { state } = asking;
     const named = [
@@ -53,14 +56,8 @@ export const STACKS = {
     for (const object of named) if (object !== undefined) requireStack(asking, stackOf(object));
     return next(request);
   },
-  async removeStackData(request, next, asking) {
-    requireStack(asking, request.name);
-    return next(request);
-  },
-  async removeStack(request, next, asking) {
-    requireStack(asking, request.name);
-    return next(request);
-  },
+  removeStackData: inOwnStack,
+  removeStack: inOwnStack,
 } satisfies Limits<ControlDefinition>;
 
 export const SERVICES = {

@@ -69,6 +69,8 @@ export const hideValues = (scope: Scope): Hiding => {
       ...service,
       spec: serviceSpec(service.spec),
       previousSpec: serviceSpec(service.previousSpec),
+      // With a digest, one could guess the values.
+      unpromoted: undefined,
     }),
     task(task) {
       const { spec, expanded: plain } = task;

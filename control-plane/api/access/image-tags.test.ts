@@ -267,7 +267,7 @@ describe("built images", () => {
 });
 
 describe("the volumes of a removed stack", () => {
-  it("stay if they were external or others use them, also when its services are gone", async () => {
+  it("stay if they were external, may have been, or others use them, also when its services are gone", async () => {
     const { state, deploy, call, write } = await withBuilds();
     const mount = (source, labels = {}) => ({ type: "volume", source, target: `/${source}`, labels });
     const own = { [STACK_LABEL]: "shop" };
@@ -276,7 +276,7 @@ describe("the volumes of a removed stack", () => {
     await deploy(stackOf("billing", [webOf("billing", { mounts: [mount("shop_shared")] })]));
     expect((await errorOf(call("ci", "removeStackData", { name: "shop", volumes: true })))?.code).to.equal("conflict");
     await write((tx) => tx.delete("service", tx.serviceByName("shop_web").id));
-    const removed = mounts.filter(
+    const removed = [...mounts, mount("shop_of_an_earlier_version")].filter(
       ({ source: name }) => reasonToKeep(state, "shop", { name, nodeId: "m1" }) === undefined,
     );
     expect(removed).to.deep.equal([mounts[0]]);

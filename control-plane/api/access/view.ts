@@ -142,7 +142,7 @@ export class View {
     certificate: () => undefined,
     tag: () => undefined,
     copy: () => undefined,
-    external: () => undefined,
+    declaration: () => undefined,
     user: () => undefined,
   };
 

@@ -27,6 +27,8 @@ import { askVolumes } from "./volumes.ts";
 
 /** A node releases the volumes of a task a moment after the managers have deleted it, and does not report that. */
 const RELEASE = { attempts: 25, pauseMs: 200 };
+/** Keeps the write small. The next removal goes on. */
+const MOST_FORGOTTEN = 1_000;
 
 type Parts = { readonly access: StateAccess; readonly broker: Pick<Broker, "ask" | "open">; readonly clock: Clock };
 type Removal = Parts & { readonly stack: string; readonly call: RpcContext; readonly result: RemoveStackDataResponse };
@@ -36,32 +38,40 @@ const noteRemoved = ({ actions }: RemoveStackDataResponse, kind: string, name: s
     actions.push(StackAction.fromPartial({ kind, name, action: "remove" }));
 };
 
+/** Returns whether the volume is gone. */
 const removeVolume = async (
   { access, broker, clock, stack, call, result }: Removal,
   node: Node,
   volume: Volume,
-): Promise<void> => {
+): Promise<boolean> => {
   const { name } = volume;
   const isOwn = limitsOf(call)?.ownsVolume(name) ?? true;
   for (let attempt = 1; !call.signal.aborted; attempt++) {
     const reason =
       reasonToKeep(access.state, stack, volume) ?? (isOwn ? undefined : "its name belongs to another stack");
-    if (reason !== undefined) return void result.warnings.push(`volume ${name} stays on ${nodeName(node)}: ${reason}`);
+    if (reason !== undefined) {
+      result.warnings.push(`volume ${name} stays on ${nodeName(node)}: ${reason}`);
+      return false;
+    }
     try {
       refuseIfMoving(access.state, name, node.id);
       await askVolumes(broker, node, { $case: "remove", value: { name, node: "" } });
-      return noteRemoved(result, "volume", name);
+      noteRemoved(result, "volume", name);
+      return true;
     } catch (error) {
       const { code, message } = TswarmError.from(error);
-      if (code === "not_found") return;
-      if (code !== "conflict" || attempt === RELEASE.attempts)
-        return void result.errors.push(`volume ${name} was not removed from ${nodeName(node)}: ${message}`);
+      if (code === "not_found") return true;
+      if (code !== "conflict" || attempt === RELEASE.attempts) {
+        result.errors.push(`volume ${name} was not removed from ${nodeName(node)}: ${message}`);
+        return false;
+      }
     }
     await sleepWith(clock)(RELEASE.pauseMs, call.signal);
   }
+  return false;
 };
 
-/** Returns the volumes that the node had, or undefined if it has not answered. */
+/** Returns the volumes that are left on the node, or undefined if it has not answered. */
 const removeVolumesOn = async (removal: Removal, node: Node): Promise<Volume[] | undefined> => {
   const { broker, stack, result } = removal;
   const volumes = await askVolumes(broker, node, { $case: "list", value: { filters: [], size: false } }).catch(
@@ -75,18 +85,28 @@ const removeVolumesOn = async (removal: Removal, node: Node): Promise<Volume[] |
     );
     return undefined;
   }
-  for (const volume of volumes) if (volume.labels[STACK_LABEL] === stack) await removeVolume(removal, node, volume);
-  return volumes;
+  const left: Volume[] = [];
+  for (const volume of volumes)
+    if (volume.labels[STACK_LABEL] !== stack || !(await removeVolume(removal, node, volume))) left.push(volume);
+  return left;
 };
 
+/** Also forgets the declarations of all removed stacks whose volumes are gone. */
 const removeVolumes = async (removal: Removal): Promise<void> => {
-  const { access, stack, call } = removal;
+  const { access, call } = removal;
+  const ofRemovedStacks = [...access.state.all("declaration")].filter(
+    ({ stack }) => stack === removal.stack || access.state.servicesOfStack(stack).length === 0,
+  );
   const lists = await Promise.all([...access.state.all("node")].map((node) => removeVolumesOn(removal, node)));
-  const mayExist = (source: string): boolean =>
-    lists.some((volumes) => volumes?.some(({ name }) => mayBeVolume(source, name)) ?? true);
+  if (lists.includes(undefined)) return;
+  const names = new Set(lists.flatMap((volumes) => volumes!.map(({ name }) => name)));
+  const exists = (source: string): boolean =>
+    source.includes("{{") ? names.values().some((name) => mayBeVolume(source, name)) : names.has(source);
+  const obsolete = ofRemovedStacks.filter(({ source }) => !exists(source));
   await access.write(call, (tx) => {
-    for (const external of [...tx.all("external")])
-      if (external.stack === stack && !mayExist(external.id)) tx.delete("external", external.id);
+    for (const { id, stack } of obsolete.slice(0, MOST_FORGOTTEN))
+      if (tx.get("declaration", id) && tx.servicesOfStack(stack).every(({ pendingDelete }) => pendingDelete))
+        tx.delete("declaration", id);
   });
 };
 

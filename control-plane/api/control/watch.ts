@@ -59,7 +59,7 @@ const INTERNAL: ReadonlySet<string> = new Set([
   "revision",
   "tag",
   "copy",
-  "external",
+  "declaration",
 ]);
 const isForClients: Matcher = ({ table }) => !INTERNAL.has(table);
 

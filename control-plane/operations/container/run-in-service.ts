@@ -7,7 +7,7 @@ import { avoids } from "#control-plane/scheduler/anti-affinity.ts";
 import { type Candidate, candidateOf } from "#control-plane/scheduler/candidate.ts";
 import { fixedFilters } from "#control-plane/scheduler/filters.ts";
 import { movesOf } from "#control-plane/scheduler/moving-volumes.ts";
-import { withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
+import { removedSecretOf, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import { nodeGroupOf } from "#control-plane/scheduler/same-node.ts";
 import { type Allowed, refusalText, requirementsOf, withData, withGroup } from "#control-plane/scheduler/schedule.ts";
 import { getsUserNamespace } from "#control-plane/scheduler/user-namespaces.ts";
@@ -119,7 +119,8 @@ const oneOffSpec = (tx: ReadTx, spec: TaskSpec, request: RunInServiceRequest): T
 const specToRun = (tx: ReadTx, service: Service, { candidate }: RunInServiceRequest): TaskSpec => {
   if (candidate || !hasCandidate(service)) return withPresentSecrets(tx, service.spec!.task!);
   const stable = stableTaskSpec(tx, service);
-  if (stable !== undefined) return { ...withoutLiveSettings(stable)!, ...liveSettings(service) };
+  if (stable !== undefined && removedSecretOf(tx, stable, service.spec!.task) === undefined)
+    return { ...withoutLiveSettings(stable)!, ...liveSettings(service) };
   throw fieldError(
     "conflict",
     "service",

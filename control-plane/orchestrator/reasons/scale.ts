@@ -1,8 +1,7 @@
 // Gives a service the slots that it should have. Replicated services have as many as replicas, global ones one for each
 // suitable node. New slots get the lowest free numbers.
 
-import { type Task, type TaskReason, TaskState, UpdateState } from "#proto/gen/types.ts";
-import { hasCanary } from "#proto/model/canary.ts";
+import { type Task, type TaskReason, TaskState } from "#proto/gen/types.ts";
 import { isUnanswered } from "#proto/model/node.ts";
 import { stableRevisionOf } from "#proto/model/revision.ts";
 import { isBetweenRuns, isGlobal, isJob } from "#proto/model/service.ts";
@@ -11,7 +10,7 @@ import { matchesPlacement } from "#specs/constraint.ts";
 import { withoutLiveSettings } from "#specs/policy/live-settings.ts";
 import { nodesFor } from "../modes.ts";
 import type { View } from "../pass.ts";
-import { stableTaskSpec } from "../rollout/stable-revision.ts";
+import { isHeldBack, stableTaskSpec } from "../rollout/stable-revision.ts";
 import { byNumber, endedByItself, isCanarySlot, isFinal, isOccupied, isOutdated, type Slot } from "../slot.ts";
 import { create, nodeReason, type SlotPlan, stop, type TaskBase } from "../steps.ts";
 
@@ -51,17 +50,13 @@ function* scaleReplicated(view: View): Iterable<SlotPlan> {
   }
 }
 
-/**
- * The version for tasks in new slots. They get a candidate only as part of its rollout: not while that is paused, or waits for
- * another service or a canary. Undefined if they must wait.
- */
+/** The version for tasks in new slots. They get a candidate only as part of its rollout. Undefined if they must wait. */
 const versionOfNew = ({ tx, service, tasks }: View): { readonly from?: TaskBase } | undefined => {
   const waits = service.waitsFor !== "";
   const stable = stableRevisionOf(service);
   if (isBetweenRuns(service) || (waits && isJob(service.spec))) return undefined;
   if (waits && !stable?.wasRunning && !tasks().some(isLive)) return undefined;
-  const isHeldBack = waits || hasCanary(service) || service.updateStatus?.state === UpdateState.UPDATE_PAUSED;
-  if (!isHeldBack || stable === undefined) return {};
+  if (stable === undefined || !isHeldBack(service)) return {};
   const spec = stable.isMigration ? undefined : withoutLiveSettings(stableTaskSpec(tx, service));
   return spec && { from: { spec, specVersion: stable.specVersion, attempts: 0, attemptsSince: 0 } };
 };

@@ -6,7 +6,7 @@ import { wantedSlots } from "#control-plane/orchestrator/modes.ts";
 import type { TaskPass } from "#control-plane/orchestrator/pass.ts";
 import { isOutdated, runsOnce, type Slot, slotsOf } from "#control-plane/orchestrator/slot.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { type Dependency, type Service, type Task, TaskState } from "#proto/gen/types.ts";
+import { type Dependency, type Service, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { hasCanary } from "#proto/model/canary.ts";
 import { isPaused } from "#proto/model/service.ts";
 import { isLive, isRunning, observed } from "#proto/model/task.ts";
@@ -56,7 +56,11 @@ const obstacleOf = (
 const awaited = ({ tx, tasks }: TaskPass, service: Service): readonly Dependency[] => {
   const all = service.spec?.dependsOn ?? [];
   if (tasks().length === 0) return all;
-  const present = all.filter(({ service: name }) => tx.serviceByName(name)?.pendingDelete === false);
+  // The former version has had its migrations. They may fail when they run again, which must not keep the bad version serving.
+  const isReturning = updateStateOf(service) === UpdateState.UPDATE_ROLLBACK_STARTED && !runsOnce(service.spec?.task);
+  const present = all.filter(
+    ({ service: name, completed }) => tx.serviceByName(name)?.pendingDelete === false && !(completed && isReturning),
+  );
   const due =
     tasks().some(isLive) && !runsOnce(service.spec?.task) ? present.filter(({ completed }) => completed) : present;
   // A slot whose task was stopped, as by a drain, is empty for the next version.

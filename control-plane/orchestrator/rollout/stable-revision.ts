@@ -1,17 +1,21 @@
 // What a service runs outside of its rollout, and to what a rollback returns (docs/design/releases.md).
 
 import { sameData } from "#base/same-data.ts";
-import { removedSecretOf, withOwnSecrets, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
+import { withOwnSecrets, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import type { Service, ServiceSpec, TaskSpec } from "#proto/gen/types.ts";
-import { stableSpecOf } from "#proto/model/revision.ts";
+import { type Service, type ServiceSpec, type TaskSpec, UpdateState } from "#proto/gen/types.ts";
+import { hasCanary } from "#proto/model/canary.ts";
+import { hasCandidate, stableSpecOf } from "#proto/model/revision.ts";
 import { onPresentNetworks, previousOnPresentNetworks } from "./present-networks.ts";
 
-/** The spec for a container of the stable revision. Undefined if a user has removed a secret, network or right that it needs. */
-export const stableTaskSpec = (tx: ReadTx, service: Service): TaskSpec | undefined => {
-  const task = onPresentNetworks(tx, stableSpecOf(service), service.spec)?.task;
-  return removedSecretOf(tx, task, service.spec?.task) === undefined ? withPresentSecrets(tx, task) : undefined;
-};
+/** The service has a candidate that must not reach replicas now: its update is paused, or waits for another service or a canary. */
+export const isHeldBack = (service: Service): boolean =>
+  hasCandidate(service) &&
+  (service.waitsFor !== "" || hasCanary(service) || service.updateStatus!.state === UpdateState.UPDATE_PAUSED);
+
+/** The spec for a container of the stable revision. Undefined if a user has removed a network or right that it needs. */
+export const stableTaskSpec = (tx: ReadTx, service: Service): TaskSpec | undefined =>
+  withPresentSecrets(tx, onPresentNetworks(tx, stableSpecOf(service), service.spec)?.task);
 
 /** The last update has changed only versions of secrets, and the former ones are retired. So nothing can undo it. */
 export const isIrreversible = (tx: ReadTx, service: Service): boolean =>

@@ -700,7 +700,7 @@ export const EVENT_KINDS: { readonly [T in TableName]: readonly EventKind<T>[] }
   revision: [],
   tag: [],
   copy: [],
-  external: [],
+  declaration: [],
   certificate: CERTIFICATE,
   move: MOVE,
   backup: BACKUP,

@@ -14,7 +14,7 @@ describe("the releases of a stack", function () {
     const command = startTsctl(cluster.node("node1").socket, line.split(" "));
     return `${await command.exit}: ${command.text()}`;
   };
-  const deploy = (version, password, flags = "-q", more = {}) => {
+  const deploy = (version, password, flags = "-q", more = {}, db = undefined) => {
     const dir = join(cluster.node("node1").dir, "releases");
     const app = {
       image: "localhost/tools:1",
@@ -30,7 +30,10 @@ describe("the releases of a stack", function () {
     };
     mkdirSync(dir, { recursive: true });
     writeFileSync(join(dir, "pw"), password);
-    writeFileSync(join(dir, "s.yaml"), JSON.stringify({ services: { app }, secrets: { pw: { file: "./pw" } } }));
+    writeFileSync(
+      join(dir, "s.yaml"),
+      JSON.stringify({ services: { app, db: db && { ...app, ...db } }, secrets: { pw: { file: "./pw" } } }),
+    );
     return ended(`stack deploy ${flags} -m v${version} -c ${dir}/s.yaml rel`);
   };
   const seen = () => exec(cluster, "rel_app.1", "sh", "-c", "echo $V $(cat /run/secrets/pw)").trim();
@@ -68,5 +71,18 @@ describe("the releases of a stack", function () {
     expect(await ended("service run rel_app env"))
       .to.include("V=1")
       .and.include("--candidate");
+  });
+
+  it("don't come back in silence with two values of a password", async () => {
+    const db = { command: ["sleep", "9999"], deploy: { update_config: { monitor: "1ms" } } };
+    expect(await deploy("4", "good", "-q", {}, db)).to.match(/^0/);
+    expect(await deploy("5", "typo", "-q", {}, db)).to.match(/^1/);
+    expect(await ended("service update rel_db")).to.match(/^0/);
+    expect(await ended("stack rollback rel")).to.match(/^1.*one in rel_app, another in rel_db/s);
+    expect(await ended("status")).to.include("Secret rel_pw has different values");
+    const file = join(cluster.node("node1").dir, "releases", "pw");
+    writeFileSync(file, "good");
+    expect(await ended(`secret rotate rel_pw ${file}`)).to.match(/^0/);
+    expect(await ended("status")).not.to.include("different values");
   });
 });

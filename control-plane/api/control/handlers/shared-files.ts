@@ -26,8 +26,9 @@ export const sharedFileHandlers = ({ state, read, write, writeAlone, writeInStep
       return { file: ops.withoutData(current("file", file)) };
     },
     async removeFile({ secret, ref }, call) {
-      await writeAlone(call, (tx) => ops.removeFile(tx, { kind: kindOf(secret), ref }));
-      return {};
+      const warnings = await writeAlone(call, (tx) => ops.removeFile(tx, { kind: kindOf(secret), ref }));
+      // The receipt of an earlier version has none.
+      return { warnings: warnings ?? [] };
     },
     async rotateFile({ secret, ref, data }, call) {
       await checkBackupRotation(state, { secret, ref, data });

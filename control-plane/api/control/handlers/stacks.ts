@@ -23,7 +23,7 @@ import { updateWarnings } from "#control-plane/operations/replacement-warnings.t
 import { lostOptionWarnings, routeWarnings } from "#control-plane/operations/routes/checks.ts";
 import { secretWarnings } from "#control-plane/operations/secret-warnings.ts";
 import { silenceWarnings } from "#control-plane/operations/silence-warnings.ts";
-import { recordExternalVolumes } from "#control-plane/operations/stack-volumes.ts";
+import { declareVolumes } from "#control-plane/operations/stack-volumes.ts";
 import { recordDeployment } from "#control-plane/operations/tags/record.ts";
 import { canaryWarnings } from "#control-plane/operations/traffic.ts";
 import { volumeWarnings } from "#control-plane/operations/volume-warnings.ts";
@@ -102,7 +102,7 @@ export const stackHandlers = (
     const response = { ...plan, warnings: all, ...(restored && { restoredRelease: restored.number }) };
     if (isPlan) return response;
     if (restored === undefined) recordDeployment(tx, stack, request.services, specs);
-    recordExternalVolumes(tx, stack, specs);
+    declareVolumes(tx, stack, specs);
     const recorded = yield* recordRelease(tx, ctx, {
       stack,
       message,

@@ -1,0 +1,25 @@
+import { splitSecrets } from "#proto/model/split-secrets.ts";
+import { commandLine } from "../command-line.ts";
+import { declareKind, type Kind } from "../kind.ts";
+
+const secretSplit = declareKind({
+  code: "secret_split",
+  severity: "wrong",
+  example: { secret: "shop_password", values: "one in shop_db, another in shop_web" },
+  title: ({ secret }) => `Secret ${secret} has different values`,
+  text: ({ values }) =>
+    `It has ${values}, so these services may refuse each other. A rotation or a deployment that succeeds gives all the same value`,
+  remedy: ({ secret }) => commandLine`tsctl secret rotate ${secret} FILE`,
+  find: ({ services }) =>
+    [...Map.groupBy(services, ({ stack }) => stack).values()]
+      .flatMap((members) => splitSecrets(members))
+      .filter(({ users }) => users.every(({ update }) => update?.endedAt !== 0))
+      .map(({ secret, values, users }) => ({
+        args: { secret, values },
+        since: Math.max(...users.map(({ update }) => update?.startedAt ?? 0)),
+        about: ["services", users[0]!.name],
+        concerns: users.map(({ id }) => id),
+      })),
+});
+
+export const SECRET_KINDS: readonly Kind[] = [secretSplit];
