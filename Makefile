@@ -215,10 +215,10 @@ verify-interruptions: test-packages ## Kill clients and the agent at each step o
 	@$(NODEJS) test-cluster/interruptions/main.ts --steps $(PERCENT) --kills $(call part,12) --containers $(call part,500)
 
 verify-clusters: test-packages ## Run the tests of clusters with the default timers and all repetitions, and the long ones
-	@THOROUGH=1 $(TESTS) clusters long
+	@THOROUGH=1 $(TESTS) clusters scenarios long
 
 verify-etcd: test-packages ## Run the tests of clusters with the state in etcd, and inject faults into etcd and managers
-	@DATASTORE=etcd $(TESTS) clusters
+	@DATASTORE=etcd $(TESTS) clusters scenarios
 	@$(MAKE) --no-print-directory nemesis DATASTORE=etcd MINUTES=$(call part,8)
 
 verify-hosts: test-packages ## Test on hosts with firewalls, Docker, a VPN, several links, a proxy or no IPv6

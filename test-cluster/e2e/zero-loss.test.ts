@@ -94,7 +94,9 @@ describe("zero loss", () => {
       return live.length === 3 && live.every((t) => t.DesiredState === "Running" && t.Node !== node);
     });
 
-  it("loses no request during rolling updates and drains with start-first order", async () => {
+  it("loses no request during rolling updates and drains with start-first order", async function () {
+    // Each update and drain has a limit of its own, and their sum exceeds that of a test.
+    this.timeout((UPDATES + 4) * 40_000);
     const address = vip("web");
     const inside = `/proc/${container("client").pid}/ns/net`;
     const { ipv4 } = cluster.node("node1");

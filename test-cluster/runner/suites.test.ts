@@ -13,6 +13,7 @@ describe("suites of tests", () => {
       "test-cluster/sim/mutants/a.test.ts": "simulators",
       "test-cluster/e2e/one-node/a.test.ts": "clusters",
       "test-cluster/nemesis/a.test.ts": "faults",
+      "test-cluster/e2e/faults.test.ts": "scenarios",
       "test-cluster/e2e/a.long.test.ts": "long",
       "test-cluster/hosts/a.test.ts": "hosts",
     };

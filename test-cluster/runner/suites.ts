@@ -19,6 +19,7 @@ export const SUITES = {
   simulators: { jobs: 2, batchSize: 1, isRetried: false },
   components: { jobs: 5, batchSize: 6, isRetried: true },
   clusters: { jobs: 4, batchSize: 1, isRetried: true },
+  scenarios: { jobs: 4, batchSize: 1, isRetried: true },
   long: { jobs: 3, batchSize: 1, isRetried: true },
   clients: { jobs: 2, batchSize: 1, isRetried: true },
   mutants: { ...ALONE, timeoutMs: 0 },
@@ -37,10 +38,15 @@ type Home = SuiteName | "vm";
 /** The first rule that matches decides. */
 const RULES: readonly (readonly [pattern: string, home: Home])[] = [
   ["**/*.vm.test.ts", "vm"],
+  ["control-plane/{controllers/certificates/orders,store/log/etcd/faults}.system.test.ts", "long"],
   ["**/*.{system,kernel}.test.ts", "components"],
   ["test-cluster/{machines,vm}/**", "vm"],
   ["test-cluster/{sim,sim-kit,control-sim,linearizability}/**", "simulators"],
   ["test-cluster/e2e/*.long.test.ts", "long"],
+  [
+    "test-cluster/e2e/{etcd,events,faults,host-profiles,planted-faults,policy,registry,tutorial,zero-loss}.test.ts",
+    "scenarios",
+  ],
   ["test-cluster/{e2e,attacks}/**", "clusters"],
   ["test-cluster/clients/**", "clients"],
   ["test-cluster/mutation-gate/**", "mutants"],

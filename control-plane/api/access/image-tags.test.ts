@@ -1,6 +1,8 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
+import { createManualClock } from "#base/testing/manual-clock.ts";
 import { findImage } from "#control-plane/api/control/find-image.ts";
+import { followImages } from "#control-plane/controllers/image-upkeep.ts";
 import { createImageRelay } from "#control-plane/nodes/dispatcher/image-relay.ts";
 import { pinImage } from "#control-plane/operations/images.ts";
 import { reasonToKeep } from "#control-plane/operations/stack-volumes.ts";
@@ -213,6 +215,18 @@ describe("built images", () => {
       tx.put("node", { ...node, status: { ...node.status, state: NodeState.NODE_DOWN } });
     });
     expect(targets()).to.deep.equal(["w3"]);
+  });
+
+  it("keep their name in the second copy", async () => {
+    await cluster.build("m1", "one", FOR_SHOP);
+    await cluster.release("one", ON_MANAGERS);
+    const [clock, fetched] = [createManualClock(), []];
+    const prefetch = { fetch: async (nodeId, { image }) => fetched.push(`${image} on ${nodeId}`) };
+    const upkeep = followImages({ replicated: cluster, dispatcher: { prefetch }, clock });
+    upkeep.start();
+    await clock.pass(3_000);
+    upkeep.stop();
+    expect(fetched).to.deep.equal([`${APP} on m2`]);
   });
 
   it("are collected on all nodes, unless they have a name, wait for their deployment or were built by hand", async () => {

@@ -258,6 +258,22 @@ const CLIENTS = [
   area("tsctl/cluster/**", "e2e/{recovery,autolock,ca-rotation}.long install/cluster-upgrade"),
 ];
 
+/** Tests with a cluster or servers of their own, for which `make test` has no time. */
+const SCENARIOS = [
+  area(
+    "control-plane/store/log/* control-plane/store/log/etcd/**",
+    "e2e/etcd control-plane/store/log/etcd/faults.system",
+  ),
+  area("control-plane/controllers/certificates/**", "control-plane/controllers/certificates/orders.system"),
+  area("control-plane/{monitoring,store/events}/** node-agent/metrics/**", "e2e/events"),
+  area("control-plane/{manager,nodes,orchestrator}/** node-agent/{reconcile,session}/**", "e2e/{faults,zero-loss}"),
+  area("net/{plan,exec,firewall}/** node-agent/networking/*", "e2e/{zero-loss,host-profiles}"),
+  area("diagnosis/{paths,findings}/** net/{probe,trace}/** test-cluster/planted/**", "e2e/planted-faults"),
+  area("{net,node-agent,specs,control-plane/operations}/policy/** test-cluster/policy/**", "e2e/policy"),
+  area("node-agent/images/** control-plane/operations/{images,service-images}.ts", "e2e/registry"),
+  area("docs/tutorial.md tsctl/{net,node,output,service,stack}/**", "e2e/tutorial"),
+];
+
 const INSTALLATION = [
   area(
     "tsctl/{deb,host}/** scripts/deb.ts scripts/deb/** deploy/install.sh deploy/{debian,systemd}/** bin/tswarm-{agent,compile-helpers,private-mounts}",
@@ -304,6 +320,7 @@ export const AREAS: readonly Area[] = [
   NETWORKING,
   AGENT,
   CLIENTS,
+  SCENARIOS,
   INSTALLATION,
   SHARED,
   TEST_CODE,

@@ -37,7 +37,7 @@ const COMMANDS: readonly LongTest[] = [
   make("nemesis", 4, "nemesis MINUTES=3", "verify-faults"),
   make("nemesis:agents", 4, "nemesis-agents MINUTES=3", "verify-faults"),
   make("nemesis:etcd", 4, "nemesis MINUTES=3 DATASTORE=etcd", "verify-etcd"),
-  make("clusters:thorough", 15, "suite SUITE=clusters THOROUGH=1", "verify-clusters"),
+  make("clusters:thorough", 9, "suite SUITE=clusters THOROUGH=1", "verify-clusters"),
   make("clusters:etcd", 9, "suite SUITE=clusters DATASTORE=etcd", "verify-etcd"),
   make("upgrade:latest", 4, "upgrade-test FROM=88d3740b", "verify-upgrade"),
   make("upgrade:format-3", 3, "upgrade-test FROM=57c607c2", "verify-upgrade"),
@@ -47,6 +47,7 @@ const COMMANDS: readonly LongTest[] = [
 
 /** The suites whose files run one by one, with the minutes of a usual file. */
 const BY_FILE: Partial<Record<SuiteName, { readonly target: string; readonly minutes: number }>> = {
+  scenarios: { target: "verify-clusters", minutes: 3 },
   long: { target: "verify-clusters", minutes: 1 },
   mutants: { target: "verify-mutants", minutes: 10 },
   fuzz: { target: "verify-fuzz", minutes: 1 },
