@@ -88,6 +88,29 @@ describe("the stable revision of a service", () => {
       expect([scale(0), deploy("2", "a", CANARY)]).to.eql(["", "2 a"]);
     });
 
+    it("returns if only the order of a rejected release's variables has changed", () => {
+      const withEnv = (env) => {
+        const { spec } = c.service("web");
+        c.update("web", { ...spec, replicas: 1, task: { ...spec.task, container: { ...spec.task.container, env } } });
+        return seen();
+      };
+      deploy("1", "a", CANARY);
+      withEnv({ version: "2", a: "1" });
+      c.rollBack("web");
+      scale(0);
+      expect(withEnv({ a: "1", version: "2" })).to.equal("1 a, canary 2 a");
+    });
+
+    it("yields at once to a release that was stable before or after its canary", () => {
+      deploy("1", "a", CANARY);
+      const { spec } = c.service("web");
+      c.update("web", { ...spec, task: { ...spec.task, forceUpdate: 1 } });
+      seen();
+      for (const version of ["2", "3"]) deploy(version, "a", CANARY);
+      deploy("2", "a");
+      for (const version of ["1", "2"]) expect([scale(0), deploy(version, "a", CANARY)]).to.eql(["", `${version} a`]);
+    });
+
     it("returns, and a paused update stays paused", () => {
       deploy("1", "a");
       deploy("bad", "a");
@@ -161,7 +184,7 @@ describe("the stable revision of a service", () => {
     expect([deploy("bad", "a"), deploy("bad too", "a"), scale(2)]).to.eql(["", "", "1 a"]);
   });
 
-  it("comes back although its migration fails on the newer schema", () => {
+  it("waits for its job, but comes back although that fails on the newer schema", () => {
     const web = { dependsOn: [{ service: "migrate", completed: true }] };
     const migrate = { serviceMode: ServiceMode.REPLICATED_JOB, task: { restart: { maxAttempts: 1 } } };
     const { fate } = c.cluster;
@@ -170,9 +193,11 @@ describe("the stable revision of a service", () => {
     };
     migrations("complete");
     for (const version of ["1", "bad"]) deploy(version, "a", web, { migrate });
-    migrations("fail");
+    migrations("hang");
     c.run((tx) => tx.delete("task", c.tasks("migrate").find(({ specVersion }) => specVersion === 1).id));
     undo("web", "migrate");
+    expect([seen(), c.service("web").waitsFor]).to.eql(["", "migrate to complete"]);
+    migrations("fail");
     expect([seen(), state()]).to.eql(["1 a", "rollback_completed"]);
   });
 

@@ -2,9 +2,11 @@ import { expect } from "chai";
 import { finish } from "#base/steps.ts";
 import { deleteRetiredFiles } from "#control-plane/operations/files.ts";
 import * as ops from "#control-plane/operations/index.ts";
+import { reasonToKeep } from "#control-plane/operations/stack-volumes.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
 import { DeployStackRequest, RestoreReleaseRequest } from "#proto/gen/control.ts";
 import { RestartCondition, ServiceMode } from "#proto/gen/types.ts";
+import { STACK_LABEL } from "#proto/model/object-names.ts";
 import { updateState } from "#proto/model/service.ts";
 import { stackHandlers } from "./handlers/stacks.ts";
 
@@ -133,6 +135,16 @@ describe("the releases of a stack", () => {
     await deploy("a", { web: { canary, replicas: 0 } });
     expect((await deploy("b", { web: { canary } })).warnings.join()).to.include("web gets no canary");
     expect((await deploy("c", { web: { canary } })).warnings).to.eql([]);
+  });
+
+  it("don't take back that a volume is external", async () => {
+    const withVolume = (labels) => ({
+      web: { task: { container: { mounts: [{ type: "volume", source: "s_data", target: "/data", labels }] } } },
+    });
+    await deploy("a", withVolume({ [STACK_LABEL]: "s" }));
+    await deploy("b", withVolume({}));
+    rollBack();
+    expect(reasonToKeep(c.state, "s", { name: "s_data", nodeId: "n1" })).to.equal("it is external");
   });
 
   it("don't come back without a secret that they need", async () => {

@@ -15,7 +15,7 @@ import { formatDuration } from "#specs/quantities.ts";
 import type { Pass, View } from "../pass.ts";
 import { create, type SlotPlan, stop } from "../steps.ts";
 import { haltOrRollBack, hasFailed } from "./failure.ts";
-import { unpromotedAfter } from "./unpromoted.ts";
+import { withApproved, withUnpromoted } from "./unpromoted.ts";
 
 const BEGUN: TaskReason = { code: "canary", text: "a canary began to try the new version" };
 const OVER: TaskReason = { code: "canary", text: "the canary was no longer needed" };
@@ -37,7 +37,8 @@ export const setCanary = (tx: Tx, service: Service, change: Partial<CanaryStatus
   const canary = change && CanaryStatus.fromPartial({ ...before.canary, ...change });
   const updateStatus = { ...before, canary, message: messageOf(service, canary) };
   if (sameData(updateStatus, before)) return service;
-  const written = { ...service, updateStatus, unpromoted: unpromotedAfter(tx, service, canary?.promotedAt !== 0) };
+  const record = canary?.promotedAt === 0 ? withUnpromoted : withApproved;
+  const written = record(tx, { ...service, updateStatus });
   tx.put("service", written);
   return written;
 };

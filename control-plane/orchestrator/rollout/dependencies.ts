@@ -17,6 +17,7 @@ const hasSucceeded = (slot: Slot): boolean => slot.current.some((task) => observ
 const hasStarted = (slot: Slot): boolean => slot.current.some(({ status }) => (status?.startedAt ?? 0) > 0);
 /** After an update, the slot gets another task. */
 export const hasFailed = (slot: Slot): boolean => slot.finished && !isOutdated(slot) && !hasSucceeded(slot);
+const hasFailedOnce = (slot: Slot): boolean => hasFailed(slot) || slot.current.some(({ attempts }) => attempts > 0);
 
 type Obstacle = { readonly text: string; readonly isFinal: boolean };
 
@@ -45,6 +46,11 @@ const obstacleOf = (
     (slot) => hasSucceeded(slot) || (started && hasStarted(slot)) || (!completed && runs(slot)),
   );
   if (ready.length >= wantedSlots(tx, service, slots)) return undefined;
+  // The former version has had its migration. If that fails when it runs again, the bad version must not stay.
+  const isReturning =
+    updateStateOf(dependent) === UpdateState.UPDATE_ROLLBACK_STARTED && !runsOnce(dependent.spec?.task);
+  const hasBegun = tx.tasksOfService(dependent.id).length > 0;
+  if (completed && isReturning && hasBegun && (service.blocked || slots.some(hasFailedOnce))) return undefined;
   if (slots.some(hasFailed)) return failure(`${name}, which has failed`);
   if (paused && slots.some(({ live }) => live.some(hasOtherSecret)))
     return failure(`${name}, whose update to a new secret is paused`);
@@ -56,11 +62,7 @@ const obstacleOf = (
 const awaited = ({ tx, tasks }: TaskPass, service: Service): readonly Dependency[] => {
   const all = service.spec?.dependsOn ?? [];
   if (tasks().length === 0) return all;
-  // The former version has had its migrations. They may fail when they run again, which must not keep the bad version serving.
-  const isReturning = updateStateOf(service) === UpdateState.UPDATE_ROLLBACK_STARTED && !runsOnce(service.spec?.task);
-  const present = all.filter(
-    ({ service: name, completed }) => tx.serviceByName(name)?.pendingDelete === false && !(completed && isReturning),
-  );
+  const present = all.filter(({ service: name }) => tx.serviceByName(name)?.pendingDelete === false);
   const due =
     tasks().some(isLive) && !runsOnce(service.spec?.task) ? present.filter(({ completed }) => completed) : present;
   // A slot whose task was stopped, as by a drain, is empty for the next version.

@@ -15,6 +15,7 @@ import { type Batch, EMPTY_BATCH, imageWaitOf, isStable, nextBatch, type Progres
 import { haltAtDeadline } from "./deadline.ts";
 import { haltOrRollBack, hasFailed } from "./failure.ts";
 import { amendStatus, isUpdating, setStatus, updateConfigOf, updateStateOf } from "./status.ts";
+import { withApproved } from "./unpromoted.ts";
 
 /** A pause may last for weeks, and each search for a node reads all of them. So changes within this time share one search. */
 const RECHECK_MS = 2_000;
@@ -98,7 +99,7 @@ const resume = (pass: Pass, slots: Slots): void => {
 const complete = (pass: Pass, service: Service): void => {
   const { state, message } = service.updateStatus!;
   const completed = isRollback(state) ? UpdateState.UPDATE_ROLLBACK_COMPLETED : UpdateState.UPDATE_COMPLETED;
-  setStatus(pass, service, completed, message);
+  setStatus(pass, withApproved(pass.tx, service), completed, message);
 };
 
 /** Says why an update does not end. The message of a rollback says why it began. */
