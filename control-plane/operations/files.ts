@@ -129,6 +129,25 @@ export const resolveFile = (tx: ReadTx, kind: FileKind, ref: string): SharedFile
   return pick(kind, ref, found, `See \`tsctl ${kind} ls\``);
 };
 
+/** A removed secret that a stack needs for a restart or a rollback returns to that stack. Otherwise its next deployment would be refused. */
+const inFormerStack = (tx: ReadTx, spec: SharedFileSpec): SharedFileSpec => {
+  const { name, labels } = spec.annotations!;
+  if (!spec.secret || STACK_LABEL in labels) return spec;
+  for (const [stack, retired] of Map.groupBy(tx.retiredFiles(), stackOf)) {
+    const needed =
+      stack === ""
+        ? []
+        : tx
+            .servicesOfStack(stack)
+            .filter(({ pendingDelete }) => !pendingDelete)
+            .flatMap(specsOf);
+    const secrets = needed.flatMap(({ task }) => task?.container?.secrets ?? []);
+    if (secrets.some((secret) => isSameName(secret.name, name) && retired.some(({ id }) => id === secret.id)))
+      return { ...spec, annotations: { name, labels: { ...labels, [STACK_LABEL]: stack } } };
+  }
+  return spec;
+};
+
 /** Creates a secret or config. Throws TswarmError: invalid, name_conflict. */
 export const createFile = (tx: Tx, ctx: WriteContext, input: CreateFileRequest): SharedFile => {
   const spec = checkSpec(input.spec);
@@ -141,7 +160,7 @@ export const createFile = (tx: Tx, ctx: WriteContext, input: CreateFileRequest):
       coded("name_taken", { kind, name: objectName(existing) }),
       `Choose another name, or publish a new version with \`tsctl ${kind} rotate\``,
     );
-  return store(tx, "file", SharedFile.fromPartial({ id: ctx.newId(), spec }));
+  return store(tx, "file", SharedFile.fromPartial({ id: ctx.newId(), spec: inFormerStack(tx, spec) }));
 };
 
 /**

@@ -2,7 +2,7 @@ import { expect } from "chai";
 import { finish } from "#base/steps.ts";
 import { rolloutOf } from "#control-plane/orchestrator/rollout/progress.ts";
 import { DeployStackRequest, RolloutPhase, RunInServiceRequest } from "#proto/gen/control.ts";
-import { FailureAction, RestartCondition, ServiceMode, TaskState } from "#proto/gen/types.ts";
+import { FailureAction, RestartCondition, ServiceMode, SharedFileSpec, TaskState } from "#proto/gen/types.ts";
 import { updateState } from "#proto/model/service.ts";
 import { runInService } from "./container/run-in-service.ts";
 import { deleteRetiredFiles } from "./files.ts";
@@ -78,6 +78,8 @@ describe("the stable revision of a service", () => {
         seen();
         deploy("2", "b", { ...CANARY, replicas });
         expect(scale(1)).to.equal("1 b, canary 2 b");
+        c.rollBack("web");
+        expect(seen()).to.equal("1 b");
       });
 
     it("yields at once to a release that is new, or was promoted before", () => {
@@ -199,6 +201,17 @@ describe("the stable revision of a service", () => {
     expect([seen(), c.service("web").waitsFor]).to.eql(["", "migrate to complete"]);
     migrations("fail");
     expect([seen(), state()]).to.eql(["1 a", "rollback_completed"]);
+  });
+
+  it("gets a removed secret back as part of its stack", () => {
+    deploy("1", "a", CANARY);
+    const { spec } = c.service("web");
+    c.update("web", { ...spec, task: { ...spec.task, container: { ...spec.task.container, secrets: [] } } });
+    c.run((tx) => ops.removeFile(tx, { kind: "secret", ref: "key" }));
+    const again = SharedFileSpec.fromPartial({ annotations: { name: "key" }, secret: true, data: Buffer.from("b") });
+    c.run((tx) => ops.createFile(tx, c.ctx, { spec: again }));
+    c.rollBack("web");
+    expect([seen(), deploy("2", "b")]).to.eql(["1 b", "2 b"]);
   });
 
   it("is the previous spec if an earlier version has begun the update", () => {

@@ -41,7 +41,7 @@ export const refuseSplitSecrets = (services: readonly Service[]): void => {
   const users = services.map((service) => ({ name: objectName(service), secretVersions: secretVersionsOf(service) }));
   const problems = splitSecrets(users).map(
     ({ secret, values }) =>
-      `the services were rolled back, but secret ${secret} has different values: ${values}. To give all the same value: tsctl secret rotate ${secret} FILE`,
+      `the services were rolled back, but secret ${secret} has different values: ${values}. Deploy a working release, or see the remedy in \`tsctl status\``,
   );
   if (problems.length > 0) throw new TswarmError("conflict", problems.join("\n"));
 };

@@ -6,6 +6,8 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Service, type ServiceSpec, type TaskSpec, UpdateState } from "#proto/gen/types.ts";
 import { hasCanary } from "#proto/model/canary.ts";
 import { hasCandidate, stableSpecOf } from "#proto/model/revision.ts";
+import { isJob } from "#proto/model/service.ts";
+import { runsOnce } from "../slot.ts";
 import { onPresentNetworks, previousOnPresentNetworks } from "./present-networks.ts";
 
 /** The service has a candidate that must not reach replicas now: its update is paused, or waits for another service or a canary. */
@@ -22,9 +24,16 @@ export const isIrreversible = (tx: ReadTx, service: Service): boolean =>
   service.rotated === true &&
   sameData(withOwnSecrets(tx, service, service.spec!).task, withPresentSecrets(tx, service.spec!.task));
 
+/** Undoing a release that has also started the service must not take it down. Undoing a mere scaling may. */
+const stillStarted = (previous: ServiceSpec, present: ServiceSpec): ServiceSpec => {
+  const isServer = !isJob(previous) && !runsOnce(previous.task);
+  const isRelease = !sameData(previous.task, present.task);
+  return isServer && isRelease && previous.replicas === 0 ? { ...previous, replicas: present.replicas } : previous;
+};
+
 /** The spec that a rollback restores. Undefined if there is none, or if one of its networks was removed. */
 export const rollbackTarget = (tx: ReadTx, service: Service): ServiceSpec | undefined => {
   const undoesSecrets = service.rotated && !isIrreversible(tx, service);
   const spec = undoesSecrets ? service.spec : previousOnPresentNetworks(tx, service);
-  return spec && withOwnSecrets(tx, service, spec);
+  return spec && stillStarted(withOwnSecrets(tx, service, spec), service.spec!);
 };

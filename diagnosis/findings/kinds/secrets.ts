@@ -8,7 +8,7 @@ const secretSplit = declareKind({
   example: { secret: "shop_password", values: "one in shop_db, another in shop_web" },
   title: ({ secret }) => `Secret ${secret} has different values`,
   text: ({ values }) =>
-    `It has ${values}, so these services may refuse each other. A rotation or a deployment that succeeds gives all the same value`,
+    `It has ${values}, so these services may refuse each other. Deploy a working release, or rotate to the value that the server accepts. A rotation also runs the migrations that use the secret, even after their rollback`,
   remedy: ({ secret }) => commandLine`tsctl secret rotate ${secret} FILE`,
   find: ({ services }) =>
     [...Map.groupBy(services, ({ stack }) => stack).values()]

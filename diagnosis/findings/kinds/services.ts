@@ -200,11 +200,14 @@ const taskPending = declareKind({
     retryMs: 0,
   },
   explainedBy: [nodeDown, updatePaused],
-  title: (args) => tasksTitle(args, "finds no node", "find no node"),
+  title: (args) =>
+    args.filter === "secret"
+      ? tasksTitle(args, "lacks a secret", "lack a secret")
+      : tasksTitle(args, "finds no node", "find no node"),
   text: (args) => `${failureText(args)}${args.canRollBack ? "" : placementCaution(args)}`,
-  // The former version would not find a drained or lost node either.
+  // The former version would not find a drained or lost node either, and it is the one that lacks the secret.
   remedy: (args) =>
-    args.canRollBack && args.filter !== "available"
+    args.canRollBack && !["available", "secret"].includes(args.filter)
       ? commandLine`tsctl service rollback ${args.service}`
       : placementRemedy(args),
   find: (cluster) =>
