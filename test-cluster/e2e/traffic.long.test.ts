@@ -18,7 +18,8 @@ const GUIDE = readFileSync(join(ROOT, "docs/guides/releases.md"), "utf8");
 const blocksOf = (language) =>
   [...GUIDE.matchAll(new RegExp(`\`\`\`${language}\\n(.*?)\`\`\``, "gs"))].map(([, text]) => text.trim());
 const [CANARY, PREVIEW, AUTOSCALE] = blocksOf("yaml").map((text) => parse(text).services.web);
-const [[DEPLOY], WATCH, [DETACH, CURL, PROMOTE], [EVENTS]] = blocksOf("sh").map((text) => text.split("\n"));
+const [[DEPLOY], WATCH, [DETACH, CURL, PROMOTE]] = blocksOf("sh").map((text) => text.split("\n"));
+const [EVENTS] = /^tsctl events .*/m.exec(GUIDE);
 const PROGRAM = join(ROOT, "test-cluster/routes/releases/main.ts");
 const HOST = "shop.example.com";
 

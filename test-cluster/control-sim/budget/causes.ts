@@ -23,6 +23,7 @@ export type Cause =
 
 /** The settings by which the versions of simulated users and operators differ. */
 const versionOf = (spec: TaskSpec | undefined): unknown => [
+  spec?.container?.imageDigest,
   spec?.container?.env,
   spec?.container?.secrets,
   spec?.placement?.constraints,

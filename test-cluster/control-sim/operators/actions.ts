@@ -1,9 +1,10 @@
 // What simulated operators do, and what each of their commands asks for.
+
 import type { Random } from "#base/random.ts";
 import type { SimHost } from "#test-cluster/control-sim/host.ts";
 import { IMAGE } from "#test-cluster/control-sim/images.ts";
 import type { Request } from "#test-cluster/control-sim/operators/command-log.ts";
-import { ROTATED, releaseOf, SECRET, type Shop } from "#test-cluster/control-sim/operators/shop.ts";
+import { type Instance, ROTATED, releaseOf, SECRET, type Shop } from "#test-cluster/control-sim/operators/shop.ts";
 import type { Outcome } from "#test-cluster/control-sim/operators/terminal.ts";
 import { between, chance, pick } from "#test-cluster/sim-kit/draw.ts";
 
@@ -71,9 +72,11 @@ export const rotate = (shop: Shop, password: string): Action => ({
   isTrue: () => usesPassword(shop, password),
 });
 
+const countReplicas = (instances: readonly Instance[]): number => instances.filter(({ task }) => !task.isCanary).length;
+
 export const scale = (shop: Shop, service: string, replicas: number): Action => ({
   line: `service scale ${WAIT} ${service}=${replicas}`,
-  isTrue: () => shop.wanted(service).length <= replicas && shop.presumed(service).length >= replicas,
+  isTrue: () => countReplicas(shop.wanted(service)) <= replicas && countReplicas(shop.presumed(service)) >= replicas,
 });
 
 const backupJob = (flags: string): Action => {

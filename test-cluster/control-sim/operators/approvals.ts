@@ -115,7 +115,8 @@ export class Approvals {
     const options = service.spec!.canary;
     const isPromoted = canary !== undefined && (options?.promote !== "manual" || isTyped(/^service promote /));
     const isReplaced = service.specVersion !== before.service.specVersion && isTyped(/^(stack|service update) /);
-    return options === undefined || isPromoted || isReplaced ? undefined : "canary";
+    const isChosen = isTyped(/^stack rollback .*--to /);
+    return options === undefined || isPromoted || isReplaced || isChosen ? undefined : "canary";
   }
 
   #taskCreated(task: Task, events: readonly StateEvent[]): void {
