@@ -12,6 +12,7 @@ import { Assignment } from "#proto/gen/dispatcher.ts";
 import { NodeRole, NodeState, RestartCondition, type Service, type Task, UpdateState } from "#proto/gen/types.ts";
 import { isOnlyCreated } from "#proto/model/container.ts";
 import { objectName, specName } from "#proto/model/object-names.ts";
+import { isUpdateSuspended } from "#proto/model/revision.ts";
 import { hasEnded, isRunning } from "#proto/model/task.ts";
 import type { SimHost } from "#test-cluster/control-sim/host.ts";
 import type { SimManager } from "#test-cluster/control-sim/manager.ts";
@@ -48,7 +49,7 @@ function* services(state: State): Generator<string> {
     for (const task of tasks)
       if (!hasEnded(task) && !isRunning(task))
         yield `task ${task.id} (${task.name}) is in state ${task.status?.state}, desired ${task.desiredState}: ${task.status?.error}`;
-    if (MOVING.includes(service.updateStatus?.state ?? 0) && !mayEnd)
+    if (MOVING.includes(service.updateStatus?.state ?? 0) && !mayEnd && !isUpdateSuspended(service))
       yield `service ${name} has not finished its rollout`;
   }
 }

@@ -1,11 +1,13 @@
 // After a failed deployment, its services may have different values of one secret.
+
 import { TswarmError } from "#base/errors.ts";
 import { isSameName } from "#base/text/same-name.ts";
 import type { StackAction } from "#proto/gen/control.ts";
 import type { Service } from "#proto/gen/types.ts";
 import { objectName, STACK_LABEL } from "#proto/model/object-names.ts";
 import { stableSpecOf } from "#proto/model/revision.ts";
-import { secretVersionsOf, splitSecrets } from "#proto/model/split-secrets.ts";
+import { secretVersionsOf } from "#proto/model/secret-versions.ts";
+import { splitSecrets } from "#proto/model/split-secrets.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 

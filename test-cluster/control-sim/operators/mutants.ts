@@ -105,15 +105,15 @@ export const MUTANTS: readonly OperatorMutant[] = [
   },
   {
     name: "G8: new replicas get the version of a paused update",
-    file: "control-plane/orchestrator/reasons/scale.ts",
-    from: " || service.updateStatus?.state === UpdateState.UPDATE_PAUSED",
+    file: "control-plane/orchestrator/rollout/stable-revision.ts",
+    from: " || service.updateStatus!.state === UpdateState.UPDATE_PAUSED",
     to: "",
     seed: 4,
     rule: "approved",
   },
   {
     name: "G8: new replicas get the version of a canary",
-    file: "control-plane/orchestrator/reasons/scale.ts",
+    file: "control-plane/orchestrator/rollout/stable-revision.ts",
     from: " || hasCanary(service)",
     to: "",
     seed: 22,
