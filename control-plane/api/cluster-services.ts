@@ -57,12 +57,12 @@ const commonOptions = ({ expired, clock, refusals }: ClusterServices): ServiceOp
 
 /** Anybody can connect to this server, and it accepts large messages. So it reads nothing from a caller without a token. */
 const addForUsers = (server: Server, services: ClusterServices): void => {
-  const { ca, control, users, toLeader } = services;
+  const { ca, control, users } = services;
   const common = { ...commonOptions(services), needsToken: true, isForUsers: true };
   addOpenMethod(server, CaDefinition, CaDefinition.methods.getTrustedCas, () => callInProcess(ca).getTrustedCas({}));
   addService(server, ControlDefinition, control, {
     ...common,
-    ...(toLeader && { forwardTo: toLeader }),
+    forwardTo: users.toLeader,
     users: users.control,
   });
   addService(server, QuorumDefinition, undefined, { ...common, users: users.quorum });

@@ -203,13 +203,58 @@ describe("the stable revision of a service", () => {
     expect([seen(), state()]).to.eql(["1 a", "rollback_completed"]);
   });
 
+  for (const [kind, migrate] of Object.entries({
+    job: { serviceMode: ServiceMode.REPLICATED_JOB, task: { restart: { maxAttempts: 1 } } },
+    "one-off service": { task: { restart: { condition: RestartCondition.RESTART_NONE } } },
+  }))
+    describe(`after a rollback has repeated its ${kind}`, () => {
+      const web = { dependsOn: [{ service: "migrate", completed: true }] };
+      const migrations = (end) => {
+        c.cluster.fate = (task) => (task.serviceName !== "web" ? end : /bad/.test(textOf(task)) ? "fail" : "run");
+      };
+      const rolledBack = (first, again) => {
+        migrations(first);
+        for (const version of ["1", "bad"]) deploy(version, "a", web, { migrate });
+        migrations(again);
+        for (const { id, specVersion } of c.tasks("migrate"))
+          if (specVersion === 1) c.run((tx) => tx.delete("task", id));
+        undo("web", "migrate");
+        return seen();
+      };
+
+      it("starts from 0 and takes rotations although that fails", () => {
+        expect([rolledBack("complete", "fail"), scale(0), scale(1)]).to.eql(["1 a", "", "1 a"]);
+        for (const value of ["b", "c"]) {
+          c.rotate("key", value);
+          expect(seen()).to.equal(`1 ${value}`);
+        }
+        expect(deploy("2", "c", web, { migrate })).to.equal("1 c");
+      });
+
+      it("does not start if that has never completed", () => {
+        expect([rolledBack("fail", "fail"), scale(0), scale(1)]).to.eql(["", "", ""]);
+      });
+
+      it("takes no secret with which that fails for the first time", () => {
+        rolledBack("complete", "complete");
+        migrations("fail");
+        c.rotate("key", "b");
+        expect(seen()).to.equal("1 a");
+      });
+    });
+
   it("gets a removed secret back as part of its stack", () => {
     deploy("1", "a", CANARY);
     const { spec } = c.service("web");
     c.update("web", { ...spec, task: { ...spec.task, container: { ...spec.task.container, secrets: [] } } });
     c.run((tx) => ops.removeFile(tx, { kind: "secret", ref: "key" }));
+    const lacking = () => rolloutOf({ tx: c.state, service: c.service("web") }, c.tasks("web"), 0).removedSecret;
+    c.cluster.fate = () => "run";
+    c.settle();
+    expect(lacking()).to.equal("key");
     const again = SharedFileSpec.fromPartial({ annotations: { name: "key" }, secret: true, data: Buffer.from("b") });
     c.run((tx) => ops.createFile(tx, c.ctx, { spec: again }));
+    expect(lacking()).to.equal(undefined);
     c.rollBack("web");
     expect([seen(), deploy("2", "b")]).to.eql(["1 b", "2 b"]);
   });

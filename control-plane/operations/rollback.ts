@@ -15,6 +15,7 @@ import {
   hasCandidate,
   hasUnfinishedUpdate,
   isScaledToZero,
+  isUnproven,
   isUpdateSuspended,
   stableRevisionOf,
   stableSpecOf,
@@ -26,10 +27,7 @@ import { hasRunningTask, isMigration } from "./migrations.ts";
 
 const stateOf = ({ updateStatus }: Service): UpdateState => updateStatus?.state ?? UpdateState.UPDATE_STATE_UNSPECIFIED;
 
-/** The current spec is a release that was not rolled out completely. */
-const isUnproven = (service: Service): boolean => hasCandidate(service) && !service.rotated;
-
-const isRotation = ({ spec }: Service, next: ServiceSpec): boolean =>
+export const isRotation = ({ spec }: Service, next: ServiceSpec): boolean =>
   !sameData(next, spec) && sameData(withoutSecretVersions(next), withoutSecretVersions(spec!));
 
 /** `Service.rotated` after the service was changed to `next`. `changed` as in `formerSpec`. */

@@ -1,10 +1,12 @@
 import { succeeds } from "#base/attempt.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
+import { skipped } from "#control-plane/orchestrator/jobs/skipped.ts";
 import { formerSecretsOf } from "#control-plane/scheduler/present-secrets.ts";
 import type { FileKind, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { FileReference, Service, ServiceSpec, SharedFile } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { stableSpecOf } from "#proto/model/revision.ts";
+import { isSkipped } from "#proto/model/service.ts";
 import { isLive } from "#proto/model/task.ts";
 import { referencesTo, resolveFile, rotateData, usersOf } from "./files.ts";
 import { isPaused } from "./rollback.ts";
@@ -28,7 +30,11 @@ type Rotation = {
   readonly userIds: string[];
   /** All services whose routes use it. */
   readonly routedIds: string[];
+  readonly warnings: string[];
 };
+
+const notRunWarning = (name: string): string =>
+  `migration ${name} does not run, because its stack was rolled back. If it must run: tsctl service update --force ${name}`;
 
 /**
  * Publishes a new version of a secret or config, and updates the services that use any version. Each replaces its tasks as its
@@ -56,12 +62,14 @@ export const rotateFile = function* (
     const mayRollBack =
       service.updateStatus?.suspectSecret && formerSecretsOf(tx, stableSpecOf(service)?.task).length === 0;
     if (mayRollBack && succeeds(() => updateService(tx, ctx, { ...update, rollback: true }))) return;
-    updateService(tx, ctx, { ...update, rollback: false });
+    const updated = updateService(tx, ctx, { ...update, rollback: false });
+    if (isSkipped(service)) tx.put("service", skipped(updated));
   });
   return {
     file,
-    services: [...new Set([...behind, ...routed].map(objectName))],
+    services: [...new Set([...behind.filter((service) => !isSkipped(service)), ...routed].map(objectName))],
     userIds: users.map(({ id }) => id),
     routedIds: tx.servicesByRouteSecret(file.id).map(({ id }) => id),
+    warnings: behind.filter(isSkipped).map(objectName).map(notRunWarning),
   };
 };

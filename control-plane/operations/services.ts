@@ -9,6 +9,10 @@ import { withFullPeers } from "#control-plane/operations/policy/peers.ts";
 import { policyWarnings } from "#control-plane/operations/policy/warnings.ts";
 import { checkVersion, store } from "#control-plane/operations/references.ts";
 import { rescheduled } from "#control-plane/orchestrator/jobs/job-runs.ts";
+import {
+  completionsAfterRollback,
+  completionsAfterUpdate,
+} from "#control-plane/orchestrator/rollout/completed-before.ts";
 import { withSharedCertificates } from "#control-plane/orchestrator/rollout/route-conflicts.ts";
 import { slotsOf } from "#control-plane/orchestrator/slot.ts";
 import { withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
@@ -50,7 +54,7 @@ import { refusePrivileged } from "./privileged.ts";
 import { resolveNetwork, resolveService } from "./references.ts";
 import type { Restored } from "./releases/restore.ts";
 import { updateWarnings } from "./replacement-warnings.ts";
-import { begin, formerSpec, isRotatedAfter, specToRestore, statusAfter } from "./rollback.ts";
+import { begin, formerSpec, isRotatedAfter, isRotation, specToRestore, statusAfter } from "./rollback.ts";
 import { checkWildcards } from "./routes/acme.ts";
 import { resolveCertificates } from "./routes/certificates.ts";
 import { checkRoutable, refuseRouteConflicts, routeWarnings } from "./routes/checks.ts";
@@ -438,7 +442,10 @@ export const updateService = (
     updated,
     !((input.rollback || input.restored) && changed) && !sameData(enforced(updated), enforced(service)),
   );
-  return store(tx, "service", rescheduled(service, updated, ctx.now));
+  const completions = input.rollback
+    ? completionsAfterRollback(service)
+    : completionsAfterUpdate(tx, service, updated, isRotation(service, spec));
+  return store(tx, "service", rescheduled(service, { ...updated, ...completions }, ctx.now));
 };
 
 /**

@@ -32,7 +32,7 @@ export type Slot = {
 
 /** A service together with the state it was read from. */
 export type ServiceInState = {
-  readonly tx: Pick<ReadTx, "get" | "all" | "ingressNetwork" | "tasksOfNode">;
+  readonly tx: Pick<ReadTx, "get" | "all" | "ingressNetwork" | "tasksOfNode" | "fileByName">;
   readonly service: Service;
 };
 

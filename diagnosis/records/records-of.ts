@@ -219,6 +219,8 @@ export const serviceRecord = (service: Service, view: ServiceView) => ({
   ...runsOf(service),
   ...trafficOf(service),
   ...secretsOf(service),
+  /** Its update is held back, and its stable revision needs this secret. */
+  ...(view.rollout?.removedSecret && { removedSecret: view.rollout.removedSecret }),
   /** Set if the node with these volumes was removed. `at` is in ms. */
   ...(service.lostData && {
     lostData: { node: service.lostData.node, volumes: service.lostData.volumes, at: service.lostData.at },

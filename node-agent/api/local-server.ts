@@ -1,4 +1,5 @@
 // The gRPC server on the agent's local socket, which tsctl uses.
+
 import type { Server } from "@grpc/grpc-js";
 import { createLocalService, type LocalOptions } from "#node-agent/api/local-service.ts";
 import { ownContainerCalls } from "#node-agent/api/own-containers.ts";
@@ -8,6 +9,7 @@ import { ControlDefinition } from "#proto/gen/control.ts";
 import { NodeLocalDefinition } from "#proto/gen/node.ts";
 import { QuorumDefinition } from "#proto/gen/quorum.ts";
 import { NodeRole } from "#proto/gen/types.ts";
+import { WITH_IMAGES } from "#proto/model/image-calls.ts";
 import { createGrpcServer } from "#proto/rpc/create-server.ts";
 import { addService } from "#proto/rpc/server.ts";
 
@@ -16,16 +18,6 @@ export type LocalServerOptions = LocalOptions & {
   readonly logger: BuildNetworkOptions["logger"];
   readonly streams: StreamContext;
 };
-
-/** The managers look up the names of images in these calls. The client may have built or tagged one a moment ago. */
-const WITH_IMAGES: ReadonlySet<string> = new Set<keyof ControlDefinition["methods"]>([
-  "runContainer",
-  "findImage",
-  "createService",
-  "updateService",
-  "deployStack",
-  "planStack",
-]);
 
 /**
  * Creates the server without starting it. The agent serves requests about this node and its containers itself. It forwards

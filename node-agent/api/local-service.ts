@@ -2,6 +2,7 @@
 
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import { TswarmError } from "#base/errors.ts";
 import { createQueue } from "#base/queue.ts";
 import { VERSION } from "#base/version.ts";
 import { inPieces } from "#client/archives.ts";
@@ -152,9 +153,14 @@ export const createLocalService = (
     });
     return { untagged: [...untagged], deleted: [...deleted], warning: await tags.removed(untagged) };
   },
-  async reportImages() {
+  async reportImages({ withTags }) {
     await rest.imagesReported();
-    return {};
+    try {
+      if (withTags) await tags.recorded();
+      return {};
+    } catch (error) {
+      return { tagsError: TswarmError.from(error).message };
+    }
   },
   async *saveImages({ images: refs }) {
     yield* inPieces(await images.save(refs));

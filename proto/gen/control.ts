@@ -657,7 +657,11 @@ export interface ServiceRollout {
     | boolean
     | undefined;
   /** as in UpdateStatus */
-  suspectSecret?: string | undefined;
+  suspectSecret?:
+    | string
+    | undefined;
+  /** the update is held back, and the stable revision needs this secret */
+  removedSecret?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -815,6 +819,7 @@ export interface RotateFileResponse {
   userIds: string[];
   /** the services whose routes use the secret */
   routedIds: string[];
+  warnings: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -8107,6 +8112,9 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
     if (message.suspectSecret !== undefined) {
       writer.uint32(250).string(message.suspectSecret);
     }
+    if (message.removedSecret !== undefined) {
+      writer.uint32(258).string(message.removedSecret);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -8251,6 +8259,14 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
             message.suspectSecret = reader.string();
             continue;
           }
+          case 32: {
+            if (tag !== 258) {
+              break;
+            }
+
+            message.removedSecret = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8295,6 +8311,7 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
     message.progress = object.progress ?? undefined;
     message.isCanary = object.isCanary ?? undefined;
     message.suspectSecret = object.suspectSecret ?? undefined;
+    message.removedSecret = object.removedSecret ?? undefined;
     return message;
   },
 };
@@ -10328,7 +10345,7 @@ export const RotateFileRequest: MessageFns<RotateFileRequest> = {
 };
 
 function createBaseRotateFileResponse(): RotateFileResponse {
-  return { file: undefined, services: [], userIds: [], routedIds: [] };
+  return { file: undefined, services: [], userIds: [], routedIds: [], warnings: [] };
 }
 
 export const RotateFileResponse: MessageFns<RotateFileResponse> = {
@@ -10344,6 +10361,9 @@ export const RotateFileResponse: MessageFns<RotateFileResponse> = {
     }
     for (const v of message.routedIds) {
       writer.uint32(34).string(v!);
+    }
+    for (const v of message.warnings) {
+      writer.uint32(42).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -10401,6 +10421,14 @@ export const RotateFileResponse: MessageFns<RotateFileResponse> = {
             message.routedIds.push(reader.string());
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.warnings.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -10436,6 +10464,7 @@ export const RotateFileResponse: MessageFns<RotateFileResponse> = {
     message.services = object.services?.map((e) => e) || [];
     message.userIds = object.userIds?.map((e) => e) || [];
     message.routedIds = object.routedIds?.map((e) => e) || [];
+    message.warnings = object.warnings?.map((e) => e) || [];
     return message;
   },
 };

@@ -658,11 +658,14 @@ export interface TagImageResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** `with_tags`: also send the names of images that have not reached a leader. `tags_error` says why that has failed. */
 export interface ReportImagesRequest {
+  withTags?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface ReportImagesResponse {
+  tagsError?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -7942,6 +7945,9 @@ function createBaseReportImagesRequest(): ReportImagesRequest {
 
 export const ReportImagesRequest: MessageFns<ReportImagesRequest> = {
   encode(message: ReportImagesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.withTags !== undefined) {
+      writer.uint32(8).bool(message.withTags);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -7966,6 +7972,14 @@ export const ReportImagesRequest: MessageFns<ReportImagesRequest> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.withTags = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7993,8 +8007,9 @@ export const ReportImagesRequest: MessageFns<ReportImagesRequest> = {
   create(base?: DeepPartial<ReportImagesRequest>): ReportImagesRequest {
     return ReportImagesRequest.fromPartial(base ?? {});
   },
-  fromPartial(_: DeepPartial<ReportImagesRequest>): ReportImagesRequest {
+  fromPartial(object: DeepPartial<ReportImagesRequest>): ReportImagesRequest {
     const message = createBaseReportImagesRequest();
+    message.withTags = object.withTags ?? undefined;
     return message;
   },
 };
@@ -8005,6 +8020,9 @@ function createBaseReportImagesResponse(): ReportImagesResponse {
 
 export const ReportImagesResponse: MessageFns<ReportImagesResponse> = {
   encode(message: ReportImagesResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.tagsError !== undefined) {
+      writer.uint32(10).string(message.tagsError);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -8029,6 +8047,14 @@ export const ReportImagesResponse: MessageFns<ReportImagesResponse> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.tagsError = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8056,8 +8082,9 @@ export const ReportImagesResponse: MessageFns<ReportImagesResponse> = {
   create(base?: DeepPartial<ReportImagesResponse>): ReportImagesResponse {
     return ReportImagesResponse.fromPartial(base ?? {});
   },
-  fromPartial(_: DeepPartial<ReportImagesResponse>): ReportImagesResponse {
+  fromPartial(object: DeepPartial<ReportImagesResponse>): ReportImagesResponse {
     const message = createBaseReportImagesResponse();
+    message.tagsError = object.tagsError ?? undefined;
     return message;
   },
 };

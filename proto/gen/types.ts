@@ -1511,7 +1511,12 @@ export interface Service {
     | undefined;
   /** the rollback of a stack has given a migration this spec_version, which must not run */
   skippedVersion?: number | undefined;
-  unpromoted?: Unpromoted | undefined;
+  unpromoted?:
+    | Unpromoted
+    | undefined;
+  /** Migrations: `previous_spec` has completed, or `spec` had completed before a rollback brought it back. */
+  previousCompleted?: boolean | undefined;
+  completedBefore?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -13668,6 +13673,12 @@ export const Service: MessageFns<Service> = {
     if (message.unpromoted !== undefined) {
       Unpromoted.encode(message.unpromoted, writer.uint32(282).fork()).join();
     }
+    if (message.previousCompleted !== undefined) {
+      writer.uint32(288).bool(message.previousCompleted);
+    }
+    if (message.completedBefore !== undefined) {
+      writer.uint32(296).bool(message.completedBefore);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -13860,6 +13871,22 @@ export const Service: MessageFns<Service> = {
             message.unpromoted = Unpromoted.decode(reader, reader.uint32());
             continue;
           }
+          case 36: {
+            if (tag !== 288) {
+              break;
+            }
+
+            message.previousCompleted = reader.bool();
+            continue;
+          }
+          case 37: {
+            if (tag !== 296) {
+              break;
+            }
+
+            message.completedBefore = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -13922,6 +13949,8 @@ export const Service: MessageFns<Service> = {
     message.unpromoted = (object.unpromoted !== undefined && object.unpromoted !== null)
       ? Unpromoted.fromPartial(object.unpromoted)
       : undefined;
+    message.previousCompleted = object.previousCompleted ?? undefined;
+    message.completedBefore = object.completedBefore ?? undefined;
     return message;
   },
 };

@@ -10,7 +10,7 @@ import { errorOf } from "#control-plane/api/access/testing/two-stacks.ts";
 import { startTestManager, type TestManager } from "#control-plane/manager/testing/manager.ts";
 import { createUser, removeUser } from "#control-plane/operations/users.ts";
 import { CaDefinition, IssueCertificateRequest } from "#proto/gen/ca.ts";
-import { ControlDefinition, CreateUserRequest } from "#proto/gen/control.ts";
+import { ControlDefinition, CreateUserRequest, DeployStackRequest } from "#proto/gen/control.ts";
 import { DispatcherDefinition } from "#proto/gen/dispatcher.ts";
 import { newUserToken } from "#proto/model/user.ts";
 import { createClient } from "#proto/rpc/client.ts";
@@ -22,13 +22,14 @@ import { connectWithToken, dialManager } from "./with-token.ts";
 describe("a connection with a token", () => {
   let manager: TestManager;
   let token = "";
+  const agent = {};
   const connections: Connection[] = [];
   const kept = (connection) => connections[connections.push(connection) - 1];
   const connect = async (host = manager.address) => kept(await connectWithToken({ host, token }));
   const connectWithout = async () => kept(connectOver((await startTls(await dialManager(manager.address))).tls));
 
   beforeEach(async () => {
-    manager = await startTestManager();
+    manager = await startTestManager(undefined, agent);
     const caDigest = certificateDigest(manager.replicated.state.cluster().caCertificatePem.toString());
     token = newUserToken(caDigest, seededRandom(1));
     const request = { spec: { name: "boss", role: "admin" }, token: { credential: credentialOf(token), caDigest } };
@@ -42,6 +43,17 @@ describe("a connection with a token", () => {
   it("goes to the first manager that answers, and can make any number of calls", async () => {
     const control = (await connect(`127.0.0.1:${await freePort()},${manager.address}`)).client(ControlDefinition);
     for (let i = 0; i < MAX_OPEN_CALLS + 10; i++) expect((await control.getCaller({})).user.spec.name).to.equal("boss");
+  });
+
+  it("deploys only when the leader has the tags of the manager's agent, unless that is down", async () => {
+    const control = (await connect()).client(ControlDefinition);
+    const services = [{ annotations: { name: "web" }, task: { container: { image: "localhost/web:1" } } }];
+    const deploy = () => errorOf(control.deployStack(DeployStackRequest.fromPartial({ name: "s", services })));
+    agent.reportImages = async ({ withTags }) => (withTags ? { tagsError: "not recorded" } : {});
+    expect(await deploy()).to.include({ code: "unavailable", message: "not recorded" });
+    expect((await control.listServices({ filters: [] })).services).to.eql([]);
+    agent.reportImages = () => Promise.reject(new Error("down"));
+    expect(await deploy()).to.equal(undefined);
   });
 
   it("ends its streams when the user is removed", async () => {

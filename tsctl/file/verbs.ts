@@ -156,7 +156,8 @@ const rotate =
         const before = options.detach ? undefined : await undefinedIfMissing(control.getFile({ secret, ref }));
         const unplaced = await countUnplaced(cli, before?.services ?? []);
         const rotation = await control.rotateFile({ secret, ref, data }).catch(namingFile(path));
-        const { file, services, userIds, routedIds } = rotation;
+        const { file, services, userIds, routedIds, warnings } = rotation;
+        warn(cli, ...warnings);
         cli.out.write(`${ref}\n`);
         for (const service of services) cli.out.write(`Updating service ${service}\n`);
         if (options.detach) return;

@@ -213,6 +213,7 @@ export class FakeCluster {
       all: () => [][Symbol.iterator](),
       ingressNetwork: () => undefined,
       tasksOfNode: () => [],
+      fileByName: () => undefined,
     };
     const tasks = [...this.tasks.values()].filter((task) => task.serviceId === id);
     const service = this.services.get(id) ?? Service.fromPartial({ pendingDelete: true });

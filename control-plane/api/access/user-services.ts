@@ -1,4 +1,5 @@
 // The services of a manager as users get them.
+
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import { callInProcess } from "#control-plane/api/control/in-process.ts";
@@ -12,8 +13,12 @@ import { createAudit } from "./audit.ts";
 import type { TokenCheck } from "./authenticate.ts";
 import { createGate } from "./gate.ts";
 import { CONTROL_METHODS, NODE_METHODS, QUORUM_METHODS } from "./methods.ts";
+import { awaitOwnTags } from "./own-tags.ts";
 
-export type UserServices = { readonly [Service in "control" | "quorum" | "node"]: UserAccess };
+export type UserServices = { readonly [Service in "control" | "quorum" | "node"]: UserAccess } & {
+  /** For the calls of Control that users make on this manager. */
+  readonly toLeader: FindServer;
+};
 
 export type UserServiceOptions = {
   readonly replicated: Pick<ReplicatedState, "state" | "barrier">;
@@ -46,5 +51,11 @@ export const createUserServices = (options: UserServiceOptions): UserServices =>
     // This is how users learn that there is no leader.
     quorum: gate(QuorumDefinition, quorum, QUORUM_METHODS, (method) => method !== "status"),
     node: gate(NodeLocalDefinition, node, NODE_METHODS, () => true),
+    async toLeader(method) {
+      // First wait for an election, because the agent needs a leader too.
+      const leader = await toLeader?.(method);
+      await awaitOwnTags(method, options);
+      return leader;
+    },
   };
 };

@@ -9,7 +9,10 @@ import { isGone, isSilent } from "#proto/model/node.ts";
 import { isGlobal } from "#proto/model/service.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
-type Followed = Pick<State, "watch" | "get" | "all" | "ingressNetwork" | "tasksOfService" | "tasksOfNode">;
+type Followed = Pick<
+  State,
+  "watch" | "get" | "all" | "ingressNetwork" | "tasksOfService" | "tasksOfNode" | "fileByName"
+>;
 
 /**
  * Yields the current rollout, and again after each change, until the service is removed. Changes are combined if the

@@ -180,14 +180,19 @@ describe("the releases of a stack", () => {
     });
 
   for (const kind of [once, { serviceMode: ServiceMode.REPLICATED_JOB }])
-    it(`let no rotation run the ${kind === once ? "one-off service" : "job"} of a release that was undone`, async () => {
+    it(`let no rotation run the ${kind === once ? "one-off service" : "job"} after a rollback`, async () => {
       c.cluster.fate = (task) => (task.serviceName === "migrate" ? "complete" : "run");
       const { web, files } = withFiles("a");
       const migration = (version) => service("migrate", version, { ...kind, task: { ...kind.task, ...web.task } });
       for (const version of ["a", "b"]) await deploy(version, { web, files, others: [migration(version)] });
       rollBack();
       expect([versions(c.tasks("migrate")), statuses()[0]]).to.eql(["a,b", "3 succeeded"]);
-      c.rotate("key", "y");
+      const { services, warnings } = c.rotate("key", "y");
+      settle();
+      expect([versions(c.tasks("migrate")), services]).to.eql(["a,b", ["web"]]);
+      expect(warnings.join()).to.include("tsctl service update --force migrate");
+      const { spec } = c.service("migrate");
+      c.update("migrate", { ...spec, task: { ...spec.task, forceUpdate: 1 } });
       settle();
       expect(versions(c.tasks("migrate"))).to.equal("a,a,b");
     });

@@ -4,20 +4,30 @@
 
 import { wantedSlots } from "#control-plane/orchestrator/modes.ts";
 import type { TaskPass } from "#control-plane/orchestrator/pass.ts";
+import { hasSucceeded } from "#control-plane/orchestrator/rollout/completed-before.ts";
 import { isOutdated, runsOnce, type Slot, slotsOf } from "#control-plane/orchestrator/slot.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { type Dependency, type Service, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
+import { type Dependency, type Service, type Task, UpdateState } from "#proto/gen/types.ts";
 import { hasCanary } from "#proto/model/canary.ts";
+import { isUnproven } from "#proto/model/revision.ts";
 import { isPaused } from "#proto/model/service.ts";
-import { isLive, isRunning, observed } from "#proto/model/task.ts";
+import { isLive, isRunning } from "#proto/model/task.ts";
 import { updateStateOf } from "./status.ts";
 
-const hasSucceeded = (slot: Slot): boolean => slot.current.some((task) => observed(task) === TaskState.TASK_COMPLETE);
 /** As in Compose, it does not matter whether the container is healthy, or has ended since. */
 const hasStarted = (slot: Slot): boolean => slot.current.some(({ status }) => (status?.startedAt ?? 0) > 0);
 /** After an update, the slot gets another task. */
 export const hasFailed = (slot: Slot): boolean => slot.finished && !isOutdated(slot) && !hasSucceeded(slot);
 const hasFailedOnce = (slot: Slot): boolean => hasFailed(slot) || slot.current.some(({ attempts }) => attempts > 0);
+
+/** Whether the dependent's spec has run after this migration before. Its failure must then keep neither a bad version nor none. */
+const hasHadMigration = (tx: ReadTx, dependent: Service, migration: Service): boolean => {
+  const isReturning =
+    updateStateOf(dependent) === UpdateState.UPDATE_ROLLBACK_STARTED && !runsOnce(dependent.spec?.task);
+  if (isReturning && tx.tasksOfService(dependent.id).length > 0) return true;
+  // A further earlier migration had better not run.
+  return migration.completedBefore === true && !dependent.completedBefore && !isUnproven(dependent);
+};
 
 type Obstacle = { readonly text: string; readonly isFinal: boolean };
 
@@ -46,11 +56,8 @@ const obstacleOf = (
     (slot) => hasSucceeded(slot) || (started && hasStarted(slot)) || (!completed && runs(slot)),
   );
   if (ready.length >= wantedSlots(tx, service, slots)) return undefined;
-  // The former version has had its migration. If that fails when it runs again, the bad version must not stay.
-  const isReturning =
-    updateStateOf(dependent) === UpdateState.UPDATE_ROLLBACK_STARTED && !runsOnce(dependent.spec?.task);
-  const hasBegun = tx.tasksOfService(dependent.id).length > 0;
-  if (completed && isReturning && hasBegun && (service.blocked || slots.some(hasFailedOnce))) return undefined;
+  const isFailing = service.blocked || slots.some(hasFailedOnce);
+  if (completed && isFailing && hasHadMigration(tx, dependent, service)) return undefined;
   if (slots.some(hasFailed)) return failure(`${name}, which has failed`);
   if (paused && slots.some(({ live }) => live.some(hasOtherSecret)))
     return failure(`${name}, whose update to a new secret is paused`);

@@ -1,5 +1,6 @@
 // What counts as a failure of an update, and what follows from one.
 
+import { completionsAfterRollback } from "#control-plane/orchestrator/rollout/completed-before.ts";
 import { formerSecretsOf, removedSecretOfService } from "#control-plane/scheduler/present-secrets.ts";
 import { FailureAction, RestartCondition, type Service, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { hasCanary } from "#proto/model/canary.ts";
@@ -57,6 +58,7 @@ export const haltOrRollBack = (pass: Pick<Pass, "tx" | "ctx">, service: Service,
     spec,
     previousSpec: undefined,
     rotated: undefined,
+    ...completionsAfterRollback(service),
     specVersion: service.specVersion + 1,
   };
   const openings = serviceOpenings(protectionOf(pass.tx, service.spec!), protectionOf(pass.tx, spec));

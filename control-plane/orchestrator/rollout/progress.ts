@@ -12,18 +12,20 @@ import {
   settledSince,
   slotsOf,
 } from "#control-plane/orchestrator/slot.ts";
+import { removedSecretOf } from "#control-plane/scheduler/present-secrets.ts";
 import { RolloutPhase, type RolloutReason, ServiceRollout, type SlotRollout } from "#proto/gen/control.ts";
 import { type Service, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { budgetWaitText } from "#proto/model/budget-wait.ts";
 import { hasCanary } from "#proto/model/canary.ts";
 import { isSilent, isUnanswered } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
-import { isUpdateSuspended } from "#proto/model/revision.ts";
+import { isUpdateSuspended, stableSpecOf } from "#proto/model/revision.ts";
 import { isBetweenRuns, isInProgress, isJob, isPaused, isRollback, isSkipped } from "#proto/model/service.ts";
 import { byAge, hasExited, isLive, isRunning, isWanted, observed } from "#proto/model/task.ts";
 import { PROGRAM_ENDED } from "#proto/model/task-error.ts";
 import { awaitsFiles, filesErrorOf } from "#proto/model/task-files.ts";
 import { progressOf } from "#proto/model/task-progress.ts";
+import { isHeldBack } from "./stable-revision.ts";
 import { updateConfigOf, updateReasonOf, updateStateOf } from "./status.ts";
 
 /** Larger services are described without single slots, because every change of a task sends the description again. */
@@ -70,6 +72,9 @@ export const rolloutOf = (target: ServiceInState, tasks: readonly Task[], now: n
     // The orchestrator marks the end of a job's task only in its next pass. Until then it would count as lost.
     completed: all.filter((slot) => hasCompleted(slot) || (isJob(service.spec) && lastHasCompleted(slot))).length,
     ...(service.updateStatus?.suspectSecret && { suspectSecret: service.updateStatus.suspectSecret }),
+    removedSecret: isHeldBack(service)
+      ? removedSecretOf(target.tx, stableSpecOf(service)?.task, service.spec?.task)
+      : undefined,
     rollingBack: isRollback(state) && state !== UpdateState.UPDATE_ROLLBACK_COMPLETED,
     message: service.updateStatus?.message ?? "",
     slots: described.length > MAX_SLOTS ? [] : described,

@@ -8,7 +8,7 @@ const secretSplit = declareKind({
   example: { secret: "shop_password", values: "one in shop_db, another in shop_web" },
   title: ({ secret }) => `Secret ${secret} has different values`,
   text: ({ values }) =>
-    `It has ${values}, so these services may refuse each other. Deploy a working release, or rotate to the value that the server accepts. A rotation also runs the migrations that use the secret, even after their rollback`,
+    `It has ${values}, so these services may refuse each other. Deploy a working release, or rotate to the value that the server accepts`,
   remedy: ({ secret }) => commandLine`tsctl secret rotate ${secret} FILE`,
   find: ({ services }) =>
     [...Map.groupBy(services, ({ stack }) => stack).values()]
@@ -22,4 +22,23 @@ const secretSplit = declareKind({
       })),
 });
 
-export const SECRET_KINDS: readonly Kind[] = [secretSplit];
+const secretRemoved = declareKind({
+  code: "secret_removed",
+  severity: "advice",
+  example: { service: "web", secret: "old_password" },
+  title: ({ service, secret }) => `Replicas of ${service} can't restart without secret ${secret}`,
+  text: () =>
+    "It was removed before the update that drops it has completed. Complete the update, or create the secret again",
+  remedy: ({ secret }) => commandLine`tsctl secret create ${secret} FILE`,
+  find: ({ services }) =>
+    services
+      .filter(({ removedSecret }) => removedSecret)
+      .map(({ id, name, removedSecret, update }) => ({
+        args: { service: name, secret: removedSecret! },
+        since: update?.startedAt ?? 0,
+        about: ["services", name],
+        concerns: [id],
+      })),
+});
+
+export const SECRET_KINDS: readonly Kind[] = [secretSplit, secretRemoved];

@@ -34,6 +34,6 @@ export const sharedFileHandlers = ({ state, read, write, writeAlone, writeInStep
       await checkBackupRotation(state, { secret, ref, data });
       const request = { kind: kindOf(secret), ref, data };
       const rotated = await writeInSteps(call, (tx, ctx) => ops.rotateFile(tx, ctx, request));
-      return { ...rotated, file: ops.withoutData(current("file", rotated.file)) };
+      return { ...rotated, warnings: rotated.warnings ?? [], file: ops.withoutData(current("file", rotated.file)) };
     },
   }) satisfies ControlHandlers;

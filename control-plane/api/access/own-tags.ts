@@ -1,0 +1,34 @@
+// A user's call does not pass the agent of this manager, so it could overtake a tag that the agent has had to postpone.
+import type { Clock } from "#base/clock.ts";
+import { TswarmError } from "#base/errors.ts";
+import type { Logger } from "#base/log.ts";
+import type { NodeLocalDefinition } from "#proto/gen/node.ts";
+import { WITH_IMAGES } from "#proto/model/image-calls.ts";
+import type { Handlers } from "#proto/rpc/server.ts";
+
+/** Longer than the agent waits for a leader's answer. */
+const AGENT_MS = 8_000;
+
+/** Throws `unavailable` while the leader would find a former image for this method. Managers also work without their agents. */
+export const awaitOwnTags = async (
+  method: string,
+  {
+    node,
+    clock,
+    logger,
+  }: { readonly node: Handlers<NodeLocalDefinition>; readonly clock: Clock; readonly logger: Logger },
+): Promise<void> => {
+  if (!WITH_IMAGES.has(method)) return;
+  const late = new AbortController();
+  const cancel = clock.after(AGENT_MS, () => late.abort());
+  let tagsError: string | undefined;
+  try {
+    const call = { peer: undefined, address: "", signal: late.signal, reset: (): void => {} };
+    ({ tagsError } = await node.reportImages({ withTags: true }, call));
+  } catch (error) {
+    logger.warn("failed to ask the agent for the latest names of its images", { error });
+  } finally {
+    cancel();
+  }
+  if (tagsError !== undefined) throw new TswarmError("unavailable", tagsError);
+};
