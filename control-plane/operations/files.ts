@@ -21,6 +21,7 @@ import {
 } from "#proto/gen/types.ts";
 import { objectName, STACK_LABEL, specName, stackOf } from "#proto/model/object-names.ts";
 import { coded, noSuch } from "#proto/model/reasons.ts";
+import { recreateSecretCommand } from "#proto/model/recreate-secret.ts";
 import { specsOf, stableSpecOf } from "#proto/model/revision.ts";
 import { secretIdsOf } from "#proto/model/route.ts";
 import { isLive } from "#proto/model/task.ts";
@@ -129,25 +130,6 @@ export const resolveFile = (tx: ReadTx, kind: FileKind, ref: string): SharedFile
   return pick(kind, ref, found, `See \`tsctl ${kind} ls\``);
 };
 
-/** A removed secret that a stack needs for a restart or a rollback returns to that stack. Otherwise its next deployment would be refused. */
-const inFormerStack = (tx: ReadTx, spec: SharedFileSpec): SharedFileSpec => {
-  const { name, labels } = spec.annotations!;
-  if (!spec.secret || STACK_LABEL in labels) return spec;
-  for (const [stack, retired] of Map.groupBy(tx.retiredFiles(), stackOf)) {
-    const needed =
-      stack === ""
-        ? []
-        : tx
-            .servicesOfStack(stack)
-            .filter(({ pendingDelete }) => !pendingDelete)
-            .flatMap(specsOf);
-    const secrets = needed.flatMap(({ task }) => task?.container?.secrets ?? []);
-    if (secrets.some((secret) => isSameName(secret.name, name) && retired.some(({ id }) => id === secret.id)))
-      return { ...spec, annotations: { name, labels: { ...labels, [STACK_LABEL]: stack } } };
-  }
-  return spec;
-};
-
 /** Creates a secret or config. Throws TswarmError: invalid, name_conflict. */
 export const createFile = (tx: Tx, ctx: WriteContext, input: CreateFileRequest): SharedFile => {
   const spec = checkSpec(input.spec);
@@ -160,7 +142,7 @@ export const createFile = (tx: Tx, ctx: WriteContext, input: CreateFileRequest):
       coded("name_taken", { kind, name: objectName(existing) }),
       `Choose another name, or publish a new version with \`tsctl ${kind} rotate\``,
     );
-  return store(tx, "file", SharedFile.fromPartial({ id: ctx.newId(), spec: inFormerStack(tx, spec) }));
+  return store(tx, "file", SharedFile.fromPartial({ id: ctx.newId(), spec }));
 };
 
 /**
@@ -242,7 +224,7 @@ export const removeFile = (tx: Tx, input: { readonly kind: FileKind; readonly re
     .filter((service) => !service.pendingDelete && referencesTo(stableSpecOf(service), file).length > 0)
     .map(
       (service) =>
-        `the update of ${objectName(service)} has not completed. Its former version can't be restarted or restored until you create secret ${objectName(file)} again`,
+        `the update of ${objectName(service)} has not completed. Its former version can't be restarted or restored until you create the secret again: ${recreateSecretCommand(objectName(file), stackOf(file))}`,
     );
 };
 

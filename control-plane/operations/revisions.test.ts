@@ -212,15 +212,47 @@ describe("the stable revision of a service", () => {
       const migrations = (end) => {
         c.cluster.fate = (task) => (task.serviceName !== "web" ? end : /bad/.test(textOf(task)) ? "fail" : "run");
       };
-      const rolledBack = (first, again) => {
-        migrations(first);
-        for (const version of ["1", "bad"]) deploy(version, "a", web, { migrate });
-        migrations(again);
+      const forgetFirstRun = () => {
         for (const { id, specVersion } of c.tasks("migrate"))
           if (specVersion === 1) c.run((tx) => tx.delete("task", id));
-        undo("web", "migrate");
+      };
+      const rolledBack = (first, again, meanwhile = () => {}) => {
+        migrations(first);
+        for (const version of ["1", "bad"]) deploy(version, "a", web, { migrate });
+        meanwhile();
+        migrations(again);
+        forgetFirstRun();
+        for (const name of ["web", "migrate"]) c.rollBack(name);
         return seen();
       };
+
+      it("takes a rotation that is the first to run that again", () => {
+        migrations("complete");
+        for (const version of ["1", "bad"]) deploy(version, "a", web, { migrate });
+        migrations("fail");
+        undo("web", "migrate");
+        seen();
+        c.rotate("key", "b");
+        expect(seen()).to.equal("1 b");
+      });
+
+      it("starts from 0 if a rotation came before the rollback", () => {
+        rolledBack("complete", "fail", () => [c.rotate("key", "b"), seen()]);
+        expect([scale(0), scale(1)]).to.eql(["", "1 b"]);
+      });
+
+      it("runs its scheduled job, but no service that the failed release has added", () => {
+        const report = { ...web, serviceMode: ServiceMode.REPLICATED_JOB, schedule: { cron: "* * * * *" } };
+        migrations("complete");
+        deploy("1", "a", web, { migrate, report });
+        c.settle(120_000);
+        c.cluster.fate = ({ serviceName }) => ({ migrate: "fail", report: "complete" })[serviceName] ?? "run";
+        deploy("2", "a", web, { migrate, report, added: web });
+        forgetFirstRun();
+        expect(undo("web", "migrate", "report").join()).to.include("service added stays");
+        c.settle(180_000);
+        expect([seen(), seen("added"), c.service("report").waitsFor]).to.eql(["1 a", "", ""]);
+      });
 
       it("starts from 0 and takes rotations although that fails", () => {
         expect([rolledBack("complete", "fail"), scale(0), scale(1)]).to.eql(["1 a", "", "1 a"]);
@@ -243,7 +275,7 @@ describe("the stable revision of a service", () => {
       });
     });
 
-  it("gets a removed secret back as part of its stack", () => {
+  it("gets a removed secret back, but its stack does not take that over", () => {
     deploy("1", "a", CANARY);
     const { spec } = c.service("web");
     c.update("web", { ...spec, task: { ...spec.task, container: { ...spec.task.container, secrets: [] } } });
@@ -256,7 +288,7 @@ describe("the stable revision of a service", () => {
     c.run((tx) => ops.createFile(tx, c.ctx, { spec: again }));
     expect(lacking()).to.equal(undefined);
     c.rollBack("web");
-    expect([seen(), deploy("2", "b")]).to.eql(["1 b", "2 b"]);
+    expect([seen(), c.state.fileByName("secret", "key").spec.annotations.labels]).to.eql(["1 b", {}]);
   });
 
   it("is the previous spec if an earlier version has begun the update", () => {

@@ -8,7 +8,7 @@ import { isIrreversible, rollbackTarget } from "#control-plane/orchestrator/roll
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { RollBackStackRequest, RollBackStackResponse, StackAction } from "#proto/gen/control.ts";
 import { type Network, type Service, type ServiceSpec, StableRevision } from "#proto/gen/types.ts";
-import { objectName } from "#proto/model/object-names.ts";
+import { objectName, stackOf } from "#proto/model/object-names.ts";
 import { stableRevisionOf } from "#proto/model/revision.ts";
 import { usedImages } from "#proto/model/used-images.ts";
 import { isMigration } from "./migrations.ts";
@@ -51,6 +51,25 @@ const whyItStays = (tx: Tx, service: Service): string | undefined => {
     ? "only its secrets have changed, and it has become stable with them or they were rotated"
     : undefined;
 };
+
+const migrationWarnings = (tx: Tx, undone: readonly Service[]): string[] =>
+  undone
+    .filter((service) => isMigration(tx, service, service.previousCompleted))
+    .flatMap((migration) => {
+      const name = objectName(migration);
+      const isLeftWaiting = ({ id, spec, awaitsMigration }: Service): boolean =>
+        awaitsMigration === true &&
+        spec!.dependsOn.some(({ service }) => service === name) &&
+        !undone.some((one) => one.id === id);
+      const waiting = tx.servicesOfStack(stackOf(migration)).filter(isLeftWaiting).map(objectName);
+      return [
+        `migration ${name} returns to its previous version, which may run again. \`tsctl stack rollback\` runs no migration`,
+        ...waiting.map(
+          (other) =>
+            `service ${other} stays, and starts if that version of ${name} completes. To remove it: tsctl service rm ${other}`,
+        ),
+      ];
+    });
 
 /** The ids of the services whose previous routes and ports are free if all of these are rolled back. */
 const returningTogether = function* (tx: Tx, services: readonly Service[]): Steps<ReadonlySet<string>> {
@@ -106,10 +125,7 @@ export const rollBackStack = function* (
     warnings.push(`service ${objectName(service)} was not rolled back: ${reason}`);
     return [];
   });
-  for (const name of deployed.filter((service) => isMigration(tx, service)).map(objectName))
-    warnings.push(
-      `migration ${name} returns to its previous version, which may run again. \`tsctl stack rollback\` runs no migration`,
-    );
+  warnings.push(...migrationWarnings(tx, deployed));
   const together = yield* returningTogether(tx, deployed);
   yield* forEachInSteps(deployed, (service) => {
     const { id } = service;

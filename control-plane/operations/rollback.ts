@@ -10,12 +10,13 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import { CanaryStatus } from "#proto/gen/traffic.ts";
 import { type Service, type ServiceSpec, UpdateState, UpdateStatus } from "#proto/gen/types.ts";
 import { hasCanary, isCanaryDue } from "#proto/model/canary.ts";
+import { stackOf } from "#proto/model/object-names.ts";
 import { coded } from "#proto/model/reasons.ts";
+import { recreateSecretCommand } from "#proto/model/recreate-secret.ts";
 import {
   hasCandidate,
   hasUnfinishedUpdate,
   isScaledToZero,
-  isUnproven,
   isUpdateSuspended,
   stableRevisionOf,
   stableSpecOf,
@@ -26,6 +27,9 @@ import { withoutSecretVersions } from "#specs/spec-changes.ts";
 import { hasRunningTask, isMigration } from "./migrations.ts";
 
 const stateOf = ({ updateStatus }: Service): UpdateState => updateStatus?.state ?? UpdateState.UPDATE_STATE_UNSPECIFIED;
+
+/** The current spec is a release that was not rolled out completely. */
+const isUnproven = (service: Service): boolean => hasCandidate(service) && !service.rotated;
 
 export const isRotation = ({ spec }: Service, next: ServiceSpec): boolean =>
   !sameData(next, spec) && sameData(withoutSecretVersions(next), withoutSecretVersions(spec!));
@@ -86,7 +90,7 @@ export const specToRestore = (tx: ReadTx, service: Service): ServiceSpec => {
       "conflict",
       "rollback",
       `secret ${removed} of the previous spec was removed`,
-      `Create it again with \`tsctl secret create ${removed} FILE\`, or use \`tsctl service update\``,
+      `Create it again with \`${recreateSecretCommand(removed, stackOf(service))}\`, or use \`tsctl service update\``,
     );
   return restored;
 };

@@ -12,6 +12,7 @@ import { rescheduled } from "#control-plane/orchestrator/jobs/job-runs.ts";
 import {
   completionsAfterRollback,
   completionsAfterUpdate,
+  dependsOnMigration,
 } from "#control-plane/orchestrator/rollout/completed-before.ts";
 import { withSharedCertificates } from "#control-plane/orchestrator/rollout/route-conflicts.ts";
 import { slotsOf } from "#control-plane/orchestrator/slot.ts";
@@ -367,7 +368,16 @@ export const createService = (tx: Tx, ctx: WriteContext, input: ServiceInput): S
   checkPins(tx, spec, "");
   const vips = allocateVips(tx, spec, [], input.lastAddresses);
   const allocated = allocateServicePorts(tx, spec, [], id);
-  const created = Service.fromPartial({ id, spec, imagePlatforms, specVersion: 1, vips, ...allocated });
+  const awaitsMigration = dependsOnMigration(spec);
+  const created = Service.fromPartial({
+    id,
+    spec,
+    awaitsMigration,
+    imagePlatforms,
+    specVersion: 1,
+    vips,
+    ...allocated,
+  });
   checkServiceEnforceable(tx, created);
   return store(tx, "service", rescheduled(undefined, created, ctx.now));
 };
@@ -443,7 +453,7 @@ export const updateService = (
     !((input.rollback || input.restored) && changed) && !sameData(enforced(updated), enforced(service)),
   );
   const completions = input.rollback
-    ? completionsAfterRollback(service)
+    ? completionsAfterRollback(tx, service)
     : completionsAfterUpdate(tx, service, updated, isRotation(service, spec));
   return store(tx, "service", rescheduled(service, { ...updated, ...completions }, ctx.now));
 };

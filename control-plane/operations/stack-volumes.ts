@@ -63,10 +63,11 @@ const declare = (tx: Tx, declaration: VolumeDeclaration): void => {
 
 /**
  * Records which volumes of a deployment are the stack's own. An external volume also has the label of the stack whose task has
- * created it, so once the services are gone, nothing else tells them apart.
+ * created it, so once the services are gone, nothing else tells them apart. A rollback makes no volume removable.
  */
-export const declareVolumes = (tx: Tx, stack: string, specs: readonly ServiceSpec[]): void => {
-  for (const declaration of declarationsOf(stack, specs)) declare(tx, declaration);
+export const declareVolumes = (tx: Tx, stack: string, specs: readonly ServiceSpec[], isRollback: boolean): void => {
+  for (const declaration of declarationsOf(stack, specs))
+    if (!isRollback || !declaration.isOwn) declare(tx, declaration);
 };
 
 /** The same for a service that is removed, which Docker's clients or an earlier version may have deployed. What is external stays so. */

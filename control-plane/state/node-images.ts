@@ -1,5 +1,7 @@
 // Which images a node has. Its description lists some hundred at most, so a node with more has all of them in the table `copy`.
+
 import type { Node, NodeDescription, NodeImage } from "#proto/gen/types.ts";
+import { familiarName } from "#proto/model/image.ts";
 import type { ReadTx } from "./types.ts";
 
 type Copies = Pick<ReadTx, "get" | "copiesOfNode">;
@@ -11,8 +13,7 @@ type Copies = Pick<ReadTx, "get" | "copiesOfNode">;
 export const canonicalName = (image: string): string => {
   const [name = "", digest] = image.split("@");
   if (digest !== undefined) return digest;
-  const tagged = /:[^/]+$/.test(name) ? name : `${name}:latest`;
-  return tagged.replace(/^localhost\//, "").replace(/^((index\.)?docker\.io\/)?(library\/)?/, "");
+  return familiarName(name.replace(/^localhost\//, ""));
 };
 
 /** The digests and canonical names by which an image is found. A name that looks like a digest must not pass for one. */

@@ -157,7 +157,7 @@ const FAULTS: Readonly<Record<string, Changes>> = {
       "service-2": sampleService({ name: "service-2", secretVersions: { key: "b" } }),
     },
   },
-  secret_removed: service({ removedSecret: "key" }),
+  secret_removed: service({ removedSecret: "shop_key", stack: "shop" }),
   canary_undecided: service({ undecidedCanary: "node-1 sends no measurements" }),
   load_missing: service({ missingLoad: "node-1 sends no measurements" }),
   data_lost: service({ lostData: { node: "node-4", volumes: ["data"], at: NOW } }),

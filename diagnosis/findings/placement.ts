@@ -1,16 +1,25 @@
 // The remedy for a task that finds no node, by the filter of the scheduler that rejects the closest node.
+
 import { isSameName } from "#base/text/same-name.ts";
 import type { Cluster, Task } from "#diagnosis/records/cluster.ts";
+import { recreateSecretCommand } from "#proto/model/recreate-secret.ts";
 import { commandLine } from "./command-line.ts";
 
 /** `filter` is empty if a manager of an earlier version has written the reason. */
-export const OBSTACLE = { filter: "resources", subject: "memory", node: "node2", isNodeReady: true, running: 2 };
+export const OBSTACLE = {
+  filter: "resources",
+  subject: "memory",
+  node: "node2",
+  isNodeReady: true,
+  running: 2,
+  stack: "",
+};
 
 export const obstacleOf = ({ nodes, services }: Cluster, { task, service }: Task): typeof OBSTACLE => {
   const { filter = "", subject = "", node = "" } = task.obstacle ?? {};
   const isNodeReady = nodes.some(({ name, isReady }) => name === node && isReady);
-  const running = services.find(({ id }) => id === service)?.running ?? 0;
-  return { filter, subject, node, isNodeReady, running };
+  const { running = 0, stack = "" } = services.find(({ id }) => id === service) ?? {};
+  return { filter, subject, node, isNodeReady, running, stack };
 };
 
 /** What the remedy does besides helping, as a further sentence. Empty if there is nothing to consider. */
@@ -41,7 +50,7 @@ export const placementRemedy = (args: typeof OBSTACLE & { readonly service: stri
     case "volumes":
       return "tsctl volume ls";
     case "secret":
-      return commandLine`tsctl secret create ${subject} FILE`;
+      return recreateSecretCommand(subject, args.stack);
     case "image":
       return "tsctl image load --input FILE";
     case "max-replicas":

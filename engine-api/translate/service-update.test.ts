@@ -39,6 +39,16 @@ const { container } = stored.task!;
 const unpinned = { ...stored, task: { ...stored.task!, container: { ...container!, imageDigest: "" } } };
 
 describe("updates of services by Docker's clients", () => {
+  it("keep the image in scaling, although the client writes its name in another form", () => {
+    for (const image of ["web", "docker.io/library/web:latest"]) {
+      const before = { ...stored, task: { ...stored.task, container: { ...container, image } } };
+      const body = JSON.parse(JSON.stringify(serviceSpecToDocker({ ...before, replicas: 2 })));
+      body.TaskTemplate.ContainerSpec.Image = "web:latest";
+      const { replicas, task } = updatedService(before, body);
+      expect([replicas, task.container.image, task.container.imageDigest]).to.eql([2, image, "sha256:1"]);
+    }
+  });
+
   it("keep a policy from labels as long as its labels", () => {
     const relabelled = (spec: ServiceSpec, Labels: object): ServiceSpec =>
       checkServiceSpec(updatedService(spec, { ...serviceSpecToDocker(spec), Labels }));

@@ -1,8 +1,10 @@
 // Updates of services by Docker's clients. They read a service, change some fields, and send all of it. Its other settings,
 // which Docker's API can't express, must not be lost.
+
 import { sameData } from "#base/same-data.ts";
 import { serviceFromDocker, serviceSpecToDocker } from "#engine-api/translate/services.ts";
 import type { PortConfig, ServiceSpec } from "#proto/gen/types.ts";
+import { familiarName } from "#proto/model/image.ts";
 import { givenHostIp, givenPort, portDefaults } from "#specs/network/ports.ts";
 import { withoutLabelPolicy } from "#specs/policy/labels.ts";
 
@@ -48,6 +50,11 @@ const withAddresses = (
   });
 };
 
+const taskAsSent = ({ task }: ServiceSpec): unknown => ({
+  ...task,
+  container: { ...task?.container, image: familiarName(task?.container?.image ?? "") },
+});
+
 /** Reads the body of `POST /services/{id}/update`. Keeps the settings of the service that clients don't see. */
 export const updatedService = (stored: ServiceSpec, body: Record<string, unknown>): ServiceSpec => {
   const shown = serviceFromDocker(serviceSpecToDocker(stored));
@@ -56,7 +63,8 @@ export const updatedService = (stored: ServiceSpec, body: Record<string, unknown
   const hasAddresses = stored.ports.some(({ hostIp, allAddresses }) => hostIp !== "" || allAddresses);
   const ports = hasAddresses ? withAddresses(spec.ports, wanted.ports, stored.ports) : spec.ports;
   // Scaling a service must not give it another version of its image.
-  if (sameData(shown.task, wanted.task) && shown.replicas !== wanted.replicas) return { ...spec, ports };
+  if (sameData(taskAsSent(shown), taskAsSent(wanted)) && shown.replicas !== wanted.replicas)
+    return { ...spec, ports, task: { ...spec.task!, container: stored.task!.container } };
   // The managers look for the present image of this name.
   const container = { ...spec.task!.container!, imageDigest: "" };
   return { ...spec, ports, task: { ...spec.task!, container } };

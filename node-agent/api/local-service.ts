@@ -153,10 +153,9 @@ export const createLocalService = (
     });
     return { untagged: [...untagged], deleted: [...deleted], warning: await tags.removed(untagged) };
   },
-  async reportImages({ withTags }) {
-    await rest.imagesReported();
+  async reportImages({ onlyTags }) {
     try {
-      if (withTags) await tags.recorded();
+      await (onlyTags ? tags.recorded() : rest.imagesReported());
       return {};
     } catch (error) {
       return { tagsError: TswarmError.from(error).message };

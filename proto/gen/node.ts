@@ -658,9 +658,9 @@ export interface TagImageResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** `with_tags`: also send the names of images that have not reached a leader. `tags_error` says why that has failed. */
+/** `only_tags`: send the names of images that have not reached a leader. `tags_error` says why that has failed. */
 export interface ReportImagesRequest {
-  withTags?: boolean | undefined;
+  onlyTags?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -7945,8 +7945,8 @@ function createBaseReportImagesRequest(): ReportImagesRequest {
 
 export const ReportImagesRequest: MessageFns<ReportImagesRequest> = {
   encode(message: ReportImagesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.withTags !== undefined) {
-      writer.uint32(8).bool(message.withTags);
+    if (message.onlyTags !== undefined) {
+      writer.uint32(8).bool(message.onlyTags);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -7977,7 +7977,7 @@ export const ReportImagesRequest: MessageFns<ReportImagesRequest> = {
               break;
             }
 
-            message.withTags = reader.bool();
+            message.onlyTags = reader.bool();
             continue;
           }
         }
@@ -8009,7 +8009,7 @@ export const ReportImagesRequest: MessageFns<ReportImagesRequest> = {
   },
   fromPartial(object: DeepPartial<ReportImagesRequest>): ReportImagesRequest {
     const message = createBaseReportImagesRequest();
-    message.withTags = object.withTags ?? undefined;
+    message.onlyTags = object.onlyTags ?? undefined;
     return message;
   },
 };

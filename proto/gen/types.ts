@@ -1516,7 +1516,11 @@ export interface Service {
     | undefined;
   /** Migrations: `previous_spec` has completed, or `spec` had completed before a rollback brought it back. */
   previousCompleted?: boolean | undefined;
-  completedBefore?: boolean | undefined;
+  completedBefore?:
+    | boolean
+    | undefined;
+  /** `spec` is a new release whose migrations have not completed yet */
+  awaitsMigration?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -13679,6 +13683,9 @@ export const Service: MessageFns<Service> = {
     if (message.completedBefore !== undefined) {
       writer.uint32(296).bool(message.completedBefore);
     }
+    if (message.awaitsMigration !== undefined) {
+      writer.uint32(304).bool(message.awaitsMigration);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -13887,6 +13894,14 @@ export const Service: MessageFns<Service> = {
             message.completedBefore = reader.bool();
             continue;
           }
+          case 38: {
+            if (tag !== 304) {
+              break;
+            }
+
+            message.awaitsMigration = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -13951,6 +13966,7 @@ export const Service: MessageFns<Service> = {
       : undefined;
     message.previousCompleted = object.previousCompleted ?? undefined;
     message.completedBefore = object.completedBefore ?? undefined;
+    message.awaitsMigration = object.awaitsMigration ?? undefined;
     return message;
   },
 };

@@ -66,3 +66,7 @@ export const inCalls = <T>(items: readonly T[]): T[][] => [
 /** About the size of an image in the report of a node. */
 export const reportedBytes = ({ names, pulledNames, pushedNames, indexDigests }: NodeImage): number =>
   [...names, ...pulledNames, ...pushedNames, ...indexDigests].reduce((sum, { length }) => sum + length + 8, 170);
+
+/** The form in which Docker's clients send a name: with a tag or digest, and without the default registry. */
+export const familiarName = (image: string): string =>
+  (/:[^/]+$/.test(image) ? image : `${image}:latest`).replace(/^((index\.)?docker\.io\/)?(library\/)?/, "");

@@ -18,9 +18,6 @@ export const stableRevisionOf = (service: Service): StableRevision | undefined =
 
 export const hasCandidate = (service: Service): boolean => stableRevisionOf(service) !== undefined;
 
-/** The current spec is a release that was not rolled out completely. */
-export const isUnproven = (service: Service): boolean => hasCandidate(service) && !service.rotated;
-
 export const isScaledToZero = (spec: ServiceSpec): boolean => spec.replicas === 0 && !isGlobal(spec);
 
 /** Without replicas, nothing can show whether the candidate works. */

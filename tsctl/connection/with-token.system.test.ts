@@ -49,7 +49,7 @@ describe("a connection with a token", () => {
     const control = (await connect()).client(ControlDefinition);
     const services = [{ annotations: { name: "web" }, task: { container: { image: "localhost/web:1" } } }];
     const deploy = () => errorOf(control.deployStack(DeployStackRequest.fromPartial({ name: "s", services })));
-    agent.reportImages = async ({ withTags }) => (withTags ? { tagsError: "not recorded" } : {});
+    agent.reportImages = async ({ onlyTags }) => (onlyTags ? { tagsError: "not recorded" } : {});
     expect(await deploy()).to.include({ code: "unavailable", message: "not recorded" });
     expect((await control.listServices({ filters: [] })).services).to.eql([]);
     agent.reportImages = () => Promise.reject(new Error("down"));

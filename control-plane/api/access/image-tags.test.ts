@@ -59,6 +59,29 @@ describe("built images", () => {
       expect([await record(600_000), await record(30_000)]).to.eql([digestOf("one"), digestOf("late")]);
     });
 
+    it("undoes no rollback through Docker's clients, but gives them a later build", async () => {
+      const update = async () => {
+        const { id, meta, spec } = cluster.state.serviceByName("shop_web");
+        const task = { ...spec.task, container: { ...spec.task.container, imageDigest: "" } };
+        const request = { id, version: meta.version, spec: { ...spec, task }, allowMissingImage: true };
+        const { warnings } = await cluster.call("root", "updateService", request);
+        return `${taskSpec().container.imageDigest} ${warnings}`;
+      };
+      for (const source of ["one", "two"]) {
+        await cluster.build("m1", source);
+        await cluster.release("");
+      }
+      await cluster.call("ci", "restoreRelease", { name: "shop", number: cluster.state.releasesOf("shop")[1].number });
+      expect(await update())
+        .to.include(digestOf("one"))
+        .and.include("keeps the image");
+      cluster.clock.skip(1_000);
+      await cluster.build("m1", "three");
+      expect(await update())
+        .to.include(digestOf("three"))
+        .and.include("gets another image");
+    });
+
     it("has an image for each architecture", async () => {
       await cluster.describe("m2", { arch: "arm64" });
       await cluster.build("m2", "arm", { architecture: "arm64" });

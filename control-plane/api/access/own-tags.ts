@@ -9,7 +9,7 @@ import type { Handlers } from "#proto/rpc/server.ts";
 /** Longer than the agent waits for a leader's answer. */
 const AGENT_MS = 8_000;
 
-/** Throws `unavailable` while the leader would find a former image for this method. Managers also work without their agents. */
+/** Throws `unavailable` while the leader would find a former image for this method. An agent that is down holds nothing back. */
 export const awaitOwnTags = async (
   method: string,
   {
@@ -24,8 +24,9 @@ export const awaitOwnTags = async (
   let tagsError: string | undefined;
   try {
     const call = { peer: undefined, address: "", signal: late.signal, reset: (): void => {} };
-    ({ tagsError } = await node.reportImages({ withTags: true }, call));
+    ({ tagsError } = await node.reportImages({ onlyTags: true }, call));
   } catch (error) {
+    if (late.signal.aborted) tagsError = "the agent of this manager does not answer. Try again, or use another manager";
     logger.warn("failed to ask the agent for the latest names of its images", { error });
   } finally {
     cancel();

@@ -137,15 +137,19 @@ describe("the releases of a stack", () => {
     expect((await deploy("c", { web: { canary } })).warnings).to.eql([]);
   });
 
-  it("don't take back that a volume is external", async () => {
-    const withVolume = (labels) => ({
-      web: { task: { container: { mounts: [{ type: "volume", source: "s_data", target: "/data", labels }] } } },
+  for (const order of [
+    [{ [STACK_LABEL]: "s" }, {}],
+    [{}, { [STACK_LABEL]: "s" }],
+  ])
+    it(`keep a volume that the ${order[0][STACK_LABEL] ? "undone" : "restored"} one calls external`, async () => {
+      const withVolume = (labels) => ({
+        web: { task: { container: { mounts: [{ type: "volume", source: "s_data", target: "/data", labels }] } } },
+      });
+      await deploy("a", withVolume(order[0]));
+      await deploy("b", withVolume(order[1]));
+      rollBack();
+      expect(reasonToKeep(c.state, "s", { name: "s_data", nodeId: "n1" })).to.equal("it is external");
     });
-    await deploy("a", withVolume({ [STACK_LABEL]: "s" }));
-    await deploy("b", withVolume({}));
-    rollBack();
-    expect(reasonToKeep(c.state, "s", { name: "s_data", nodeId: "n1" })).to.equal("it is external");
-  });
 
   it("don't come back without a secret that they need", async () => {
     await deploy("a", withFiles("a"));
@@ -210,6 +214,16 @@ describe("the releases of a stack", () => {
     expect([seen(), runs()]).to.eql(["a", "a"]);
     await deploy("c", { others });
     expect(runs()).to.equal("a,b,b");
+  });
+
+  it("leave a stopped migration stopped when its next version is undone", async () => {
+    c.cluster.fate = (task) => (task.serviceName === "web" ? "run" : versions([task]) === "b" ? "hang" : "complete");
+    const retried = { task: { restart: { condition: RestartCondition.RESTART_ON_FAILURE } } };
+    await deploy("a");
+    await deploy("b", { others: [service("added", "b", retried)] });
+    rollBack();
+    await deploy("c", { others: [service("added", "c", retried)] });
+    expect(c.rollBack("added").spec.replicas).to.equal(0);
   });
 
   it("don't wait for a migration that hangs", async () => {

@@ -12,7 +12,8 @@ import {
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { DeployStackRequest, RestoreReleaseRequest } from "#proto/gen/control.ts";
 import type { FileReference, PlatformList, Release, Service, ServiceSpec, SharedFileSpec } from "#proto/gen/types.ts";
-import { objectName, specName, stackOf } from "#proto/model/object-names.ts";
+import { objectName, STACK_LABEL, specName, stackOf } from "#proto/model/object-names.ts";
+import { recreateSecretCommand } from "#proto/model/recreate-secret.ts";
 import { migrationsOf } from "./content.ts";
 import { historyOf, isGood } from "./history.ts";
 import { migrationWarnings, pendingMigrations } from "./later-migrations.ts";
@@ -85,7 +86,7 @@ const specToDeploy = (
       "conflict",
       "release",
       `its service ${specName(kept)} needs the secret ${removed}, which was removed`,
-      `Create it again with \`tsctl secret create ${removed} FILE\``,
+      `Create it again with \`${recreateSecretCommand(removed, kept.annotations!.labels[STACK_LABEL] ?? "")}\``,
     );
   const container = spec.task!.container!;
   const configs = container.configs.map((config) => (deployedConfigs.has(config.id) ? { ...config, id: "" } : config));

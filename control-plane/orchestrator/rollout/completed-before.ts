@@ -2,13 +2,14 @@
 // before, its work is done, and the services that have run with it need not wait for it.
 
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { type Service, type Task, TaskState } from "#proto/gen/types.ts";
+import { type Service, type ServiceSpec, type Task, TaskState } from "#proto/gen/types.ts";
 import { isSkipped } from "#proto/model/service.ts";
 import { observed } from "#proto/model/task.ts";
 import { wantedSlots } from "../modes.ts";
 import { type Slot, slotsOf } from "../slot.ts";
+import { undoesOnlySecrets } from "./stable-revision.ts";
 
-type Completions = Pick<Service, "previousCompleted" | "completedBefore">;
+type Completions = Pick<Service, "previousCompleted" | "completedBefore" | "awaitsMigration">;
 
 const isComplete = (task: Task): boolean => observed(task) === TaskState.TASK_COMPLETE;
 
@@ -17,16 +18,19 @@ export const hasSucceeded = (slot: Slot): boolean => slot.current.some(isComplet
 const hasCompleted = (tx: ReadTx, service: Service): boolean => {
   if (isSkipped(service)) return true;
   const tasks = tx.tasksOfService(service.id);
-  if (!tasks.some(isComplete)) return false;
+  if (service.runs !== undefined || !tasks.some(isComplete)) return false;
   const slots = [...slotsOf({ tx, service }, tasks).values()];
   return slots.filter(hasSucceeded).length >= Math.max(1, wantedSlots(tx, service, slots));
 };
 
-export const completionsAfterRollback = ({ previousCompleted, rotated }: Service): Completions => ({
-  previousCompleted: undefined,
-  // Undoing a change of secrets need not return to the previous spec.
-  completedBefore: rotated ? undefined : previousCompleted,
-});
+/** `Service.awaitsMigration` of a new release. */
+export const dependsOnMigration = (spec: ServiceSpec): true | undefined =>
+  spec.dependsOn.some(({ completed }) => completed) || undefined;
+
+export const completionsAfterRollback = (tx: ReadTx, service: Service): Partial<Completions> =>
+  undoesOnlySecrets(tx, service)
+    ? { previousCompleted: undefined }
+    : { previousCompleted: undefined, completedBefore: service.previousCompleted, awaitsMigration: undefined };
 
 /** @param isRotation the update changes only versions of secrets */
 export const completionsAfterUpdate = (
@@ -35,11 +39,14 @@ export const completionsAfterUpdate = (
   after: Service,
   isRotation: boolean,
 ): Completions => {
+  const isSameVersion = after.specVersion === before.specVersion;
   const isDone = hasCompleted(tx, before);
   // If it has succeeded again, a later failure has another cause, such as a wrong password.
-  const isSameWork = after.specVersion === before.specVersion || (isRotation && !isDone);
+  const isRerun = (task: Task): boolean => task.specVersion === before.specVersion && isComplete(task);
+  const isSameWork = isSameVersion || (isRotation && !(isDone && tx.tasksOfService(before.id).some(isRerun)));
   return {
     previousCompleted: after.previousSpec === before.spec ? isDone || before.completedBefore : before.previousCompleted,
     completedBefore: isSameWork ? before.completedBefore : undefined,
+    awaitsMigration: isSameVersion || isRotation ? before.awaitsMigration : dependsOnMigration(after.spec!),
   };
 };

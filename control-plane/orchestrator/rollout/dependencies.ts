@@ -9,7 +9,6 @@ import { isOutdated, runsOnce, type Slot, slotsOf } from "#control-plane/orchest
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Dependency, type Service, type Task, UpdateState } from "#proto/gen/types.ts";
 import { hasCanary } from "#proto/model/canary.ts";
-import { isUnproven } from "#proto/model/revision.ts";
 import { isPaused } from "#proto/model/service.ts";
 import { isLive, isRunning } from "#proto/model/task.ts";
 import { updateStateOf } from "./status.ts";
@@ -26,7 +25,7 @@ const hasHadMigration = (tx: ReadTx, dependent: Service, migration: Service): bo
     updateStateOf(dependent) === UpdateState.UPDATE_ROLLBACK_STARTED && !runsOnce(dependent.spec?.task);
   if (isReturning && tx.tasksOfService(dependent.id).length > 0) return true;
   // A further earlier migration had better not run.
-  return migration.completedBefore === true && !dependent.completedBefore && !isUnproven(dependent);
+  return migration.completedBefore === true && !dependent.completedBefore && !dependent.awaitsMigration;
 };
 
 type Obstacle = { readonly text: string; readonly isFinal: boolean };
@@ -90,8 +89,12 @@ export const awaitDependencies = (pass: TaskPass, service: Service): Service => 
     .filter((found) => found !== undefined);
   const waitsFor = obstacles.map(({ text }) => text).join(", ");
   const blocked = obstacles.some(({ isFinal }) => isFinal);
-  const isKnown = waitsFor === service.waitsFor && blocked === service.blocked;
-  const current = isKnown ? service : { ...service, waitsFor, blocked };
+  // A scheduled job only looks at its dependencies before a run.
+  const hasPassed = waitsFor === "" && (dependencies.length > 0 || service.runs === undefined);
+  const awaitsMigration = hasPassed ? undefined : service.awaitsMigration;
+  const isKnown =
+    waitsFor === service.waitsFor && blocked === service.blocked && awaitsMigration === service.awaitsMigration;
+  const current = isKnown ? service : { ...service, waitsFor, blocked, awaitsMigration };
   if (!isKnown) tx.put("service", current);
   return current;
 };

@@ -58,7 +58,7 @@ export const haltOrRollBack = (pass: Pick<Pass, "tx" | "ctx">, service: Service,
     spec,
     previousSpec: undefined,
     rotated: undefined,
-    ...completionsAfterRollback(service),
+    ...completionsAfterRollback(pass.tx, service),
     specVersion: service.specVersion + 1,
   };
   const openings = serviceOpenings(protectionOf(pass.tx, service.spec!), protectionOf(pass.tx, spec));

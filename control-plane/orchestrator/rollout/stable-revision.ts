@@ -3,10 +3,11 @@
 import { sameData } from "#base/same-data.ts";
 import { withOwnSecrets, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { type Service, type ServiceSpec, type TaskSpec, UpdateState } from "#proto/gen/types.ts";
+import { RestartCondition, type Service, type ServiceSpec, type TaskSpec, UpdateState } from "#proto/gen/types.ts";
 import { hasCanary } from "#proto/model/canary.ts";
 import { hasCandidate, stableSpecOf } from "#proto/model/revision.ts";
 import { isJob } from "#proto/model/service.ts";
+import { isRunning } from "#proto/model/task.ts";
 import { runsOnce } from "../slot.ts";
 import { onPresentNetworks, previousOnPresentNetworks } from "./present-networks.ts";
 
@@ -25,15 +26,21 @@ export const isIrreversible = (tx: ReadTx, service: Service): boolean =>
   sameData(withOwnSecrets(tx, service, service.spec!).task, withPresentSecrets(tx, service.spec!.task));
 
 /** Undoing a release that has also started the service must not take it down. Undoing a mere scaling may. */
-const stillStarted = (previous: ServiceSpec, present: ServiceSpec): ServiceSpec => {
-  const isServer = !isJob(previous) && !runsOnce(previous.task);
+const stillStarted = (tx: ReadTx, previous: ServiceSpec, service: Service): ServiceSpec => {
+  const present = service.spec!;
+  const mayComplete = previous.task?.restart?.condition === RestartCondition.RESTART_ON_FAILURE;
+  const serves = !mayComplete || tx.tasksOfService(service.id).some(isRunning);
+  const isServer = !isJob(previous) && !runsOnce(previous.task) && serves;
   const isRelease = !sameData(previous.task, present.task);
   return isServer && isRelease && previous.replicas === 0 ? { ...previous, replicas: present.replicas } : previous;
 };
 
+/** A rollback would keep the present release. */
+export const undoesOnlySecrets = (tx: ReadTx, service: Service): boolean =>
+  service.rotated === true && !isIrreversible(tx, service);
+
 /** The spec that a rollback restores. Undefined if there is none, or if one of its networks was removed. */
 export const rollbackTarget = (tx: ReadTx, service: Service): ServiceSpec | undefined => {
-  const undoesSecrets = service.rotated && !isIrreversible(tx, service);
-  const spec = undoesSecrets ? service.spec : previousOnPresentNetworks(tx, service);
-  return spec && stillStarted(withOwnSecrets(tx, service, spec), service.spec!);
+  const spec = undoesOnlySecrets(tx, service) ? service.spec : previousOnPresentNetworks(tx, service);
+  return spec && stillStarted(tx, withOwnSecrets(tx, service, spec), service);
 };

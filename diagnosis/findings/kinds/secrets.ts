@@ -1,3 +1,4 @@
+import { recreateSecretCommand } from "#proto/model/recreate-secret.ts";
 import { splitSecrets } from "#proto/model/split-secrets.ts";
 import { commandLine } from "../command-line.ts";
 import { declareKind, type Kind } from "../kind.ts";
@@ -25,16 +26,16 @@ const secretSplit = declareKind({
 const secretRemoved = declareKind({
   code: "secret_removed",
   severity: "advice",
-  example: { service: "web", secret: "old_password" },
+  example: { service: "shop_web", stack: "shop", secret: "shop_password" },
   title: ({ service, secret }) => `Replicas of ${service} can't restart without secret ${secret}`,
   text: () =>
     "It was removed before the update that drops it has completed. Complete the update, or create the secret again",
-  remedy: ({ secret }) => commandLine`tsctl secret create ${secret} FILE`,
+  remedy: ({ secret, stack }) => recreateSecretCommand(secret, stack),
   find: ({ services }) =>
     services
       .filter(({ removedSecret }) => removedSecret)
-      .map(({ id, name, removedSecret, update }) => ({
-        args: { service: name, secret: removedSecret! },
+      .map(({ id, name, stack, removedSecret, update }) => ({
+        args: { service: name, stack, secret: removedSecret! },
         since: update?.startedAt ?? 0,
         about: ["services", name],
         concerns: [id],

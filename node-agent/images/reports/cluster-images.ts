@@ -38,18 +38,19 @@ export const connectImages = (
     record: (request) => leader().recordCopies(request, DEADLINE),
   });
   images.onChange(() => copies.changed());
+  const tags = new TagReports({
+    ...common,
+    images,
+    isManager,
+    saved: postponedTagsIn(join(dataDir, "postponed-tags.json"), logger),
+    record: (request, options) => leader().recordTags(request, options),
+  });
   return {
     copies,
-    tags: new TagReports({
-      ...common,
-      images,
-      isManager,
-      saved: postponedTagsIn(join(dataDir, "postponed-tags.json"), logger),
-      record: (request, options) => leader().recordTags(request, options),
-    }),
+    tags,
     async findBase(request) {
       try {
-        return isManager() ? await leader().findBase(request, DEADLINE) : undefined;
+        return isManager() ? await tags.askLeader(() => leader().findBase(request, DEADLINE)) : undefined;
       } catch (error) {
         logger.info("the leader has not resolved a base image, using that of this node", {
           image: request.image,

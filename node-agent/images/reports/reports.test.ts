@@ -73,6 +73,23 @@ describe("reports of images", () => {
     expect(leader.names).to.deep.equal(["web:latest"]);
   });
 
+  it("let a question about names wait for an election, and for the names of this node", async () => {
+    const { clock, leader, tags } = withLeader("unavailable");
+    await tags.named([{ digest: "d", names: ["base"] }], {});
+    leader.problem = undefined;
+    const askAfter = async (failures) => {
+      let attempts = 0;
+      const ask = async () => {
+        if (attempts++ < failures) throw new TswarmError("unavailable", "no leader");
+        return leader.names.join();
+      };
+      const answer = tags.askLeader(ask).catch(({ code }) => code);
+      for (let i = 0; i < 100; i++) await clock.pass(250);
+      return answer;
+    };
+    expect([await askAfter(3), await askAfter(Infinity)]).to.eql(["base:latest", "unavailable"]);
+  });
+
   it("warn of a removal without a leader, and record it later", async () => {
     const { clock, leader, tags } = withLeader("unavailable");
     expect(await tags.removed(["web:1"])).to.contain("not recorded");

@@ -61,6 +61,21 @@ export class TagReports {
       );
   }
 
+  /** Asks once the leader has the names of this node. Waits for an election, and then throws the last error. */
+  async askLeader<T>(ask: () => Promise<T>): Promise<T> {
+    const { clock } = this.#options;
+    const until = clock.monotonic() + NAMING_MS;
+    for (;;) {
+      try {
+        await this.recorded();
+        return await ask();
+      } catch (error) {
+        if (!isPassing(TswarmError.from(error)) || clock.monotonic() >= until) throw error;
+      }
+      await sleepWith(clock)(PAUSE_MS);
+    }
+  }
+
   /** Waits for an election. Returns a warning if the leader will only be told later. */
   async named(images: readonly Named[], origin: Origin): Promise<string | undefined> {
     const { clock } = this.#options;

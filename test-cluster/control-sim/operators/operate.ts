@@ -177,7 +177,7 @@ class Operation implements Operated {
     const remedy = remedyIn(status);
     if (remedy === undefined) return;
     let refusal = await this.#refusalOf(remedy);
-    const missingIn = (text = ""): string | undefined => /tsctl secret create (\w+)/.exec(text)?.[1];
+    const missingIn = (text = ""): string | undefined => /tsctl secret create ((?:--label \S+ )?\w+)/.exec(text)?.[1];
     const created = new Set<string>();
     for (let name = missingIn(refusal); name !== undefined && !created.has(name); name = missingIn(refusal)) {
       created.add(name);

@@ -9,6 +9,7 @@ import { followSpecVersions } from "#control-plane/api/control/spec-versions.ts"
 import type { Broker } from "#control-plane/nodes/dispatcher/broker.ts";
 import { allowMissingImages } from "#control-plane/operations/images.ts";
 import * as ops from "#control-plane/operations/index.ts";
+import { repeatedNameWarnings, withRestoredImage } from "#control-plane/operations/releases/repeated-name.ts";
 import { rollbackWarnings } from "#control-plane/operations/rollback.ts";
 import { lostOptionWarnings } from "#control-plane/operations/routes/checks.ts";
 import { promoteService } from "#control-plane/operations/traffic.ts";
@@ -95,7 +96,11 @@ export const serviceHandlers = (
     getService: ({ ref }) => read((tx) => ({ service: ops.resolveService(tx, ref) })),
     listServices: ({ filters }) =>
       read((tx) => ({ services: ops.selectServices(tx, filters).map((s) => serviceView(tx, s, clock.now())) })),
-    async updateService(request, call) {
+    async updateService(given, call) {
+      // Only Docker's API allows missing images.
+      const viaDocker = given.allowMissingImage && !given.rollback ? state.get("service", given.id) : undefined;
+      const kept = viaDocker && withRestoredImage(state, viaDocker, given.spec);
+      const request = { ...given, spec: kept ?? given.spec };
       const container = request.rollback ? undefined : request.spec?.task?.container;
       const auths = request.registryAuth?.items;
       const before = state.get("service", request.id)?.spec?.task?.container;
@@ -122,6 +127,7 @@ export const serviceHandlers = (
       const stored = state.get("service", request.id)?.spec;
       const alone = request.rollback || hasPortOnAddress(request.spec) || hasNewRoutes(request.spec, stored);
       const { opened = [], ...written } = await write(call, update, { alone });
+      if (viaDocker) warnings.push(...repeatedNameWarnings(viaDocker, written, kept !== undefined));
       warnings.push(...opened, ...lostOptionWarnings(stored, written.spec));
       warnings.push(...ops.serviceWarnings(state, written, answers));
       return { service: withVersion(written), warnings };

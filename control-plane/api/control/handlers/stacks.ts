@@ -101,10 +101,8 @@ export const stackHandlers = (
     ];
     const response = { ...plan, warnings: all, ...(restored && { restoredRelease: restored.number }) };
     if (isPlan) return response;
-    if (restored === undefined) {
-      recordDeployment(tx, stack, request.services, specs);
-      declareVolumes(tx, stack, specs);
-    }
+    if (restored === undefined) recordDeployment(tx, stack, request.services, specs);
+    declareVolumes(tx, stack, specs, restored !== undefined);
     const recorded = yield* recordRelease(tx, ctx, {
       stack,
       message,

@@ -1,0 +1,17 @@
+import { once } from "node:events";
+import { expect } from "chai";
+import { silentLogger as logger } from "#base/log.ts";
+import { createManualClock } from "#base/testing/manual-clock.ts";
+import { awaitOwnTags } from "./own-tags.ts";
+
+describe("an agent that does not say whether it has postponed tags", () => {
+  it("makes deployments fail, but no other calls", async () => {
+    const clock = createManualClock();
+    const node = { reportImages: (_, { signal }) => once(signal, "abort").then(() => signal.throwIfAborted()) };
+    const outcomes = ["deployStack", "restoreRelease"].map((method) =>
+      awaitOwnTags(method, { node, clock, logger }).catch(({ code }) => code),
+    );
+    await clock.pass(60_000);
+    expect(await Promise.all(outcomes)).to.eql(["unavailable", undefined]);
+  });
+});
