@@ -1,9 +1,10 @@
 // The manager process. It runs the replicated log, the cluster state and the services on top of them. Other nodes
 // connect to one port with mutual TLS, the local agent to a Unix socket.
 
-import { writeSync } from "node:fs";
+import { existsSync, writeSync } from "node:fs";
 import { flushCompileCache } from "node:module";
 import { setPriority } from "node:os";
+import { dirname } from "node:path";
 import { setFlagsFromString } from "node:v8";
 import type { Client } from "@grpc/grpc-js";
 import { TswarmError } from "#base/errors.ts";
@@ -14,6 +15,7 @@ import { watchLoopDelay } from "#base/node/loop-delay.ts";
 import { publishManagerAddress } from "#base/node/manager-address.ts";
 import { MANAGER_BUFFER_ACCOUNTING } from "#base/node/manager-heap.ts";
 import { caNames } from "#base/node/pki.ts";
+import { postponedTagsFile } from "#base/node/postponed-tags-file.ts";
 import { collectStartGarbage } from "#base/node/start-garbage.ts";
 import { jsonLogger, realClock, systemRandom, writeTo } from "#base/node/system.ts";
 import { sleepWith } from "#base/sleep.ts";
@@ -257,6 +259,7 @@ const main = async (): Promise<void> => {
     control,
     quorum,
     node,
+    hasPostponedTags: () => existsSync(postponedTagsFile(dirname(config.dataDir))),
     connections,
     toLeader,
     clock: realClock,

@@ -14,4 +14,16 @@ describe("an agent that does not say whether it has postponed tags", () => {
     await clock.pass(60_000);
     expect(await Promise.all(outcomes)).to.eql(["unavailable", undefined]);
   });
+
+  it("makes deployments fail while it is down only if it has left such tags on its disk", async () => {
+    const options = {
+      node: { reportImages: () => Promise.reject(new Error("down")) },
+      clock: createManualClock(),
+      logger,
+    };
+    const outcomes = [true, false].map((has) =>
+      awaitOwnTags("deployStack", { ...options, hasPostponedTags: () => has }).catch(({ code }) => code),
+    );
+    expect(await Promise.all(outcomes)).to.eql(["unavailable", undefined]);
+  });
 });

@@ -9,14 +9,16 @@ import type { Handlers } from "#proto/rpc/server.ts";
 /** Longer than the agent waits for a leader's answer. */
 const AGENT_MS = 8_000;
 
-/** Throws `unavailable` while the leader would find a former image for this method. An agent that is down holds nothing back. */
+export type OwnAgent = {
+  readonly node: Handlers<NodeLocalDefinition>;
+  /** Looks at the agent's disk, for when the agent is down. */
+  readonly hasPostponedTags?: () => boolean;
+};
+
+/** Throws `unavailable` while the leader would find a former image for this method. */
 export const awaitOwnTags = async (
   method: string,
-  {
-    node,
-    clock,
-    logger,
-  }: { readonly node: Handlers<NodeLocalDefinition>; readonly clock: Clock; readonly logger: Logger },
+  { node, hasPostponedTags, clock, logger }: OwnAgent & { readonly clock: Clock; readonly logger: Logger },
 ): Promise<void> => {
   if (!WITH_IMAGES.has(method)) return;
   const late = new AbortController();
@@ -26,7 +28,11 @@ export const awaitOwnTags = async (
     const call = { peer: undefined, address: "", signal: late.signal, reset: (): void => {} };
     ({ tagsError } = await node.reportImages({ onlyTags: true }, call));
   } catch (error) {
-    if (late.signal.aborted) tagsError = "the agent of this manager does not answer. Try again, or use another manager";
+    if (hasPostponedTags?.())
+      tagsError =
+        "the agent of this manager does not answer, and has names of images that the cluster has not recorded. Start the agent, and try again";
+    else if (late.signal.aborted)
+      tagsError = "the agent of this manager does not answer. Try again, or use another manager";
     logger.warn("failed to ask the agent for the latest names of its images", { error });
   } finally {
     cancel();

@@ -13,18 +13,17 @@ import { createAudit } from "./audit.ts";
 import type { TokenCheck } from "./authenticate.ts";
 import { createGate } from "./gate.ts";
 import { CONTROL_METHODS, NODE_METHODS, QUORUM_METHODS } from "./methods.ts";
-import { awaitOwnTags } from "./own-tags.ts";
+import { awaitOwnTags, type OwnAgent } from "./own-tags.ts";
 
 export type UserServices = { readonly [Service in "control" | "quorum" | "node"]: UserAccess } & {
   /** For the calls of Control that users make on this manager. */
   readonly toLeader: FindServer;
 };
 
-export type UserServiceOptions = {
+export type UserServiceOptions = OwnAgent & {
   readonly replicated: Pick<ReplicatedState, "state" | "barrier">;
   readonly control: Handlers<ControlDefinition>;
   readonly quorum: Handlers<QuorumDefinition>;
-  readonly node: Handlers<NodeLocalDefinition>;
   readonly connections: TokenCheck;
   readonly toLeader?: FindServer;
   readonly clock: Clock;

@@ -1,7 +1,7 @@
 // Connects the image store to the records of the cluster.
 
-import { join } from "node:path";
 import type { Logger } from "#base/log.ts";
+import { postponedTagsFile } from "#base/node/postponed-tags-file.ts";
 import { realClock } from "#base/node/system.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
 import { dispatcherOf, type Membership } from "#node-agent/membership/current-membership.ts";
@@ -42,7 +42,7 @@ export const connectImages = (
     ...common,
     images,
     isManager,
-    saved: postponedTagsIn(join(dataDir, "postponed-tags.json"), logger),
+    saved: postponedTagsIn(postponedTagsFile(dataDir), logger),
     record: (request, options) => leader().recordTags(request, options),
   });
   return {
