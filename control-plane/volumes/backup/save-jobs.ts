@@ -1,14 +1,11 @@
 // The jobs that save a volume or the cluster's state.
 
 import { TswarmError } from "#base/errors.ts";
-import { openRepository, saveSnapshot } from "#base/linux/restic.ts";
-import { sleepWith } from "#base/sleep.ts";
 import { interrupted, isPassing, openUntil } from "#control-plane/nodes/dispatcher/ask-node.ts";
 import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
 import type { Stopped } from "#control-plane/orchestrator/reasons/volume.ts";
 import { acceptSnapshot } from "#control-plane/state/reports/node-report.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { encodeState } from "#control-plane/store/backup-file/encode-state.ts";
 import {
   type Copy,
   copyOf,
@@ -23,10 +20,11 @@ import { type Job, type JobContext, until, write } from "#control-plane/volumes/
 import { afterFailure, afterSuccess, changeSeries, nextAttempt } from "#control-plane/volumes/series.ts";
 import type { AgentBackupRequest } from "#proto/gen/dispatcher.ts";
 import { type BackupSeries, BackupSnapshot } from "#proto/gen/types.ts";
-import { isUnfinished, STATE_FILE, STATE_SERIES, snapshotFlags } from "#proto/model/backup.ts";
+import { isUnfinished, STATE_SERIES } from "#proto/model/backup.ts";
 import { isLost, isReady } from "#proto/model/node.ts";
-import { nodeName, nodeNameOr, objectName } from "#proto/model/object-names.ts";
+import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { hasEnded, isLive, isRunning } from "#proto/model/task.ts";
+import { saveState } from "./save-state.ts";
 import { stopWriters } from "./stop-writers.ts";
 import { awaitBackupTurn, backupDelay, type Waited } from "./turn.ts";
 
@@ -99,24 +97,6 @@ const saveVolume = async (context: JobContext, series: BackupSeries): Promise<Ba
     }
   }
   throw interrupted();
-};
-
-const saveState = async ({ replicated: { state }, log, clock, signal }: JobContext): Promise<BackupSnapshot> => {
-  const repository = repositoryOf(state);
-  await openRepository(repository);
-  const pieces = [];
-  for (const piece of encodeState(state, log.health().raftIds, clock.now(), state.cluster()!.unlockKey)) {
-    pieces.push(piece);
-    // A leader that is busy for half a second is replaced.
-    await sleepWith(clock)(0, signal);
-  }
-  const nodeId = log.status().members.find(({ leader }) => leader)?.nodeId ?? "";
-  const node = nodeNameOr(state.get("node", nodeId), nodeId);
-  const bytes = pieces.reduce((sum, { length }) => sum + length, 0);
-  const about = { series: STATE_SERIES, node, bytes, at: clock.now(), clusterId: state.cluster()!.id };
-  const snapshot = BackupSnapshot.fromPartial(about);
-  const args = [...snapshotFlags(snapshot), "--stdin", `--stdin-filename=${STATE_FILE}`];
-  return { ...snapshot, id: await saveSnapshot(repository, args, { signal, input: pieces }) };
 };
 
 export const saveJobs = (tx: ReadTx, now: number, waited: Waited): Job[] => {
