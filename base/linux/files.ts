@@ -84,20 +84,26 @@ export const sealFile = (fd: number): void => {
   check("seal file", libc.fcntl(fd, F_ADD_SEALS, SEAL_SHRINK_GROW_WRITE));
 };
 
+/** Locks an open file or folder until it is closed (flock(2)). Returns false if it is locked already. */
+export const lockDescriptor = (fd: number, path: string): boolean => {
+  const LOCK_EX = 2;
+  const LOCK_NB = 4;
+  if (cFlock(fd, LOCK_EX | LOCK_NB) === 0) return true;
+  const errno = lastErrno();
+  if (errnoName(errno) !== "EAGAIN") throw new SyscallError(`lock ${path}`, errno);
+  return false;
+};
+
 /**
  * Locks a folder until this process ends (flock(2)). Returns false if another process has locked it. Works on a read-only
  * disk too.
  */
 export const lockFolder = (path: string): boolean => {
-  const LOCK_EX = 2;
-  const LOCK_NB = 4;
+  using opened = new DisposableStack();
+  const isLocked = lockDescriptor(opened.adopt(openSync(path, "r"), closeFd), path);
   // The file stays open, because closing it would release the lock.
-  const fd = openSync(path, "r");
-  if (cFlock(fd, LOCK_EX | LOCK_NB) === 0) return true;
-  const errno = lastErrno();
-  closeFd(fd);
-  if (errnoName(errno) !== "EAGAIN") throw new SyscallError(`lock ${path}`, errno);
-  return false;
+  if (isLocked) opened.move();
+  return isLocked;
 };
 
 /** syncfs(2) of the filesystem with `directory`. Runs on another thread, because it waits for the disk. */

@@ -4,6 +4,7 @@ import { readdir, stat } from "node:fs/promises";
 import { dirname } from "node:path";
 import { decodeOrThrow, fieldError, TswarmError } from "#base/errors.ts";
 import { askRestic } from "#base/linux/restic.ts";
+import { ResticError } from "#base/linux/restic-process.ts";
 import { isFolder, type Repository } from "#base/restic-repository.ts";
 import type { BackupSnapshot } from "#proto/gen/types.ts";
 import { type ListedSnapshot, snapshotOf } from "#proto/model/backup.ts";
@@ -23,7 +24,7 @@ const refusal = (thrown: unknown, fields: Fields): TswarmError => {
 
 export type Fields = { readonly repository: string; readonly secret: string };
 
-const open = (repository: Repository): Promise<string> => askRestic(repository, ["cat", "--no-lock", "config"]);
+const open = (repository: Repository): Promise<unknown> => askRestic(repository, ["cat", "--no-lock", "config"]);
 
 /** Throws `invalid` unless the repository exists, and the secret opens it. */
 export const checkRepository = (repository: Repository, fields: Fields): Promise<unknown> =>
@@ -43,18 +44,53 @@ export const ensureRepository = async (repository: Repository, fields: Fields): 
     await open(repository);
     return false;
   } catch (error) {
-    if (TswarmError.from(error).code !== "internal") throw refusal(error, fields);
+    if (!(error instanceof ResticError && error.messages.missesConfig)) throw refusal(error, fields);
   }
   if (isFolder(repository.url)) await checkNewFolder(repository.url, fields.repository);
   await askRestic(repository, ["init"]).catch((error) => Promise.reject(refusal(error, fields)));
   return true;
 };
 
-/** Those that tswarm has made, of any cluster. The oldest comes first. */
-export const listSnapshots = async (repository: Repository, fields: Fields): Promise<BackupSnapshot[]> => {
-  const text = await askRestic(repository, ["snapshots", "--no-lock", "--json"], LIST_MS).catch((error) =>
-    Promise.reject(refusal(error, fields)),
-  );
-  const listed = decodeOrThrow("internal", "the output of restic", (): ListedSnapshot[] => JSON.parse(text) ?? []);
-  return listed.flatMap((each) => snapshotOf(each) ?? []).sort((a, b) => a.at - b.at);
+export type Listing = {
+  /** Those that tswarm has made, of any cluster. The oldest comes first. */
+  readonly snapshots: BackupSnapshot[];
+  /** Why snapshots may be missing, in restic's words. Empty if the list is complete. */
+  readonly incomplete: string;
 };
+
+/** Throws if restic could read no snapshot, so an empty list means that there are none. */
+export const readListing = async (repository: Repository, fields: Fields, signal?: AbortSignal): Promise<Listing> => {
+  const list = () =>
+    askRestic(repository, ["snapshots", "--no-lock", "--json"], LIST_MS, signal).catch((error) =>
+      Promise.reject(refusal(error, fields)),
+    );
+  const first = await list();
+  // The cleanup may have removed a snapshot meanwhile.
+  const { output, messages } = first.messages.missesFile ? await list() : first;
+  const listed = decodeOrThrow("internal", "the output of restic", (): ListedSnapshot[] => JSON.parse(output) ?? []);
+  const snapshots = listed.flatMap((each) => snapshotOf(each) ?? []).sort((a, b) => a.at - b.at);
+  if (snapshots.length === 0 && messages.skipped !== "") throw refusal(new ResticError(messages), fields);
+  return { snapshots, incomplete: messages.skipped };
+};
+
+/**
+ * The snapshots from which `ref` may choose. If the listing is incomplete, only the id of a listed snapshot is accepted. "latest" or
+ * a time could mean one that is missing, so they throw `conflict`.
+ */
+export const snapshotsFor = ({ snapshots, incomplete }: Listing, ref = "latest"): readonly BackupSnapshot[] => {
+  const isListed = ref !== "" && snapshots.some(({ id }) => id.startsWith(ref.slice(0, id.length)));
+  if (incomplete === "" || isListed) return snapshots;
+  throw fieldError(
+    "conflict",
+    "snapshot",
+    `it may be among those that can't be read: ${incomplete}`,
+    "Make them readable, or give --snapshot an id from `tsctl backup ls`",
+  );
+};
+
+/** Reads the listing, and applies `snapshotsFor`. */
+export const listSnapshots = async (
+  repository: Repository,
+  fields: Fields,
+  ref?: string,
+): Promise<readonly BackupSnapshot[]> => snapshotsFor(await readListing(repository, fields), ref);

@@ -965,7 +965,10 @@ export interface ListSnapshotsRequest {
 }
 
 export interface ListSnapshotsResponse {
+  /** oldest first */
   snapshots: BackupSnapshot[];
+  /** why snapshots may be missing; empty if none are */
+  incomplete: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -12282,13 +12285,16 @@ export const ListSnapshotsRequest: MessageFns<ListSnapshotsRequest> = {
 };
 
 function createBaseListSnapshotsResponse(): ListSnapshotsResponse {
-  return { snapshots: [] };
+  return { snapshots: [], incomplete: "" };
 }
 
 export const ListSnapshotsResponse: MessageFns<ListSnapshotsResponse> = {
   encode(message: ListSnapshotsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.snapshots) {
       BackupSnapshot.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.incomplete !== "") {
+      writer.uint32(18).string(message.incomplete);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -12322,6 +12328,14 @@ export const ListSnapshotsResponse: MessageFns<ListSnapshotsResponse> = {
             message.snapshots.push(BackupSnapshot.decode(reader, reader.uint32()));
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.incomplete = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -12352,6 +12366,7 @@ export const ListSnapshotsResponse: MessageFns<ListSnapshotsResponse> = {
   fromPartial(object: DeepPartial<ListSnapshotsResponse>): ListSnapshotsResponse {
     const message = createBaseListSnapshotsResponse();
     message.snapshots = object.snapshots?.map((e) => BackupSnapshot.fromPartial(e)) || [];
+    message.incomplete = object.incomplete ?? "";
     return message;
   },
 };

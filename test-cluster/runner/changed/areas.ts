@@ -59,7 +59,7 @@ const CONTROL_PLANE = [
     "e2e/{volume-moves,databases,held-tasks}.long operators",
   ),
   area(
-    `base/linux/restic.ts base/restic-repository.ts control-plane/volumes/* control-plane/volumes/{backup,restore}/**
+    `base/linux/restic*.ts base/restic-*.ts control-plane/volumes/* control-plane/volumes/{backup,restore}/**
      control-plane/scheduler/saved-volumes.ts control-plane/manager/recovery/repository.ts
      node-agent/volumes/backup/** node-agent/streams/backups.ts node-agent/runtime/hold.ts node-agent/reconcile/hold-writers.ts
      tsctl/backup/** tsctl/volume/restore-snapshot.ts tsctl/cluster/restore-volumes.ts`,

@@ -8,7 +8,13 @@ import {
 } from "#control-plane/operations/backup-settings.ts";
 import { resolveFile } from "#control-plane/operations/files.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { checkRepository, ensureRepository, listSnapshots } from "#control-plane/volumes/repository.ts";
+import {
+  checkRepository,
+  ensureRepository,
+  type Listing,
+  readListing,
+  snapshotsFor,
+} from "#control-plane/volumes/repository.ts";
 import { beginRestore, cancelRestores } from "#control-plane/volumes/restore/begin.ts";
 import { requestBackups } from "#control-plane/volumes/series.ts";
 import type { RotateFileRequest } from "#proto/gen/control.ts";
@@ -39,18 +45,18 @@ export const checkBackupRotation = async (state: ReadTx, { secret, ref, data }: 
 };
 
 export const backupHandlers = ({ read, writeAlone }: StateAccess) => {
-  const snapshots = async (call: RpcContext) => {
-    const all = await listSnapshots(await read((tx) => repositoryOf(tx)), FIELDS);
-    return all.filter(({ volume }) => limitsOf(call)?.ownsVolume(volume) ?? true);
+  const listing = async (call: RpcContext): Promise<Listing> => {
+    const { snapshots, incomplete } = await readListing(await read((tx) => repositoryOf(tx)), FIELDS, call.signal);
+    return { snapshots: snapshots.filter(({ volume }) => limitsOf(call)?.ownsVolume(volume) ?? true), incomplete };
   };
   return {
     startBackups: ({ volumes }, call) =>
       writeAlone(call, (tx, { now }) => ({ backups: requestBackups(tx, now, volumes) })),
     listBackups: () => read((tx) => ({ backups: [...tx.all("backup")], restores: [...tx.all("restore")] })),
-    listSnapshots: async (_, call) => ({ snapshots: await snapshots(call) }),
+    listSnapshots: (_, call) => listing(call),
     async restoreVolume(request, call) {
       if (request.cancel) return { restores: await writeAlone(call, (tx, ctx) => cancelRestores(tx, ctx, request)) };
-      const found = await snapshots(call);
+      const found = snapshotsFor(await listing(call), request.snapshot);
       return { restores: [await writeAlone(call, (tx, ctx) => beginRestore(tx, ctx, request, found))] };
     },
   } satisfies ControlHandlers;
