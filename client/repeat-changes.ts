@@ -13,6 +13,7 @@ const REPEATABLE = [
   ...["runContainer", "startContainer", "stopContainer", "restartContainer", "updateContainer", "removeContainer"],
   ...["connectNetwork", "disconnectNetwork", "runInService", "debug", "addFault", "removeFault", "renewCertificates"],
   ...["createFile", "updateFile", "removeFile", "rotateFile", "updateNode", "removeNode", "moveVolume"],
+  "acceptVolumeLoss",
   ...["startBackups", "restoreVolume", "createUser", "updateUser", "removeUser", "promoteService", "restoreRelease"],
   ...["updateCluster", "rebalanceCluster", "getJoinTokens", "getUnlockKey", "getCa", "createViewer", "removeViewer"],
 ] as const satisfies readonly (keyof Control)[];

@@ -17,10 +17,10 @@ import { openFlowCounter } from "#net/flows/counter.ts";
 import { serveClients } from "#node-agent/api/serve-clients.ts";
 import { createBuilders } from "#node-agent/build/builders.ts";
 import { type AgentConfig, parseAgentConfig } from "#node-agent/config.ts";
+import { connectVolumes } from "#node-agent/description/cluster-volumes.ts";
 import { describeNode } from "#node-agent/description/describe-node.ts";
 import { watchDescription } from "#node-agent/description/description-changes.ts";
 import { watchLargeRoutes } from "#node-agent/description/host-routes.ts";
-import { withReports } from "#node-agent/description/reported-volumes.ts";
 import { createFloating, type Floating } from "#node-agent/floating/floating.ts";
 import { createDenials } from "#node-agent/flows/denials/denials.ts";
 import { createFlowMeter } from "#node-agent/flows/flow-meter.ts";
@@ -65,7 +65,6 @@ import { deleteRemovedImages } from "#node-agent/usage/disk.ts";
 import { createMeter } from "#node-agent/usage/meter.ts";
 import { findServiceImages } from "#node-agent/usage/service-images.ts";
 import { openUserNamespaces } from "#node-agent/userns/user-namespaces.ts";
-import { openVolumes } from "#node-agent/volumes/volumes.ts";
 import type { SessionAccepted, TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import { NodeRole, type Task } from "#proto/gen/types.ts";
 import { isEnded } from "#proto/model/task.ts";
@@ -189,11 +188,10 @@ const openAgentRuntime = ({ config: { dataDir, runDir, cgroupParent }, logger, s
   });
 };
 
-const openAgentVolumes = ({ config: { dataDir, runDir }, logger, descriptionChanges, table }: Core) => {
+const openAgentVolumes = ({ config: { dataDir, runDir }, logger, descriptionChanges, table, membership }: Core) => {
   const dir = join(dataDir, "volumes");
-  return withReports(descriptionChanges.publish, (onChange) =>
-    openVolumes({ dir, runDir, tasks: table.holders, hasEnded: table.hasEnded, onChange, logger }),
-  );
+  const options = { dir, runDir, tasks: table.holders, hasEnded: table.hasEnded, logger };
+  return connectVolumes(options, membership, descriptionChanges.publish);
 };
 
 const managerContactFor = ({ membership }: Core): ManagerContact =>
@@ -215,7 +213,7 @@ const startTasks = async (
 ) => {
   const { config, logger, tasksDir, supervisor, membership, table, kept } = core;
   const runtime = await openAgentRuntime(core);
-  const volumes = openAgentVolumes(core);
+  const { volumes, volumeReports } = openAgentVolumes(core);
   const userNamespaces = await openUserNamespaces(config, tasksDir);
   const managers = managerContactFor(core);
   const reports = createTopic<TaskStatusUpdate>();
@@ -255,7 +253,7 @@ const startTasks = async (
   }
   removals.subscribe(() => deleteRemovedImages({ images, containers }, logger));
   const meter = createMeter({ tasks, tasksDir, runtime, clock: realClock, logger });
-  return { runtime, volumes, userNamespaces, managers, tasks, containers, meter };
+  return { runtime, volumes, volumeReports, userNamespaces, managers, tasks, containers, meter };
 };
 type TaskParts = Awaited<ReturnType<typeof startTasks>>;
 
@@ -293,7 +291,7 @@ const prepareStreams = (
   { config: { runDir }, logger, tasksDir, descriptionChanges, membership, kept }: Core,
   { images, registry, builder, supplyImage, tags }: ImageParts,
   { network, denials, flowMeter }: Traffic,
-  { runtime, volumes, tasks, containers, meter }: TaskParts,
+  { runtime, volumes, volumeReports, tasks, containers, meter }: TaskParts,
 ): StreamContext => {
   const policy = createPolicyProbing(denials, kept.current);
   const prober = createProber({ tasks, runDir, clock: realClock, tables: network.host.tables, logger, policy });
@@ -324,6 +322,7 @@ const prepareStreams = (
     disk: { images, builder, volumes, containers, tasksDir, neededByServices, tags },
     tags,
     supplyImage,
+    volumeReports,
     describe: descriptionChanges.publish,
   };
 };
@@ -346,15 +345,16 @@ const selfOf = ({ hostname, labels, transitRange }: AgentConfig, member: Member)
 const acceptSessions = (
   { config, logger }: Core,
   networking: Networking,
-  managers: ManagerContact,
+  { managers, volumeReports }: TaskParts,
   { copies, tags }: ImageParts,
 ) => {
   const setPort = keepDataPathPort(join(config.dataDir, "data-path-port"), networking.setDataPathPort, logger);
-  return ({ dataPathPort, hasImageCopies = false }: SessionAccepted): void => {
+  return ({ dataPathPort, hasImageCopies = false, hasVolumeRecords = false }: SessionAccepted): void => {
     setPort(dataPathPort);
     managers.accepted();
     copies.sessionAccepted(hasImageCopies);
     tags.sessionAccepted();
+    volumeReports.sessionAccepted(hasVolumeRecords);
   };
 };
 
@@ -398,7 +398,7 @@ const main = async (): Promise<void> => {
   const { network, denials } = traffic;
   const { networking } = network;
   const taskParts = await startTasks(core, imageParts, traffic, health);
-  const { runtime, volumes, userNamespaces, managers, tasks, containers, meter } = taskParts;
+  const { runtime, volumes, userNamespaces, tasks, containers, meter } = taskParts;
   const stopFollowing = followHostResolvers(core);
   const views = distributeViews(core, taskParts, networking, floating);
   const shutdown = createHostShutdown({
@@ -440,7 +440,7 @@ const main = async (): Promise<void> => {
     session: {
       description: async () => described.description(),
       statuses: tasks.statuses,
-      onAccepted: acceptSessions(core, networking, managers, imageParts),
+      onAccepted: acceptSessions(core, networking, taskParts, imageParts),
       onAssignments: views.apply,
       witness: new Witness(realClock, network.peerWatch),
       onStream: serveStreams(streams, logger),

@@ -136,6 +136,7 @@ import { systemPrune } from "#tsctl/system/prune.ts";
 import { userCreate, userRm, userRotate, userUpdate } from "#tsctl/user/change.ts";
 import { userInspect, userLs, whoami } from "#tsctl/user/show.ts";
 import { version } from "#tsctl/version.ts";
+import { volumeAcceptLoss } from "#tsctl/volume/accept-loss.ts";
 import { volumeBackup } from "#tsctl/volume/backup.ts";
 import { volumeClone } from "#tsctl/volume/clone.ts";
 import { volumeCreate } from "#tsctl/volume/create.ts";
@@ -241,6 +242,7 @@ export const NOUNS: readonly Noun[] = [
       volumeRestore,
       volumeClone,
       volumeMove,
+      volumeAcceptLoss,
     ],
   },
   {

@@ -87,7 +87,6 @@ class Keeper {
     const { state } = replicated;
     const began = clock.monotonic();
     const { removals, secondCopies, obsolete, wakeAt } = planUpkeep(state, clock.now());
-    const ofRemovedNodes = [...state.all("copy")].filter(({ nodeId }) => state.get("node", nodeId) === undefined);
     this.#pauseMs = Math.min(Math.max(GATHER_MS, PAUSE_FACTOR * (clock.monotonic() - began)), RETRY_MS);
     for (const [nodeId, items] of removals)
       if (isReady(state.get("node", nodeId)!))
@@ -96,11 +95,8 @@ class Keeper {
         );
     if (secondCopies.size > 0) this.#begin("second copies", () => this.#copyAll(secondCopies));
     else this.#failedCopies.clear();
-    const forget = (tx: Tx): void => {
-      forgetImages(tx, obsolete.slice(0, MOST_WRITES));
-      for (const { id } of ofRemovedNodes.slice(0, MOST_WRITES)) tx.delete("copy", id);
-    };
-    if (obsolete.length + ofRemovedNodes.length > 0) this.#begin("records", () => replicated.write(forget));
+    const forget = (tx: Tx): void => forgetImages(tx, obsolete.slice(0, MOST_WRITES));
+    if (obsolete.length > 0) this.#begin("records", () => replicated.write(forget));
     if (Number.isFinite(wakeAt)) this.#passIn(Math.min(wakeAt - clock.now(), DEPLOYMENT_WAIT_MS));
   }
 

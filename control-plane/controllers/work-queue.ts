@@ -108,7 +108,7 @@ export class WorkQueue {
         this.candidates.nodeChanged(event.object.id);
         this.#capacityChanged = true;
       } else if (event.action === "remove" || event.table === "copy" || event.table === "file") this.#retryAll();
-      else if (changesFence(event)) this.#retryAll();
+      else if (event.table === "volume" || changesFence(event)) this.#retryAll();
     }
   }
 

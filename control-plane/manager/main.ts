@@ -31,6 +31,7 @@ import { followReleases } from "#control-plane/controllers/follow-releases.ts";
 import { followImages } from "#control-plane/controllers/image-upkeep.ts";
 import { createLeaderLoop } from "#control-plane/controllers/leader-loop.ts";
 import { followRekey } from "#control-plane/controllers/rekey.ts";
+import { followRemovedNodes } from "#control-plane/controllers/removed-nodes.ts";
 import { followTraffic } from "#control-plane/controllers/traffic/follow-traffic.ts";
 import { openAgentPipe } from "#control-plane/manager/agent-pipe.ts";
 import { bootstrapCluster } from "#control-plane/manager/bootstrap.ts";
@@ -210,6 +211,7 @@ const main = async (): Promise<void> => {
       managerMembership({ log, state: replicated.state, dispatcher, clock: realClock, logger }),
       expireRegistrations({ log, replicated, clock: realClock, logger }),
       followCaRotation({ replicated, dispatcher, clock: realClock, logger }),
+      followRemovedNodes({ replicated, clock: realClock, logger }),
       followImages({ replicated, dispatcher, clock: realClock, logger }),
       followRekey({ replicated, dispatcher, clock: realClock, logger }),
       followCertificates({ replicated, dispatcher, clock: realClock, logger }),

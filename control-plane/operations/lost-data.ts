@@ -3,14 +3,16 @@
 import { naturalOrder } from "#base/text/natural-order.ts";
 import { restoresOf } from "#control-plane/scheduler/saved-volumes.ts";
 import { volumesOfService, volumesOn } from "#control-plane/scheduler/volumes.ts";
+import { volumeKey, volumesBy, volumesOfNode } from "#control-plane/state/node-volumes.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { Node, Service, Task } from "#proto/gen/types.ts";
 import { isUnfinished } from "#proto/model/backup.ts";
-import { withLoss } from "#proto/model/lost-data.ts";
+import { lossRemedy, withLoss } from "#proto/model/lost-data.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { isGlobal } from "#proto/model/service.ts";
 import { byAge, hasEnded, isAssigned } from "#proto/model/task.ts";
 import { listSome } from "./list-some.ts";
+import { recordLoss, recordLosses } from "./volume-losses.ts";
 
 /** A message names at most this many volumes. */
 const MOST_NAMED = 20;
@@ -20,12 +22,16 @@ const listed = (names: readonly string[]): string => listSome(names, MOST_NAMED)
 /** Records in each service which of its volumes were on a node that has just been removed. Returns the warnings for the user. */
 export const giveUpVolumes = (tx: Tx, ctx: WriteContext, node: Node): string[] => {
   const tasks = tx.tasksOfNode(node.id);
+  const records = volumesOfNode(tx, node);
   const volumes = new Set([
-    ...(node.description?.volumes ?? []),
+    ...records.map(({ name }) => name),
     ...tasks.filter((task) => !hasEnded(task)).flatMap(volumesOn),
   ]);
   if (volumes.size === 0) return [];
-  const elsewhere = new Set([...tx.all("node")].flatMap(({ description }) => description?.volumes ?? []));
+  const holdersOf = (name: string): Node[] =>
+    volumesBy(tx, volumeKey.name(name)).map(({ nodeId }) => tx.get("node", nodeId)!);
+  const saved = [...tx.all("backup")].filter(({ nodeId, last }) => nodeId === node.id && last !== undefined);
+  const snapshots = new Map(saved.map(({ volume, last }) => [volume, last!.id]));
   const isLastOfSlot = ({ id, serviceId, slot }: Task): boolean =>
     tx
       .tasksOfService(serviceId)
@@ -41,7 +47,7 @@ export const giveUpVolumes = (tx: Tx, ctx: WriteContext, node: Node): string[] =
   const lostBy = (service: Service): string[] => {
     const names = [
       ...usersOf(service).flatMap(volumesOn),
-      ...volumesOfService(service).filter((name) => !elsewhere.has(name)),
+      ...volumesOfService(service).filter((name) => holdersOf(name).length === 0),
     ];
     return [...new Set(names)].filter((name) => volumes.has(name) && !awaited.has(name)).sort(naturalOrder);
   };
@@ -57,16 +63,25 @@ export const giveUpVolumes = (tx: Tx, ctx: WriteContext, node: Node): string[] =
       const owners = users.filter((task) => volumesOn(task).includes(volume));
       return owners.length === 0 ? { volume, slot: 0 } : owners.map(({ slot }) => ({ volume, slot }));
     });
-    tx.put("service", { ...service, lostData: withLoss(service.lostData, { node: name, at: ctx.now }, losses) });
-    const copies = [...tx.all("node")].filter(({ description }) =>
-      lost.some((volume) => description?.volumes.includes(volume)),
-    );
+    const bereft = { ...service, lostData: withLoss(service.lostData, { node: name, at: ctx.now }, losses) };
+    tx.put("service", bereft);
+    recordLosses(tx, bereft, snapshots);
+    const copies = [...new Set(lost.flatMap(holdersOf))];
     const instead =
       copies.length === 0 ? "" : ` It may get the files on ${listed(copies.map(nodeName))} instead, which can be old.`;
     const remedy = tx.cluster()?.spec?.backup
-      ? `To restore its backup: tsctl volume restore --snapshot latest ${lost[0]}`
+      ? lost
+          .slice(0, MOST_NAMED)
+          .map((volume) => lossRemedy(volume, snapshots.get(volume)))
+          .join(". ")
       : "To restore a backup, scale it to 0 and use tsctl volume restore";
     warnings.push(`${objectName(service)} starts without the data of volume ${listed(lost)}.${instead} ${remedy}`);
+  }
+  // A replica that is removed or scaled down now would begin empty later, and its backups would hide the last good one.
+  for (const owner of records.flatMap(({ owners }) => owners.slice(0, 1))) {
+    const snapshot = snapshots.get(owner.volume);
+    if (snapshot !== undefined && !awaited.has(owner.volume))
+      recordLoss(tx, { ...owner, snapshot, node: name, at: ctx.now });
   }
   return warnings;
 };

@@ -16,6 +16,7 @@ import {
   SAME_USE_MS,
   volumesOfService,
 } from "#control-plane/scheduler/volumes.ts";
+import { volumeOn } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Node, NodeAvailability, RestartCondition, type Service, Task, UpdateOrder } from "#proto/gen/types.ts";
 import { budgetWaitText } from "#proto/model/budget-wait.ts";
@@ -40,7 +41,7 @@ const dataWarnings = (tx: ReadTx, service: Service): string[] => {
   if (data?.nodes.length !== 1) return [];
   const [{ node: chosen }] = data.nodes as [{ node: Node }];
   return writtenVolumes(spec).flatMap((volume) => {
-    const usedAt = ({ description }: Node): number => description?.volumeUses[volume] ?? 0;
+    const usedAt = (node: Node): number => volumeOn(tx, node, volume)?.usedAt ?? 0;
     const newer = nodes.find(({ node }) => usedAt(chosen) > 0 && usedAt(node) > usedAt(chosen) + SAME_USE_MS);
     const text = `${name} gets volume ${volume} on ${nodeName(chosen)}, although`;
     return newer ? `${text} the copy on ${nodeName(newer.node)} was used later, and may have newer data` : [];

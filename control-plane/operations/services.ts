@@ -64,6 +64,7 @@ import { type PinnedSpec, pinImages } from "./service-images.ts";
 import { silenceWarnings } from "./silence-warnings.ts";
 import { keepDeclarations } from "./stack-volumes.ts";
 import { canaryWarnings, refuseUnsharedTraffic, withinAutoscale } from "./traffic.ts";
+import { recordLosses } from "./volume-losses.ts";
 import { volumeWarnings } from "./volume-warnings.ts";
 
 const DEFAULT_NETWORK = "bridge";
@@ -424,6 +425,8 @@ export const updateService = (
     throw fieldError("invalid", "serviceMode", coded("immutable", {}), "Remove the service and create it again");
   if (input.together === undefined) refuseRouteConflicts(tx, { id: service.id, spec });
   checkPins(tx, spec, service.id);
+  // An earlier version may have removed the node.
+  recordLosses(tx, service);
   const changed = needsNewTasks(tx, service, spec);
   const status = (): UpdateStatus | undefined => {
     // All tasks of a job run again at once. No updater reports the progress.
@@ -465,5 +468,6 @@ export const removeService = (tx: Tx, _ctx: WriteContext, input: { readonly ref:
   const service = resolveService(tx, input.ref);
   if (service.pendingDelete) return service;
   keepDeclarations(tx, service);
+  recordLosses(tx, service);
   return store(tx, "service", { ...service, pendingDelete: true });
 };

@@ -1,7 +1,9 @@
-// Volumes are folders on the nodes, not objects in the state. So the services that use them say to which stack they belong.
+// Which volumes belong to a stack. Its services say that before the volumes exist.
+
 import { fieldError } from "#base/errors.ts";
 import { matchesWildcard } from "#base/text/wildcard.ts";
 import { hasTable } from "#control-plane/state/node-versions.ts";
+import { volumeKey, volumesBy } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { Volume } from "#proto/gen/control.ts";
 import type { Mount, Service, ServiceSpec, VolumeDeclaration } from "#proto/gen/types.ts";
@@ -45,6 +47,17 @@ const volumesOf = (spec: ServiceSpec | undefined): Mount[] =>
   mountsOf(spec)
     .filter(({ type }) => type === "volume" || type === "")
     .map((mount) => ({ ...mount, source: mount.source.replace(/\{\{\s*\.Service\.Name\s*\}\}/g, specName(spec)) }));
+
+/** The same accident with a volume that a removed stack has left. */
+export const leftoverWarnings = (tx: ReadTx, spec: ServiceSpec): string[] =>
+  volumesOf(spec).flatMap((mount) => {
+    const own = ownerOf(mount);
+    const found = own === "" ? [] : volumesBy(tx, volumeKey.name(mount.source));
+    const other = found.find(({ stack }) => stack !== "" && stack !== own);
+    if (other === undefined) return [];
+    const remedy = "Give the volume another name. To keep these files, write external: true";
+    return `${specName(spec)} gets the files that stack ${other.stack} has left in volume ${mount.source}. ${remedy}`;
+  });
 
 /** A volume is only the stack's own if none of these mounts calls it external. */
 const declarationsOf = (stack: string, specs: readonly ServiceSpec[]): VolumeDeclaration[] => {

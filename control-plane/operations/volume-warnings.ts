@@ -6,6 +6,8 @@ import { isDrained, isLost } from "#proto/model/node.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { isLocalVolume, writtenVolumes } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
+import { leftoverWarnings } from "./stack-volumes.ts";
+import { lossWarnings } from "./volume-losses.ts";
 
 const tooManyReplicas = (tx: ReadTx, spec: ServiceSpec): string[] => {
   const volume = writtenVolumes(spec.task).find((name) => !name.includes(".Task."));
@@ -50,4 +52,6 @@ export const volumeWarnings = (tx: ReadTx, spec: ServiceSpec): string[] => [
   ...tooManyReplicas(tx, spec),
   ...startsFirst(spec),
   ...readsElsewhere(tx, spec),
+  ...leftoverWarnings(tx, spec),
+  ...lossWarnings(tx, spec),
 ];

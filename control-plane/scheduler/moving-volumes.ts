@@ -1,5 +1,6 @@
 // While a volume moves, two nodes may have it. Only one copy counts, and no task starts on the other one.
 
+import { hasVolume } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { MovePhase, type VolumeMove } from "#proto/gen/types.ts";
 import { hasSwitched, isOver } from "#proto/model/volume-move.ts";
@@ -9,7 +10,7 @@ export const movesOf = (tx: Pick<ReadTx, "all">, names: ReadonlySet<string>): Vo
   [...tx.all("move")].filter((move) => !isOver(move) && move.volumes.some((name) => names.has(name)));
 
 export const hasAllVolumes = (tx: Pick<ReadTx, "get">, nodeId: string, { volumes }: VolumeMove): boolean =>
-  volumes.every((name) => tx.get("node", nodeId)?.description?.volumes.includes(name));
+  volumes.every((name) => hasVolume(tx, nodeId, name));
 
 /** The id of the node whose copy does not count. If the new copy is lost, the original is better than none. */
 export const staleNodeOf = (tx: Pick<ReadTx, "get">, move: VolumeMove): string =>

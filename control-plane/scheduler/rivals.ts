@@ -1,5 +1,6 @@
 // Of two services that must stay apart (anti-affinity.ts), the one that is placed first could take the only node of the other.
 
+import { volumeKey, volumesBy } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Service, Task, VolumeOwner } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
@@ -46,8 +47,9 @@ export const spareRivals = (
     // It may be scaled to 0 for maintenance, or wait for another service.
     const isAbsent = ({ service, slot }: VolumeOwner): boolean =>
       service === name && slot <= Math.max(rival.spec!.replicas, 1) && !live.some((each) => each.slot === slot);
-    for (const candidate of all)
-      if (candidate.node.description?.volumeOwners.some(isAbsent)) reserved.set(candidate, name);
+    const waiting = volumesBy(tx, volumeKey.owner(name)).filter(({ owners }) => owners.some(isAbsent));
+    const nodeIds = new Set(waiting.map(({ nodeId }) => nodeId));
+    for (const candidate of all) if (nodeIds.has(candidate.node.id)) reserved.set(candidate, name);
   }
   const spare = allowed.filter((node) => !needed.has(node) && !reserved.has(node));
   if (spare.some(fits)) return { nodes: spare, because: [] };

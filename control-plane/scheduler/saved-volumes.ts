@@ -1,5 +1,6 @@
 // Keeps tasks away from volumes that are being restored, or that must rest for a backup.
 
+import { hasVolume } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Node, RestorePhase, type Task, type VolumeRestore } from "#proto/gen/types.ts";
 import { isRestoreOver, isUnfinished, seriesText } from "#proto/model/backup.ts";
@@ -19,7 +20,7 @@ const isOtherReplica = ({ owners }: VolumeRestore, task: Task): boolean => {
   return isReplica(task) && slots.length > 0 && !slots.includes(task.slot);
 };
 
-const closes = (restore: VolumeRestore, task: Task, { id, description }: Node): boolean => {
+const closes = (tx: ReadTx, restore: VolumeRestore, task: Task, { id }: Node): boolean => {
   const { volume, owners, phase, nodeId, replacedNodeIds } = restore;
   if (!isUnfinished(restore)) return replacedNodeIds.includes(id);
   const isReplaced = replacedNodeIds.includes(id);
@@ -27,7 +28,7 @@ const closes = (restore: VolumeRestore, task: Task, { id, description }: Node): 
   if (isReplaced) return holds;
   if (id === nodeId) return true;
   if (!holds || isOtherReplica(restore, task)) return false;
-  return owners.length > 0 || !description?.volumes.includes(volume);
+  return owners.length > 0 || !hasVolume(tx, id, volume);
 };
 
 export type Fence = { readonly text: string; closes(node: Node): boolean };
@@ -42,7 +43,7 @@ export const backupFences = (tx: ReadTx, task: Task, volumesAt: (node: Node) => 
     .map(
       (restore): Fence => ({
         text: restoreText(restore),
-        closes: (node) => volumesAt(node).has(restore.volume) && closes(restore, task, node),
+        closes: (node) => volumesAt(node).has(restore.volume) && closes(tx, restore, task, node),
       }),
     ),
   ...tx.holdingBackups().map(

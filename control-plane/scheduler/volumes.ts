@@ -1,6 +1,7 @@
 // Keeps tasks with their data. The files of a volume are on the node where a task first used it, so later tasks must
 // run there too.
 
+import { volumeOn } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Mount, Node, Service, type Task, TaskState, type VolumeOwner } from "#proto/gen/types.ts";
 import { isGone, isLost } from "#proto/model/node.ts";
@@ -46,7 +47,7 @@ export const volumesOn = ({ expanded, spec }: Task): string[] =>
   ((expanded ?? spec?.container)?.mounts ?? []).filter(isLocalVolume).map(({ source }) => source);
 
 /** The names of a service's local volumes, in which templates are not expanded. */
-export const volumesOfService = ({ spec }: Service): string[] =>
+export const volumesOfService = ({ spec }: Pick<Service, "spec">): string[] =>
   (spec?.task?.container?.mounts ?? []).filter(isLocalVolume).map(({ source }) => source);
 
 /** Several replicas have volumes of the same name on several nodes. All other tasks mean the one volume that exists. */
@@ -59,6 +60,7 @@ export const hasVolumes = ({ spec }: Task): boolean =>
 
 /** The task may have created its volumes, whether or not its node has reported them. */
 const mayHaveCreated = (task: Task, node: Node): boolean => {
+  if (hasEnded(task) && node.hasVolumeRecords) return false;
   if (hasEnded(task)) return Boolean(task.status?.startedAt) && createdAt(task) >= (node.meta?.updatedAt ?? 0);
   return observed(task) > TaskState.TASK_ASSIGNED || !isGone(node);
 };
@@ -74,11 +76,11 @@ export const holdersOf = (
   tasks: readonly Task[],
 ): Map<string, Set<string>> => {
   const holders = new Map<string, Set<string>>();
-  const add = (id: string, volumes: readonly string[] = []): void => {
+  const add = (id: string, volumes: readonly string[]): void => {
     for (const name of volumes)
       if (names.has(name)) holders.set(name, (holders.get(name) ?? new Set<string>()).add(id));
   };
-  for (const { node } of nodes) add(node.id, node.description?.volumes);
+  for (const { node } of nodes) for (const name of names) if (volumeOn(tx, node, name)) add(node.id, [name]);
   for (const task of tasks) {
     const node = tx.get("node", task.nodeId);
     if (node !== undefined && mayHaveCreated(task, node)) add(node.id, volumesOn(task));
@@ -112,6 +114,7 @@ export const SAME_USE_MS = 10_000;
  * last. Other nodes have had the volume before, such as one that was lost and has joined again.
  */
 const withNewestFiles = <C extends Candidate>(
+  tx: ReadTx,
   holders: readonly C[],
   task: Task,
   names: ReadonlySet<string>,
@@ -121,10 +124,8 @@ const withNewestFiles = <C extends Candidate>(
   if (possible.length === 0) return holders;
   const inUse = possible.filter(({ node }) => shared.has(node.id));
   if (inUse.length > 0) return inUse;
-  const lastUse = ({ node }: Candidate): number => {
-    const uses = Object.entries(node.description?.volumeUses ?? {});
-    return Math.max(0, ...uses.flatMap(([name, at]) => (names.has(name) ? at : [])));
-  };
+  const lastUse = ({ node }: Candidate): number =>
+    Math.max(0, ...[...names].map((name) => volumeOn(tx, node, name)?.usedAt ?? 0));
   const dated = possible.map((holder) => ({ holder, at: lastUse(holder) }));
   const newest = Math.max(...dated.map(({ at }) => at));
   // Nodes with an older version don't report the time. Their files may be the newest ones.
@@ -147,10 +148,10 @@ const nodesUsing = (tasks: readonly Task[], names: ReadonlySet<string>): Set<str
  */
 type Claim = "own" | "shared" | "foreign" | "same slot" | "free";
 
-const claimOf = ({ node }: Candidate, task: Task, names: ReadonlySet<string>, wanted: number): Claim => {
+const claimOf = (tx: ReadTx, { node }: Candidate, task: Task, names: ReadonlySet<string>, wanted: number): Claim => {
   if (!isReplica(task)) return "free";
   const hasSlot = (owner: VolumeOwner | undefined): boolean => owner?.slot === task.slot;
-  const owners = (node.description?.volumeOwners ?? []).filter(({ volume }) => names.has(volume));
+  const owners = [...names].flatMap((name) => volumeOn(tx, node, name)?.owners ?? []);
   const ofService = owners.filter(({ service }) => service === task.serviceName);
   if (ofService.length === 0) return owners.some(hasSlot) ? "same slot" : "free";
   if ([...names].some((name) => hasSlot(ofService.find(({ volume }) => volume === name)))) return "own";
@@ -228,10 +229,10 @@ export const nodesWithData = <C extends Candidate>(
   const ids = new Set(holders.map(({ node }) => node.id));
   const [last] = replicas.filter(({ slot, nodeId }) => slot === task.slot && ids.has(nodeId)).sort(byAge);
   const wanted = service?.spec?.replicas ?? Number.POSITIVE_INFINITY;
-  const claim = (holder: C): Claim => claimOf(holder, task, names, wanted);
+  const claim = (holder: C): Claim => claimOf(tx, holder, task, names, wanted);
   // The slot's volume may have been moved away from there, and that of another slot may have taken its place.
   const hasMovedAway = (holder: C): boolean =>
-    claimOf(holder, task, names, Number.POSITIVE_INFINITY) === "foreign" &&
+    claimOf(tx, holder, task, names, Number.POSITIVE_INFINITY) === "foreign" &&
     holders.some((other) => claim(other) === "own");
   const home = holders.find((holder) => holder.node.id === last?.nodeId && !hasMovedAway(holder));
   if (home !== undefined && hasNeeded(home)) return only([home]);
@@ -255,6 +256,6 @@ export const nodesWithData = <C extends Candidate>(
   const isPossible = ({ node }: C): boolean => matchesPlacement(node, task.spec?.placement);
   const chosen = choices.find((choice) => choice.some(isPossible)) ?? choices[0];
   if (chosen === undefined) return only(nodes.filter((node) => !hasData(node) && isUnused(node) && fits(node)));
-  const newest = withNewestFiles(chosen, task, names, shared);
+  const newest = withNewestFiles(tx, chosen, task, names, shared);
   return only(newest.filter((holder) => having("same slot").includes(holder))) ?? only(newest);
 };

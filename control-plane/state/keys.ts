@@ -19,6 +19,7 @@ import { specName, stackOf } from "#proto/model/object-names.ts";
 import { isRouted, routeKey, routesOf, secretIdsOf } from "#proto/model/route.ts";
 import { avoidedBy, hasEnded, isLeaving, isStandalone, isUnplaced, needsDrain, observed } from "#proto/model/task.ts";
 import { imageKeys } from "./node-images.ts";
+import { hasDescribedVolumes, volumeKeys } from "./node-volumes.ts";
 import type { FileKind, TableName, Tables } from "./types.ts";
 
 /**
@@ -72,6 +73,7 @@ export const groupKey = {
   changingTasks: (slot: string): string => `changing/${slot}`,
   leasesOfSlot: (slot: string): string => `leases/${slot}`,
   copiesOfNode: (nodeId: string, key: string): string => `copies/${nodeId}/${key}`,
+  nodesWithDescribedVolumes: "nodes/described-volumes",
   unplacedTasks: "unplaced",
   drainingTasks: "draining",
   nodesByAddress: (address: string): string => `nodes/address/${address}`,
@@ -276,9 +278,11 @@ const networkGroups = ({ spec, pendingDelete }: Network): string[] => {
   return pendingDelete ? [name, groupKey.leavingNetworks] : [name];
 };
 
-const nodeGroups = ({ spec, status, description }: Node): string[] => {
+const nodeGroups = (node: Node): string[] => {
+  const { spec, status, description } = node;
   const keys = [groupKey.nodesByAddress(status?.addr ?? ""), groupKey.nodesByHostname(description?.hostname ?? "")];
   if (spec?.role === NodeRole.MANAGER) keys.push(groupKey.managers);
+  if (hasDescribedVolumes(node)) keys.push(groupKey.nodesWithDescribedVolumes);
   return keys;
 };
 
@@ -299,6 +303,7 @@ const groupsOf = <T extends TableName>(table: T, object: Tables[T]): string[] =>
   if (table === "network") return networkGroups(object as Network);
   if (table === "node") return nodeGroups(object as Node);
   if (table === "copy") return copyGroups(object as Tables["copy"]);
+  if (table === "volume") return volumeKeys(object as Tables["volume"]);
   if (table === "lease") return leaseGroups(object as Tables["lease"]);
   if (table === "backup") return (object as Tables["backup"]).holdsTasks ? [groupKey.holdingBackups] : [];
   return table === "file" ? fileGroups(object as SharedFile) : [];

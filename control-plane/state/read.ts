@@ -200,6 +200,14 @@ export class TableReader implements ReadTx {
     return this.get("user", this.holder("credential", credential) ?? "");
   }
 
+  nodesWithDescribedVolumes(): readonly Tables["node"][] {
+    return this.group<Tables["node"]>(groupKey.nodesWithDescribedVolumes);
+  }
+
+  volumeRecords(key: string): readonly Tables["volume"][] {
+    return this.group<Tables["volume"]>(key);
+  }
+
   copiesOfNode(nodeId: string, key = ""): readonly Tables["copy"][] {
     return this.group<Tables["copy"]>(groupKey.copiesOfNode(nodeId, key));
   }

@@ -21,6 +21,8 @@ export const TABLE_NAMES = [
   "tag",
   "copy",
   "declaration",
+  "volume",
+  "loss",
 ] as const satisfies readonly TableName[];
 
 export const isTableName = (name: string): name is TableName => (TABLE_NAMES as readonly string[]).includes(name);

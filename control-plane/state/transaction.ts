@@ -15,6 +15,7 @@ const tableOfGroup = (key: string): TableName => {
   if (key.startsWith("leases/")) return "lease";
   if (key.startsWith("backups/")) return "backup";
   if (key.startsWith("copies/")) return "copy";
+  if (key.startsWith("volumes/")) return "volume";
   if (key.startsWith("files/")) return "file";
   return key.startsWith("nodes/") ? "node" : "task";
 };

@@ -20,7 +20,9 @@ import type {
   Task,
   User,
   VolumeDeclaration,
+  VolumeLoss,
   VolumeMove,
+  VolumeRecord,
   VolumeRestore,
 } from "#proto/gen/types.ts";
 import type { Author } from "#proto/gen/user.ts";
@@ -48,6 +50,8 @@ export type Tables = {
   tag: ImageTag;
   copy: ImageCopy;
   declaration: VolumeDeclaration;
+  volume: VolumeRecord;
+  loss: VolumeLoss;
 };
 export type TableName = keyof Tables;
 export type FileKind = "secret" | "config";
@@ -140,6 +144,9 @@ export interface ReadTx {
   retiredFiles(): readonly SharedFile[];
   /** Only nodes with many images have such records, so use node-images.ts. `key` is one of `imageKeys`. */
   copiesOfNode(nodeId: string, key?: string): readonly ImageCopy[];
+  /** Nodes of earlier versions have no such records, so use node-volumes.ts. `key` is one of `volumeKey`. */
+  volumeRecords(key: string): readonly VolumeRecord[];
+  nodesWithDescribedVolumes(): readonly Node[];
   /** Networks that are being removed. */
   leavingNetworks(): readonly Network[];
   /**

@@ -1,11 +1,21 @@
-// The volumes that the nodes have reported, by the series of their backups, and the services that they belong to.
+// The volumes of the nodes, by the series of their backups, and the services that they belong to.
 
+import { mayBeVolume } from "#control-plane/operations/stack-volumes.ts";
 import { movesOf, staleNodeOf } from "#control-plane/scheduler/moving-volumes.ts";
 import { restoresOf, staleNodesOf } from "#control-plane/scheduler/saved-volumes.ts";
 import { volumesOfService } from "#control-plane/scheduler/volumes.ts";
+import { volumeOn, volumesOfNode } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { usersOf } from "#control-plane/volumes/users.ts";
-import { type BackupPolicy, type BackupSeries, Node, type Service, Task, type VolumeOwner } from "#proto/gen/types.ts";
+import {
+  type BackupPolicy,
+  type BackupSeries,
+  Node,
+  type Service,
+  Task,
+  type VolumeOwner,
+  type VolumeRecord,
+} from "#proto/gen/types.ts";
 import { seriesOf } from "#proto/model/backup.ts";
 import { isLostCopy } from "#proto/model/lost-data.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
@@ -13,25 +23,30 @@ import { isLive } from "#proto/model/task.ts";
 import { expandText, newBudget } from "#specs/templates.ts";
 
 export type Owned = { readonly volume: string; readonly owners: readonly VolumeOwner[]; readonly node?: Node };
-export type Copy = Owned & { readonly series: string; readonly node: Node };
+export type Copy = Owned & { readonly series: string; readonly node: Node; readonly record: VolumeRecord };
 
-export const copiesOn = (node: Node, isWanted: (name: string) => boolean): Copy[] => {
-  const { volumes = [], volumeOwners = [] } = node.description ?? {};
-  const byVolume = Map.groupBy(volumeOwners, ({ volume }) => volume);
-  return volumes.filter(isWanted).map((volume) => {
-    const owners = byVolume.get(volume) ?? [];
-    return { volume, owners, node, series: seriesOf(volume, owners, nodeName(node)) };
+/** Names are looked up. A function is asked about each volume of the cluster. */
+type Wanted = readonly string[] | ReadonlySet<string> | ((name: string) => boolean);
+
+export const copiesOn = (tx: ReadTx, node: Node, wanted: Wanted): Copy[] => {
+  const records =
+    typeof wanted === "function"
+      ? volumesOfNode(tx, node).filter(({ name }) => wanted(name))
+      : [...wanted].flatMap((name) => volumeOn(tx, node, name) ?? []);
+  return records.map((record) => {
+    const { name: volume, owners } = record;
+    return { volume, owners, node, record, series: seriesOf(volume, owners, nodeName(node)) };
   });
 };
 
-export const allCopies = (tx: ReadTx, isWanted: (name: string) => boolean): Copy[] =>
-  [...tx.all("node")].flatMap((node) => copiesOn(node, isWanted));
+export const allCopies = (tx: ReadTx, wanted: Wanted): Copy[] =>
+  [...tx.all("node")].flatMap((node) => copiesOn(tx, node, wanted));
 
 export const tasksWith = (tx: ReadTx, volume: string, nodeId: string): Task[] =>
   usersOf(tx, { volumes: [volume], fromNodeId: nodeId });
 
 /** Of each series the copy that tasks use, or have used last. */
-export const currentCopies = (tx: ReadTx, isWanted: (name: string) => boolean): Copy[] => {
+export const currentCopies = (tx: ReadTx, wanted: Wanted): Copy[] => {
   const counts = ({ volume, node }: Copy): boolean => {
     const names = new Set([volume]);
     const stale = [
@@ -40,9 +55,9 @@ export const currentCopies = (tx: ReadTx, isWanted: (name: string) => boolean): 
     ];
     return !stale.includes(node.id);
   };
-  const usedAt = ({ volume, node }: Copy): number =>
-    tasksWith(tx, volume, node.id).some(isLive) ? Number.MAX_SAFE_INTEGER : (node.description!.volumeUses[volume] ?? 0);
-  const bySeries = Map.groupBy(allCopies(tx, isWanted).filter(counts), ({ series }) => series);
+  const usedAt = ({ volume, node, record }: Copy): number =>
+    tasksWith(tx, volume, node.id).some(isLive) ? Number.MAX_SAFE_INTEGER : record.usedAt;
+  const bySeries = Map.groupBy(allCopies(tx, wanted).filter(counts), ({ series }) => series);
   return [...bySeries.values()].map((same) => same.sort((a, b) => usedAt(b) - usedAt(a))[0]!);
 };
 
@@ -87,7 +102,8 @@ export const policiesIn = (tx: ReadTx): Policies => {
     .flatMap((service) => service.spec!.backups.map((policy) => ({ service, policy })));
   const byName = Map.groupBy(all, ({ policy }) => (isTemplate(policy.volume) ? "" : policy.volume));
   return {
-    concerns: (name) => byName.has(name) || byName.has(""),
+    concerns: (name) =>
+      byName.has(name) || (byName.get("") ?? []).some(({ policy }) => mayBeVolume(policy.volume, name)),
     of(copy) {
       const isStranger = ({ service }: ServicePolicy): number =>
         Number(!copy.owners.some((owner) => owner.service === objectName(service)));
@@ -100,7 +116,7 @@ export const policiesIn = (tx: ReadTx): Policies => {
 
 export const copyOf = (tx: ReadTx, { nodeId, volume }: BackupSeries): Copy | undefined => {
   const node = tx.get("node", nodeId);
-  return node && copiesOn(node, (name) => name === volume)[0];
+  return node && copiesOn(tx, node, [volume])[0];
 };
 
 export const policyOf = (tx: ReadTx, policies: Policies, series: BackupSeries): ServicePolicy | undefined => {

@@ -105,7 +105,8 @@ export const afterSuccess = (series: BackupSeries, attempt: Attempt, last: Backu
   durationMs: Math.max(attempt.now - attempt.beganAt, 0),
   failure: undefined,
   budgetWait: undefined,
-  needsCleanup: true,
+  // An old copy has the identity of the lost volume, so its snapshots would push out the newer data.
+  needsCleanup: !last.followsLoss,
 });
 
 export const afterFailure = (

@@ -46,7 +46,12 @@ export const followersOf = (tx: ReadTx, route: Route): Task[] => [
  * The volume, and those that must be on the same node because of a task or a service, also by way of others.
  * @param present the volumes whose files are on the node
  */
-export const withCompanions = (tx: ReadTx, nodeId: string, name: string, present: ReadonlySet<string>): string[] => {
+export const withCompanions = (
+  tx: ReadTx,
+  nodeId: string,
+  name: string,
+  present: Pick<ReadonlySet<string>, "has">,
+): string[] => {
   const sets = [
     ...[...tx.all("service")].filter(({ pendingDelete }) => !pendingDelete).map(volumesOfService),
     ...tx.tasksOfNode(nodeId).filter(isLive).map(volumesOn),

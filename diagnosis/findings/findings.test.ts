@@ -161,6 +161,10 @@ const FAULTS: Readonly<Record<string, Changes>> = {
   canary_undecided: service({ undecidedCanary: "node-1 sends no measurements" }),
   load_missing: service({ missingLoad: "node-1 sends no measurements" }),
   data_lost: service({ lostData: { node: "node-4", volumes: ["data"], at: NOW } }),
+  volume_missing: {
+    cluster: { cluster: sampleAbout({ missingVolumes: [{ name: "data", nodeId: "node-1", since: NOW }] }) },
+  },
+  volumes_unknown: { cluster: { cluster: sampleAbout({ nodesWithUnknownVolumes: ["node-1"] }) } },
   data_lost_earlier: service({ lostData: { node: "node-4", volumes: ["data"], at: NOW - 3_600_000 } }),
   service_stuck: service({ hasFailed: true }),
   container_failing: { task: { box: sampleTask({ service: "", state: "unhealthy" }) } },

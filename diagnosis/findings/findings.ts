@@ -12,6 +12,7 @@ import { CONNECTION_KINDS } from "./kinds/connections.ts";
 import { DRIFT_KINDS } from "./kinds/drift.ts";
 import { FLOATING_KINDS } from "./kinds/floating.ts";
 import { faultInjected } from "./kinds/injected.ts";
+import { volumesUnknown } from "./kinds/lost-volumes.ts";
 import { NAME_KINDS } from "./kinds/names.ts";
 import { containersSilent, PATH_KINDS } from "./kinds/networking.ts";
 import { MANAGER_KINDS, NODE_KINDS } from "./kinds/nodes.ts";
@@ -48,6 +49,7 @@ export const KINDS: readonly Kind[] = [
   TRAFFIC_KINDS,
   SECRET_KINDS,
   BACKUP_KINDS,
+  [volumesUnknown],
   ROUTE_KINDS,
   POLICY_KINDS,
   ADVICE_KINDS,

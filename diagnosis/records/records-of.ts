@@ -405,6 +405,23 @@ export const clusterRecord = (status: QuorumStatusResponse) => ({
   /** ms; when the quorum was lost, or else the first manager that is missing. 0: none is missing, or it is unknown */
   missingSince: missingSince(status),
   /** `node`: the name of the holder, or "". */
+  ...(status.volumeLosses.length > 0 && {
+    losses: status.volumeLosses.map(({ volume, service, node, at, snapshot }) => ({
+      volume,
+      service,
+      node,
+      at,
+      snapshot,
+    })),
+  }),
+  ...(status.missingVolumes.length > 0 && {
+    missingVolumes: status.missingVolumes.map(({ name, nodeId, meta }) => ({
+      name,
+      nodeId,
+      since: meta?.updatedAt ?? 0,
+    })),
+  }),
+  ...(status.nodesWithUnknownVolumes.length > 0 && { nodesWithUnknownVolumes: status.nodesWithUnknownVolumes }),
   ...(status.floating.length > 0 && { floating: status.floating }),
   ...(status.troubledBackups.length > 0 && { backups: status.troubledBackups.map(backupRecord) }),
   ...(status.waitingRestores.length > 0 && { restores: status.waitingRestores.map(restoreRecord) }),

@@ -124,7 +124,7 @@ export const createLocalService = (
   ...createLocalReads({ node, images, containers, dataDir, ...rest }),
   watchContainers: ({ id }, { signal }) => containers.watch(id, signal),
   async listVolumes({ filters, size }) {
-    const found = await volumes.list({ size });
+    const found = await volumes.list({ size, filters });
     return { volumes: selectVolumes(found, filters), warnings: found.flatMap(({ error }) => error ?? []) };
   },
   async createVolume(request) {

@@ -19,6 +19,8 @@ import { imageUse } from "#node-agent/usage/disk.ts";
 import type { Volumes } from "#node-agent/volumes/volumes.ts";
 import { type HostPort, type NodeDescription, PortProtocol } from "#proto/gen/types.ts";
 import { CLUSTER_VERSION } from "#proto/versions.ts";
+import { describeVolumes } from "./described-volumes.ts";
+import { localVolumesOf } from "./reported-volumes.ts";
 
 const ARCHITECTURES: Readonly<Record<string, string>> = { x64: "amd64", arm64: "arm64" };
 
@@ -46,7 +48,7 @@ export type SystemDescription = Omit<NodeDescription, "componentErrors">;
 export type DescribeNodeOptions = {
   readonly images: ImageStore;
   readonly tasks: Pick<TaskRunner, "holders">;
-  readonly volumes: Pick<Volumes, "names" | "uses" | "owners" | "traits">;
+  readonly volumes: Pick<Volumes, "inventory">;
   readonly config: Pick<AgentConfig, "hostname" | "labels" | "genericResources" | "transitRange">;
   /** The pid of the first process of each container. */
   readonly containers: readonly number[];
@@ -69,7 +71,6 @@ export const describeNode = ({
   health,
   userNamespaces,
 }: DescribeNodeOptions): SystemDescription => {
-  const volumeNames = volumes.names();
   const apparmor = appArmorProblem();
   return limitLists({
     hostname: config.hostname,
@@ -86,13 +87,10 @@ export const describeNode = ({
     kernel: release(),
     engineLabels: { ...config.labels },
     images: byImportance(images.describe(), imageUse({ tasks: [...tasks.holders()] })),
-    volumes: volumeNames,
-    volumeUses: volumes.uses(volumeNames),
+    ...describeVolumes(volumes.inventory.records, localVolumesOf(tasks.holders())),
     // Managers keep networks out of the default transit range by themselves.
     routes: hostRoutes(null, (ifname) => isOwnLink(host.inputs.view, ifname)).concat(config.transitRange ?? []),
     addresses: [...host.addresses()],
-    ...volumes.traits(volumeNames),
-    volumeOwners: volumes.owners(volumeNames),
     capabilities: {
       ...capabilities,
       userns: userNamespaces.problem,

@@ -8,7 +8,6 @@ describe("the lists of a node's description", () => {
     const names = Array.from({ length: 50_000 }, (_, i) => `registry.example/team/image:${i}`);
     const description = NodeDescription.fromPartial({
       images: [{ digest: "sha256:1", names }, ...names.map((name) => ({ digest: name, names: [name] }))],
-      volumes: names,
       routes: names,
       hostPorts: names.map((owner) => ({ port: 1, owner })),
     });

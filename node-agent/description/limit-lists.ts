@@ -26,11 +26,6 @@ export const byImportance = (images: NodeImage[], inUse: (digest: string) => boo
 export const limitLists = <T extends Omit<NodeDescription, "componentErrors">>(description: T): T => ({
   ...description,
   images: firstOf(description.images.map((image) => ({ ...image, names: image.names.slice(0, MOST_NAMES) }))),
-  volumes: firstOf(description.volumes),
-  volumesWithOptions: firstOf(description.volumesWithOptions ?? []),
-  volumeUses: Object.fromEntries(firstOf(Object.entries(description.volumeUses))),
-  volumeStacks: Object.fromEntries(firstOf(Object.entries(description.volumeStacks ?? {}))),
-  ...(description.volumeOwners && { volumeOwners: firstOf(description.volumeOwners) }),
   routes: firstOf(description.routes),
   ...(description.addresses && { addresses: firstOf(description.addresses) }),
   hostPorts: firstOf(description.hostPorts),

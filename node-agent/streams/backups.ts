@@ -79,6 +79,6 @@ export const serveBackup = async (request: AgentBackupRequest, context: StreamCo
 
 export const serveRestore = async (request: AgentRestoreRequest, context: StreamContext, stream: Stream) => {
   await context.volumes.restore(request, { signal: stream.signal, untilAllowed: () => untilTasksAreStopped(stream) });
-  await context.describe();
+  await context.volumeReports.reported();
   stream.out.push({ frame: { $case: "done", value: true } });
 };

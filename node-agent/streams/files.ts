@@ -127,7 +127,8 @@ const serveVolume = async (
   sendArchive: (archive: AsyncIterable<Uint8Array>) => Promise<void>,
   archive: AsyncIterable<Uint8Array>,
 ): Promise<void> => {
-  const { mountpoint, error, driverOpts } = (await volumes.list({ size: false })).find((v) => v.name === name) ?? {};
+  const similar = await volumes.list({ size: false, filters: [{ key: "name", values: [name] }] });
+  const { mountpoint, error, driverOpts } = similar.find((v) => v.name === name) ?? {};
   if (mountpoint === undefined)
     throw fieldError("not_found", "volume", `${name} is not on this node`, "See `tsctl volume ls`");
   if (error) throw new TswarmError("unavailable", error);

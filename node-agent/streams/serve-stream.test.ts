@@ -200,7 +200,19 @@ describe("logs and exec from client to container", () => {
           serving++;
           const meter = createMeter({ tasks, tasksDir: dir, runtime, clock: realClock, logger: silentLogger });
           const flowMeter = { serve: async () => {} };
-          const parts = { tasks, runtime, doctor, volumes: volumes(), prober, images, registry, meter, flowMeter };
+          const volumeReports = { recorded: async () => {} };
+          const parts = {
+            tasks,
+            runtime,
+            doctor,
+            volumes: volumes(),
+            volumeReports,
+            prober,
+            images,
+            registry,
+            meter,
+            flowMeter,
+          };
           const context = { nodeId: () => "w1", ...parts, disk: {} as DiskOptions };
           serveStream(request, channel, context)
             .catch((error) => failures.push(error))

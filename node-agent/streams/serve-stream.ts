@@ -99,7 +99,7 @@ export const answer = async (
   else if (request?.$case === "fault") {
     await context.faults.confirm(request.value, signal);
     out.push({ frame: { $case: "done", value: true } });
-  } else if (request?.$case === "describe") await context.describe();
+  } else if (request?.$case === "describe") await Promise.all([context.describe(), context.volumeReports.recorded()]);
   else if (request?.$case === "disk")
     out.push({ frame: { $case: "disk", value: await manageDisk(context.disk, request.value) } });
   else throw new TswarmError("unsupported", "this node's version does not support this request. Upgrade the node.");

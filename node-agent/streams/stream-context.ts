@@ -1,5 +1,6 @@
 import type { Logger } from "#base/log.ts";
 import type { Queue } from "#base/queue.ts";
+import type { VolumeReports } from "#node-agent/description/volume-reports.ts";
 import type { FaultInjector } from "#node-agent/faults/injector.ts";
 import type { FlowMeter } from "#node-agent/flows/flow-meter.ts";
 import type { Registry } from "#node-agent/images/registry.ts";
@@ -37,7 +38,7 @@ export type StreamContext = {
   readonly logger: Logger;
   readonly tasks: TaskRunner;
   readonly runtime: Runtime;
-  readonly volumes: Pick<Volumes, "list" | "create" | "fill" | "remove" | "moves" | "save" | "restore">;
+  readonly volumes: Pick<Volumes, "list" | "create" | "fill" | "remove" | "forget" | "moves" | "save" | "restore">;
   readonly images: Pick<ImageStore, "save" | "inspect" | "receive" | "resolve">;
   readonly tags: Pick<TagReports, "named">;
   readonly supplyImage: ImageSupply;
@@ -53,4 +54,5 @@ export type StreamContext = {
   readonly disk: DiskOptions;
   /** Sends the node's description again. Resolves when the managers have it. */
   readonly describe: () => Promise<void>;
+  readonly volumeReports: Pick<VolumeReports, "recorded" | "reported">;
 };

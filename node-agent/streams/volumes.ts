@@ -5,11 +5,15 @@ import type { AgentVolumes, AgentVolumesRequest } from "#proto/gen/dispatcher.ts
 
 export const manageVolumes = async (
   { request }: AgentVolumesRequest,
-  { volumes }: Pick<StreamContext, "volumes">,
+  { volumes, volumeReports }: Pick<StreamContext, "volumes" | "volumeReports">,
 ): Promise<AgentVolumes> => {
   if (request?.$case === "list") return { volumes: await volumes.list(request.value) };
-  if (request?.$case === "create") return { volumes: [await volumes.create(request.value)] };
-  if (request?.$case !== "remove") throw new TswarmError("unsupported", "this node's version does not support this");
-  await volumes.remove(request.value.name);
-  return { volumes: [] };
+  const created = [];
+  if (request?.$case === "create") created.push(await volumes.create(request.value));
+  else if (request?.$case === "remove") await volumes.remove(request.value.name);
+  else if (request?.$case === "forget") volumes.forget(request.value);
+  else throw new TswarmError("unsupported", "this node's version does not support this");
+  // The user's next command relies on the records.
+  await volumeReports.recorded();
+  return { volumes: created };
 };

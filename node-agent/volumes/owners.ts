@@ -1,13 +1,12 @@
 // The owners of a volume: the replicas that have written to it, oldest first. They have the name of their service and not its
 // id, so a service that is created again finds its data.
+
 import type { Task, VolumeOwner } from "#proto/gen/types.ts";
 import { ownerName } from "#proto/model/backup.ts";
 import { isReplica, writtenVolumes } from "#proto/model/task.ts";
+import { MAX_OWNERS } from "#proto/model/volume-records.ts";
 
 export type Owner = Pick<VolumeOwner, "service" | "slot">;
-
-/** More replicas can share a volume, but are not recorded. Each costs a flush and a report to the managers. */
-export const MAX_OWNERS = 16;
 
 /** Adds the task's replica if it writes to the volume. Returns the same list if nothing changes. */
 export const withOwner = (owners: readonly Owner[], volume: string, task: Task): readonly Owner[] => {

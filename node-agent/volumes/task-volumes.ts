@@ -68,8 +68,8 @@ export type TaskVolumesOptions = {
   readonly tasks: () => readonly Task[];
   /** Whether a task has ended. If it is still one of `tasks`, it is about to release its volumes. */
   readonly hasEnded: (taskId: string) => boolean;
-  /** Called after a volume was created or removed. */
-  readonly onChange: () => void;
+  /** Called after a volume was created, changed or removed. */
+  readonly onChange: (name: string) => void;
   readonly logger: Logger;
 };
 
@@ -106,7 +106,7 @@ const recordUse = ({ dir, onChange, logger }: TaskVolumesOptions, name: string, 
     const owners = withOwner(before, name, task);
     if (owners === before) return;
     writeSpec(folder, { ...spec, owners });
-    onChange();
+    onChange(name);
   } catch (error) {
     logger.warn("failed to record the use of a volume", { folder, error });
   }
@@ -126,8 +126,15 @@ const usableSpec = (folder: string, { driverOpts }: Mount, logger: Logger): Volu
 const warningFor = (dir: string, task: Task): string | undefined =>
   writtenVolumes(task.spec).flatMap((name) => ownerWarning(ownersOf(join(dir, name)), name, task) ?? [])[0];
 
-/** @param onCreated called with the name of each volume that is created for a task */
-export const createTaskVolumes = (options: TaskVolumesOptions, onCreated: (name: string) => void): TaskVolumes => {
+/**
+ * @param onCreated called with the name of each volume that is created for a task
+ * @param requireFiles throws if a volume must not be created again
+ */
+export const createTaskVolumes = (
+  options: TaskVolumesOptions,
+  onCreated: (name: string) => void,
+  requireFiles: (name: string) => void,
+): TaskVolumes => {
   const { dir, runDir, tasks, onChange, logger } = options;
   releaseSubpaths(dir);
   /** By path of the files. Several tasks may need a volume at the same time, and each waits for the one before. */
@@ -143,6 +150,7 @@ export const createTaskVolumes = (options: TaskVolumesOptions, onCreated: (name:
     checkVolumeName(name);
     const folder = join(dir, name);
     await checkFilesystem(name, folder);
+    requireFiles(name);
     const existing = usableSpec(folder, mount, logger);
     const driverOpts = hasOptions(mount.driverOpts) ? mount.driverOpts : (existing?.driverOpts ?? {});
     const image = noCopy || subpath !== "" ? undefined : { rootfs, target };
@@ -167,7 +175,7 @@ export const createTaskVolumes = (options: TaskVolumesOptions, onCreated: (name:
       const owners = withOwner(ownersOf(folder), name, task);
       writeSpec(folder, { driverOpts, labels, createdAt: Date.now(), owners });
       if (isFirst) onCreated(name);
-      onChange();
+      onChange(name);
     } else if (hasOptions(existing.driverOpts) && !isDeepStrictEqual(driverOpts, existing.driverOpts))
       // New options of a service apply to its new tasks and to later mounts without options. In Docker they would have
       // no effect. A volume with files of its own never gets options, so these files can't disappear.
@@ -221,7 +229,7 @@ export const createTaskVolumes = (options: TaskVolumesOptions, onCreated: (name:
     stopping(task) {
       const mounts = volumesOf(task);
       for (const { source } of mounts) recordUse(options, source, task);
-      if (mounts.length > 0) onChange();
+      for (const { source } of mounts) onChange(source);
     },
     async release(task) {
       for (const { source: name } of volumesOf(task)) {

@@ -117,6 +117,25 @@ describe("volumes", () => {
     expect(reported).to.deep.equal(["+shared", "+own", "-own"]);
   });
 
+  for (const gone of ["db", "db/_data"])
+    it(`of services are not created again if ${gone} is gone, until a command gives them up`, async () => {
+      await sourceOf({ source: "db" });
+      volumes.inventory.expect("db");
+      expect(() => volumes.forget("db")).to.throw("are back");
+      rmSync(join(dir, "volumes", gone), { recursive: true });
+      volumes = open();
+      expect((await refusal(sourceOf({ source: "db" }, "t2"))).message).to.include("accept-loss db");
+      expect((await refusal(volumes.create({ name: "db", driverOpts: {}, labels: {} }))).code).to.equal("conflict");
+      expect((await volumes.list({ size: false }))[0].error).to.include("are missing");
+      volumes.forget("db");
+      volumes = open();
+      await sourceOf({ source: "db" }, "t3");
+      volumes.inventory.expect("db");
+      tasks = [];
+      await volumes.remove("db");
+      expect(open().inventory.scan()).to.deep.equal([]);
+    });
+
   it("end the watch of a client that does not read", async () => {
     const changes = createChanges();
     const watched = changes.watch(new AbortController().signal);
@@ -129,7 +148,7 @@ describe("volumes", () => {
     const task = taskWith({ source: "db" });
     await prepare(task);
     const file = join(dir, "volumes", "db", "volume.json");
-    const used = (): number => volumes.uses(["db"]).db!;
+    const used = (): number => volumes.inventory.refresh("db").usedAt;
     const begin = Date.now();
     expect(used()).to.be.within(begin - 10_000, begin + 1);
     utimesSync(file, 1, 1);
@@ -148,13 +167,13 @@ describe("volumes", () => {
     mkdirSync(join(dir, "volumes/old/_data"), { recursive: true });
     writeFileSync(join(dir, "volumes/old/_data/file"), "");
     expect(readdirSync(await sourceOf({ source: "old" }))).to.deep.equal(["file"]);
-    expect(volumes.uses(["old"]).old).to.be.greaterThan(0);
+    expect(volumes.inventory.refresh("old").usedAt).to.be.greaterThan(0);
   });
 
   it("don't keep a container from being stopped if they are gone, damaged, or their server does not answer", async () => {
     const task = (source: string) => taskWith({ source });
     volumes.stopping(task("gone"));
-    expect(volumes.names()).to.deep.equal([]);
+    expect(volumes.inventory.scan()).to.deep.equal([]);
     symlinkSync("damaged", join(dir, "volumes/damaged"));
     volumes.stopping(task("damaged"));
     const path = join(dir, "volumes/remote");
@@ -184,7 +203,7 @@ describe("volumes", () => {
     volumes.stopping(replica(4, { source: "old" }));
     const listed = await open().list({ size: false });
     expect(listed.map(({ owners }) => owners)).to.deep.equal([["db.2", "db.1"], ["db.4"]]);
-    expect(volumes.owners(["old"])).to.deep.equal([{ volume: "old", service: "db", slot: 4 }]);
+    expect(volumes.inventory.records.get("old").owners).to.deep.equal([{ volume: "old", service: "db", slot: 4 }]);
   });
 
   it("are only accessible to root, also those of an older version", async () => {
@@ -199,7 +218,7 @@ describe("volumes", () => {
     expect(readFileSync(join(path, "hello"), "utf8")).to.equal("from the image");
     const { uid, gid, mode } = statSync(path);
     expect([uid, gid, mode & 0o777]).to.deep.equal([70, 71, 0o700]);
-    expect([volumes.names(), changes]).to.deep.equal([["db"], 1]);
+    expect([volumes.inventory.scan(), changes]).to.deep.equal([["db"], 1]);
   });
 
   it("keep their files when another task uses them", async () => {
@@ -342,7 +361,7 @@ describe("volumes", () => {
 
   it("without a name belong to their task", async () => {
     expect(await sourceOf({})).to.equal(join(dir, "tasks/t1/volumes/0/_data"));
-    expect(volumes.names()).to.deep.equal([]);
+    expect(volumes.inventory.scan()).to.deep.equal([]);
   });
 
   it("refuse names that lead to other folders", async () => {
@@ -459,7 +478,7 @@ describe("volumes", () => {
     writeFileSync(file, "");
     writeFileSync(join(dir, "volumes/metadata.db"), "a file of Docker");
     volumes = open();
-    expect(volumes.names()).to.deep.equal(["damaged", "db"]);
+    expect(volumes.inventory.scan()).to.deep.equal(["damaged", "db"]);
     const message = `${file} can't be read: Unexpected end of JSON input`;
     const [damaged, db] = await volumes.list({ size: true });
     expect(damaged).to.include({ name: "damaged", error: message });
@@ -472,7 +491,7 @@ describe("volumes", () => {
     expect(await refusal(sourceOf({ source: "damaged" }))).to.include({ message });
     tasks = [];
     await volumes.remove("damaged");
-    expect(volumes.names()).to.deep.equal(["db"]);
+    expect(volumes.inventory.scan()).to.deep.equal(["db"]);
   });
 
   it("fail only their own tasks when the server of a mounted filesystem does not answer", async () => {
@@ -487,7 +506,7 @@ describe("volumes", () => {
     for (const [fields, path] of places) {
       const child = await mountSilent(path);
       try {
-        expect(volumes.names()).to.include("folder").and.to.include("files");
+        expect(volumes.inventory.scan()).to.include("folder").and.to.include("files");
         const refused = refusal(sourceOf(fields));
         const listed = volumes.list({ size: true });
         expect(await sourceOf({ source: `other-${fields.source}` })).to.match(/_data$/);
@@ -555,7 +574,7 @@ describe("volumes", () => {
     });
     await release(task);
     await volumes.remove("db");
-    expect(volumes.names()).to.deep.equal([]);
+    expect(volumes.inventory.scan()).to.deep.equal([]);
     expect(await refusal(volumes.remove("db"))).to.have.property("code", "not_found");
   });
 
@@ -564,7 +583,7 @@ describe("volumes", () => {
     await prepare(task);
     setTimeout(() => void release(task), 100);
     await volumes.remove("db");
-    expect(volumes.names()).to.deep.equal([]);
+    expect(volumes.inventory.scan()).to.deep.equal([]);
   });
 
   it("can be mounted in part, but never what a symbolic link outside of them leads to", async () => {
@@ -645,7 +664,7 @@ describe("volumes", () => {
     it("are not created if they can't be mounted", async () => {
       const driverOpts = { type: "nosuch", device: "x" };
       await refusal(sourceOf({ source: "db", driverOpts }));
-      expect(volumes.names()).to.deep.equal([]);
+      expect(volumes.inventory.scan()).to.deep.equal([]);
     });
 
     it("are unmounted before they are deleted, so the files of the device stay", async () => {

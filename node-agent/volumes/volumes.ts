@@ -2,11 +2,19 @@
 
 import { randomBytes } from "node:crypto";
 import { EventEmitter, once } from "node:events";
-import { chmodSync, createReadStream, mkdirSync, mkdtempSync, readdirSync, realpathSync, renameSync } from "node:fs";
+import {
+  chmodSync,
+  createReadStream,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  realpathSync,
+  renameSync,
+  rmSync,
+} from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
-import { attempt } from "#base/attempt.ts";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { KeyedMutex } from "#base/flow-control/mutex.ts";
 import { exchangePaths, syncFilesystem } from "#base/linux/files.ts";
@@ -18,8 +26,9 @@ import { checkArchive } from "#node-agent/images/layers/tar-entries.ts";
 import { type RestoreOptions, type Restoring, restoreVolume } from "#node-agent/volumes/backup/restore.ts";
 import { type Saving, saveVolume } from "#node-agent/volumes/backup/save.ts";
 import { createChanges } from "#node-agent/volumes/changes.ts";
-import { checkFilesystem, isMounted, mountPoints, unmountFilesystem } from "#node-agent/volumes/filesystem.ts";
+import { checkFilesystem, isMounted, unmountFilesystem } from "#node-agent/volumes/filesystem.ts";
 import { isEmpty } from "#node-agent/volumes/image-files.ts";
+import { Inventory } from "#node-agent/volumes/inventory.ts";
 import { createVolumeMoves, type VolumeMoves } from "#node-agent/volumes/moves.ts";
 import {
   createTaskVolumes,
@@ -35,18 +44,17 @@ import {
   isVolume,
   lastUse,
   mountedFilesystems,
-  ownersOf,
   REMOVED,
   readSpec,
+  SPEC,
   type VolumeSpec,
 } from "#node-agent/volumes/volume-folder.ts";
-import { type CreateVolumeRequest, Volume } from "#proto/gen/control.ts";
+import { type CreateVolumeRequest, type Filter, Volume } from "#proto/gen/control.ts";
 import type { AgentRestoreRequest } from "#proto/gen/dispatcher.ts";
 import type { WatchVolumesResponse } from "#proto/gen/node.ts";
-import type { BackupSnapshot, NodeDescription, Task, VolumeOwner } from "#proto/gen/types.ts";
+import type { BackupSnapshot, Task } from "#proto/gen/types.ts";
 import { ownerName } from "#proto/model/backup.ts";
 import { ANONYMOUS_LABEL } from "#proto/model/container-volumes.ts";
-import { STACK_LABEL } from "#proto/model/object-names.ts";
 import { isVolumeName } from "#specs/container/mount-text.ts";
 
 /** To link all files of a volume. */
@@ -63,16 +71,11 @@ export type Filling = {
 };
 
 export type Volumes = TaskVolumes & {
-  /** The names of all volumes, sorted. */
-  names(): string[];
-  /** When each of these volumes was used last: Unix time in ms. */
-  uses(names: readonly string[]): Record<string, number>;
-  /** The replicas whose data is in these volumes. */
-  owners(names: readonly string[]): VolumeOwner[];
-  /** What decides which deployers may use these volumes. */
-  traits(names: readonly string[]): Pick<NodeDescription, "volumeStacks" | "volumesWithOptions">;
-  /** Without the fields about this node. */
-  list(options: { readonly size: boolean }): Promise<Volume[]>;
+  readonly inventory: Pick<Inventory, "records" | "scan" | "expect">;
+  /** Without the fields about this node. Of the filters, it applies only those for the name. */
+  list(options: { readonly size: boolean; readonly filters?: readonly Filter[] }): Promise<Volume[]>;
+  /** Gives up a volume whose files are missing. Throws `conflict` if they are back. */
+  forget(name: string): void;
   /** Returns an existing volume, unless other options are requested. */
   create(request: Pick<CreateVolumeRequest, "name" | "driverOpts" | "labels">): Promise<Volume>;
   /**
@@ -163,12 +166,6 @@ const prepareFolder = (dir: string): string => {
   return realpathSync(dir);
 };
 
-/** Leaves out the volumes whose folder is another filesystem, because its server may be down. */
-const readable = (dir: string, names: readonly string[]): string[] => {
-  const mounted = new Set(mountPoints(`${dir}/`));
-  return names.filter((name) => !mounted.has(join(dir, name)));
-};
-
 const createTransfers = (options: RestoreOptions & { runDir: string }): Pick<Volumes, "moves" | "save" | "restore"> => {
   /** The work for a former leader may still be ending. */
   const turns = new KeyedMutex();
@@ -179,21 +176,32 @@ const createTransfers = (options: RestoreOptions & { runDir: string }): Pick<Vol
   };
 };
 
-const traitsOf = (dir: string, names: readonly string[]): ReturnType<Volumes["traits"]> => {
-  const specs = readable(dir, names).map((name) => ({ name, ...attempt(() => readSpec(join(dir, name))) }));
-  const stacks = specs.map(({ name, labels }) => [name, labels?.[STACK_LABEL]]);
-  return {
-    volumeStacks: Object.fromEntries(stacks.filter(([, stack]) => stack)),
-    volumesWithOptions: specs.flatMap(({ name, driverOpts = {} }) => (hasOptions(driverOpts) ? name : [])),
+const hasName = (filters: readonly Filter[], name: string): boolean => {
+  const parts = filters.flatMap(({ key, values }) => (key === "name" ? values : []));
+  return parts.length === 0 || parts.some((part) => name.includes(part));
+};
+
+type Tracking = { readonly inventory: Inventory; onChange(name: string): void; requireFiles(name: string): void };
+
+/** Both functions update the inventory, and report what has changed. */
+const openInventory = (dir: string, options: TaskVolumesOptions): Tracking => {
+  const inventory = new Inventory(dir, `${options.dir}-expected`, options.onChange);
+  const onChange = (name: string): void => {
+    // The name may come from a template.
+    if (!isVolumeName(name)) return;
+    inventory.refresh(name);
+    options.onChange(name);
   };
+  return { inventory, onChange, requireFiles: (name) => inventory.requireFiles(name) };
 };
 
 export const openVolumes = (options: TaskVolumesOptions): Volumes => {
-  const { tasks, hasEnded, onChange, logger } = options;
+  const { tasks, hasEnded, logger } = options;
   const dir = prepareFolder(options.dir);
 
   const changes = createChanges();
-  const ofTasks = createTaskVolumes({ ...options, dir }, (name) => changes.report(name, false));
+  const { inventory, onChange, requireFiles } = openInventory(dir, options);
+  const ofTasks = createTaskVolumes({ ...options, dir, onChange }, (name) => changes.report(name, false), requireFiles);
   /** Emits "release" when a task has released its volumes. */
   const releases = new EventEmitter();
   /** The names of the volumes that are being filled. */
@@ -202,6 +210,7 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
   const describe = async (name: string): Promise<Volume> => {
     const folder = join(dir, name);
     await checkFilesystem(name, folder);
+    if (inventory.records.get(name)?.isMissing) requireFiles(name);
     const { driverOpts, labels, createdAt, owners = [] } = readSpec(folder) ?? UNUSED;
     const mountpoint = filesPath(folder, driverOpts);
     // The volumes that are not mounted by the agent are read to get their sizes.
@@ -230,21 +239,13 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
     refuseIfUsed(name, tasks());
   };
   const announce = (name: string, isRemoved: boolean): void => {
+    if (isRemoved) inventory.forget(name);
     changes.report(name, isRemoved);
-    onChange();
+    onChange(name);
   };
 
   // The agent may have ended while it deleted a volume.
   for (const name of readdirSync(dir)) if (name.startsWith(REMOVED)) deleteFolder(join(dir, name), logger);
-
-  const names = (): string[] => {
-    // Not read here, because their servers may be down.
-    const mounted = new Set(mountPoints(`${dir}/`));
-    const isOwn = (folder: string): boolean => mounted.has(folder) || isVolume(folder);
-    return readdirSync(dir)
-      .filter((name) => isVolumeName(name) && isOwn(join(dir, name)))
-      .sort();
-  };
 
   return {
     ...ofTasks,
@@ -252,15 +253,19 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
       await ofTasks.release(task);
       releases.emit("release");
     },
-    names,
+    inventory,
     watch: changes.watch,
     ...createTransfers({ dir, runDir: options.runDir, untilUnused, onChange: announce }),
-    uses: (all) => Object.fromEntries(readable(dir, all).map((name) => [name, lastUse(join(dir, name))])),
-    traits: (all) => traitsOf(dir, all),
-    owners: (all) =>
-      readable(dir, all).flatMap((volume) => ownersOf(join(dir, volume)).map((owner) => ({ volume, ...owner }))),
-    async list({ size }) {
-      const found = await Promise.all(names().map(describeAnyway));
+    forget(name) {
+      checkVolumeName(name);
+      if (inventory.refresh(name)?.isMissing === false)
+        throw fieldError("conflict", "volume", `the files of ${name} are back`, "Nothing is lost");
+      // The next volume must have another identity.
+      rmSync(join(dir, name, SPEC), { force: true });
+      announce(name, true);
+    },
+    async list({ size, filters = [] }) {
+      const found = await Promise.all(inventory.scan((name) => hasName(filters, name)).map(describeAnyway));
       const own = found.flatMap(({ driverOpts, mountpoint }) => (hasOptions(driverOpts) ? [] : mountpoint || []));
       const sizes = await sizesOf(size ? own : []);
       return found.map((volume) => ({ ...volume, sizeBytes: sizes.get(volume.mountpoint) }));
@@ -270,6 +275,7 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
       checkVolumeName(name);
       const folder = join(dir, name);
       await checkFilesystem(name, folder);
+      requireFiles(name);
       const existing = readSpec(folder);
       if (existing === undefined) {
         const all = wanted === "" ? { ...labels, [ANONYMOUS_LABEL]: "" } : labels;
@@ -292,6 +298,7 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
       const mounted = [folder, filesPath(folder, {})].find(isMounted);
       if (mounted !== undefined)
         throw fieldError("conflict", "volume", `a filesystem is mounted at ${mounted}`, "Unmount it first");
+      if (!isVolume(folder) && inventory.refresh(name)?.isMissing) return announce(name, true);
       if (!isVolume(folder))
         throw fieldError("not_found", "volume", `${name} is not on this node`, "See `tsctl volume ls`");
       await untilUnused(name);

@@ -911,6 +911,18 @@ export interface RemoveVolumeResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** `from_archive`: one volume got its files back, so nothing ends if several replicas have lost theirs, and none is an error. */
+export interface AcceptVolumeLossRequest {
+  name: string;
+  fromArchive: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface AcceptVolumeLossResponse {
+  warnings: string[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 /** Begins to move a volume, and the other volumes of its tasks. If that move is in progress, it is returned. */
 export interface MoveVolumeRequest {
   name: string;
@@ -11591,6 +11603,168 @@ export const RemoveVolumeResponse: MessageFns<RemoveVolumeResponse> = {
   },
   fromPartial(_: DeepPartial<RemoveVolumeResponse>): RemoveVolumeResponse {
     const message = createBaseRemoveVolumeResponse();
+    return message;
+  },
+};
+
+function createBaseAcceptVolumeLossRequest(): AcceptVolumeLossRequest {
+  return { name: "", fromArchive: false };
+}
+
+export const AcceptVolumeLossRequest: MessageFns<AcceptVolumeLossRequest> = {
+  encode(message: AcceptVolumeLossRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.fromArchive !== false) {
+      writer.uint32(16).bool(message.fromArchive);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AcceptVolumeLossRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAcceptVolumeLossRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.fromArchive = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<AcceptVolumeLossRequest>): AcceptVolumeLossRequest {
+    return AcceptVolumeLossRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<AcceptVolumeLossRequest>): AcceptVolumeLossRequest {
+    const message = createBaseAcceptVolumeLossRequest();
+    message.name = object.name ?? "";
+    message.fromArchive = object.fromArchive ?? false;
+    return message;
+  },
+};
+
+function createBaseAcceptVolumeLossResponse(): AcceptVolumeLossResponse {
+  return { warnings: [] };
+}
+
+export const AcceptVolumeLossResponse: MessageFns<AcceptVolumeLossResponse> = {
+  encode(message: AcceptVolumeLossResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.warnings) {
+      writer.uint32(10).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AcceptVolumeLossResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAcceptVolumeLossResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.warnings.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<AcceptVolumeLossResponse>): AcceptVolumeLossResponse {
+    return AcceptVolumeLossResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<AcceptVolumeLossResponse>): AcceptVolumeLossResponse {
+    const message = createBaseAcceptVolumeLossResponse();
+    message.warnings = object.warnings?.map((e) => e) || [];
     return message;
   },
 };
@@ -25982,6 +26156,14 @@ export const ControlDefinition = {
       requestType: RemoveVolumeRequest as typeof RemoveVolumeRequest,
       requestStream: false,
       responseType: RemoveVolumeResponse as typeof RemoveVolumeResponse,
+      responseStream: false,
+      options: {},
+    },
+    acceptVolumeLoss: {
+      name: "AcceptVolumeLoss",
+      requestType: AcceptVolumeLossRequest as typeof AcceptVolumeLossRequest,
+      requestStream: false,
+      responseType: AcceptVolumeLossResponse as typeof AcceptVolumeLossResponse,
       responseStream: false,
       options: {},
     },

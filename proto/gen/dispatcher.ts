@@ -71,6 +71,7 @@ import {
   Task,
   TaskStatus,
   VolumeOwner,
+  VolumeRecord,
 } from "./types.ts";
 
 export const protobufPackage = "tswarm.v1";
@@ -201,7 +202,11 @@ export interface SessionAccepted {
     | NodeSpec
     | undefined;
   /** the state has an ImageCopy of this node */
-  hasImageCopies?: boolean | undefined;
+  hasImageCopies?:
+    | boolean
+    | undefined;
+  /** the state has some of this node, or relies on them */
+  hasVolumeRecords?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -549,10 +554,13 @@ export interface AgentFlowsRequest {
 }
 
 export interface AgentVolumesRequest {
-  request: { $case: "list"; value: ListVolumesRequest } | { $case: "create"; value: CreateVolumeRequest } | {
-    $case: "remove";
-    value: RemoveVolumeRequest;
-  } | undefined;
+  /** `forget`: the name of a volume whose files are missing */
+  request:
+    | { $case: "list"; value: ListVolumesRequest }
+    | { $case: "create"; value: CreateVolumeRequest }
+    | { $case: "remove"; value: RemoveVolumeRequest }
+    | { $case: "forget"; value: string }
+    | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -684,6 +692,25 @@ export interface RecordCopiesRequest {
 export interface RecordCopiesResponse {
   isRecorded: boolean;
   digests: string[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/**
+ * A session begins with `list`, whose answer names the node's records. `is_complete` says that all differences were sent since.
+ * `is_needed`: the cluster should begin to keep records, although that ends the way back to earlier versions.
+ */
+export interface RecordVolumesRequest {
+  volumes: VolumeRecord[];
+  removed: string[];
+  list: boolean;
+  isComplete: boolean;
+  isNeeded: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RecordVolumesResponse {
+  isRecorded: boolean;
+  names: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2080,6 +2107,9 @@ export const SessionAccepted: MessageFns<SessionAccepted> = {
     if (message.hasImageCopies !== undefined) {
       writer.uint32(48).bool(message.hasImageCopies);
     }
+    if (message.hasVolumeRecords !== undefined) {
+      writer.uint32(56).bool(message.hasVolumeRecords);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -2152,6 +2182,14 @@ export const SessionAccepted: MessageFns<SessionAccepted> = {
             message.hasImageCopies = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.hasVolumeRecords = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2187,6 +2225,7 @@ export const SessionAccepted: MessageFns<SessionAccepted> = {
     message.dataPathPort = object.dataPathPort ?? 0;
     message.node = (object.node !== undefined && object.node !== null) ? NodeSpec.fromPartial(object.node) : undefined;
     message.hasImageCopies = object.hasImageCopies ?? undefined;
+    message.hasVolumeRecords = object.hasVolumeRecords ?? undefined;
     return message;
   },
 };
@@ -5560,6 +5599,9 @@ export const AgentVolumesRequest: MessageFns<AgentVolumesRequest> = {
       case "remove":
         RemoveVolumeRequest.encode(message.request.value, writer.uint32(26).fork()).join();
         break;
+      case "forget":
+        writer.uint32(42).string(message.request.value);
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -5609,6 +5651,14 @@ export const AgentVolumesRequest: MessageFns<AgentVolumesRequest> = {
             message.request = { $case: "remove", value: RemoveVolumeRequest.decode(reader, reader.uint32()) };
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.request = { $case: "forget", value: reader.string() };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5654,6 +5704,12 @@ export const AgentVolumesRequest: MessageFns<AgentVolumesRequest> = {
       case "remove": {
         if (object.request?.value !== undefined && object.request?.value !== null) {
           message.request = { $case: "remove", value: RemoveVolumeRequest.fromPartial(object.request.value) };
+        }
+        break;
+      }
+      case "forget": {
+        if (object.request?.value !== undefined && object.request?.value !== null) {
+          message.request = { $case: "forget", value: object.request.value };
         }
         break;
       }
@@ -7041,6 +7097,216 @@ export const RecordCopiesResponse: MessageFns<RecordCopiesResponse> = {
     const message = createBaseRecordCopiesResponse();
     message.isRecorded = object.isRecorded ?? false;
     message.digests = object.digests?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseRecordVolumesRequest(): RecordVolumesRequest {
+  return { volumes: [], removed: [], list: false, isComplete: false, isNeeded: false };
+}
+
+export const RecordVolumesRequest: MessageFns<RecordVolumesRequest> = {
+  encode(message: RecordVolumesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.volumes) {
+      VolumeRecord.encode(v!, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.removed) {
+      writer.uint32(18).string(v!);
+    }
+    if (message.list !== false) {
+      writer.uint32(24).bool(message.list);
+    }
+    if (message.isComplete !== false) {
+      writer.uint32(32).bool(message.isComplete);
+    }
+    if (message.isNeeded !== false) {
+      writer.uint32(40).bool(message.isNeeded);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RecordVolumesRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRecordVolumesRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.volumes.push(VolumeRecord.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.removed.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.list = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.isComplete = reader.bool();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.isNeeded = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RecordVolumesRequest>): RecordVolumesRequest {
+    return RecordVolumesRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RecordVolumesRequest>): RecordVolumesRequest {
+    const message = createBaseRecordVolumesRequest();
+    message.volumes = object.volumes?.map((e) => VolumeRecord.fromPartial(e)) || [];
+    message.removed = object.removed?.map((e) => e) || [];
+    message.list = object.list ?? false;
+    message.isComplete = object.isComplete ?? false;
+    message.isNeeded = object.isNeeded ?? false;
+    return message;
+  },
+};
+
+function createBaseRecordVolumesResponse(): RecordVolumesResponse {
+  return { isRecorded: false, names: [] };
+}
+
+export const RecordVolumesResponse: MessageFns<RecordVolumesResponse> = {
+  encode(message: RecordVolumesResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.isRecorded !== false) {
+      writer.uint32(8).bool(message.isRecorded);
+    }
+    for (const v of message.names) {
+      writer.uint32(18).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RecordVolumesResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRecordVolumesResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.isRecorded = reader.bool();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.names.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RecordVolumesResponse>): RecordVolumesResponse {
+    return RecordVolumesResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RecordVolumesResponse>): RecordVolumesResponse {
+    const message = createBaseRecordVolumesResponse();
+    message.isRecorded = object.isRecorded ?? false;
+    message.names = object.names?.map((e) => e) || [];
     return message;
   },
 };
@@ -9574,6 +9840,14 @@ export const DispatcherDefinition = {
       requestType: RecordCopiesRequest as typeof RecordCopiesRequest,
       requestStream: false,
       responseType: RecordCopiesResponse as typeof RecordCopiesResponse,
+      responseStream: false,
+      options: {},
+    },
+    recordVolumes: {
+      name: "RecordVolumes",
+      requestType: RecordVolumesRequest as typeof RecordVolumesRequest,
+      requestStream: false,
+      responseType: RecordVolumesResponse as typeof RecordVolumesResponse,
       responseStream: false,
       options: {},
     },

@@ -8,7 +8,7 @@
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import { DatastoreStatus, UpdateDatastoreRequest, UpdateDatastoreResponse } from "./datastore.ts";
 import { FloatingHolder } from "./floating.ts";
-import { BackupSeries, BudgetWait, Cluster, VolumeRestore } from "./types.ts";
+import { BackupSeries, BudgetWait, Cluster, VolumeLoss, VolumeRecord, VolumeRestore } from "./types.ts";
 
 export const protobufPackage = "tswarm.v1";
 
@@ -160,6 +160,11 @@ export interface QuorumStatusResponse {
   /** those of the warnings that name a risk, while nothing has failed */
   advice: string[];
   floating: FloatingHolder[];
+  /** of services that exist */
+  volumeLosses: VolumeLoss[];
+  missingVolumes: VolumeRecord[];
+  /** ids */
+  nodesWithUnknownVolumes: string[];
   /** absent with the embedded log */
   datastore?:
     | DatastoreStatus
@@ -1400,6 +1405,9 @@ function createBaseQuorumStatusResponse(): QuorumStatusResponse {
     heartbeatMs: 0,
     advice: [],
     floating: [],
+    volumeLosses: [],
+    missingVolumes: [],
+    nodesWithUnknownVolumes: [],
     troubledBackups: [],
     waitingRestores: [],
     volumeWaits: [],
@@ -1458,6 +1466,15 @@ export const QuorumStatusResponse: MessageFns<QuorumStatusResponse> = {
     }
     for (const v of message.floating) {
       FloatingHolder.encode(v!, writer.uint32(138).fork()).join();
+    }
+    for (const v of message.volumeLosses) {
+      VolumeLoss.encode(v!, writer.uint32(242).fork()).join();
+    }
+    for (const v of message.missingVolumes) {
+      VolumeRecord.encode(v!, writer.uint32(250).fork()).join();
+    }
+    for (const v of message.nodesWithUnknownVolumes) {
+      writer.uint32(258).string(v!);
     }
     if (message.datastore !== undefined) {
       DatastoreStatus.encode(message.datastore, writer.uint32(146).fork()).join();
@@ -1631,6 +1648,30 @@ export const QuorumStatusResponse: MessageFns<QuorumStatusResponse> = {
             message.floating.push(FloatingHolder.decode(reader, reader.uint32()));
             continue;
           }
+          case 30: {
+            if (tag !== 242) {
+              break;
+            }
+
+            message.volumeLosses.push(VolumeLoss.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 31: {
+            if (tag !== 250) {
+              break;
+            }
+
+            message.missingVolumes.push(VolumeRecord.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 32: {
+            if (tag !== 258) {
+              break;
+            }
+
+            message.nodesWithUnknownVolumes.push(reader.string());
+            continue;
+          }
           case 18: {
             if (tag !== 146) {
               break;
@@ -1711,6 +1752,9 @@ export const QuorumStatusResponse: MessageFns<QuorumStatusResponse> = {
     message.clusterVersion = object.clusterVersion ?? undefined;
     message.advice = object.advice?.map((e) => e) || [];
     message.floating = object.floating?.map((e) => FloatingHolder.fromPartial(e)) || [];
+    message.volumeLosses = object.volumeLosses?.map((e) => VolumeLoss.fromPartial(e)) || [];
+    message.missingVolumes = object.missingVolumes?.map((e) => VolumeRecord.fromPartial(e)) || [];
+    message.nodesWithUnknownVolumes = object.nodesWithUnknownVolumes?.map((e) => e) || [];
     message.datastore = (object.datastore !== undefined && object.datastore !== null)
       ? DatastoreStatus.fromPartial(object.datastore)
       : undefined;

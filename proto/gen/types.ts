@@ -414,6 +414,8 @@ export interface NodeDescription {
   volumeStacks: { [key: string]: string };
   /** their driver options also apply to mounts without any */
   volumesWithOptions: string[];
+  /** that don't fit into these lists; absent: none, or a version before 20 */
+  volumesLeftOut?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -580,6 +582,42 @@ export interface VolumeDeclaration {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** A volume of a node, see docs/design/volume-records.md. `id`: NODE_ID/NAME */
+export interface VolumeRecord {
+  id: string;
+  meta: Meta | undefined;
+  nodeId: string;
+  name: string;
+  /** ms; its identity, which moves and restores keep. 0: unknown */
+  createdAt: number;
+  owners: VolumeOwner[];
+  stack: string;
+  hasOptions: boolean;
+  /** ms; when a task began or stopped to use it last */
+  usedAt: number;
+  /** its files are gone, although no command has removed it */
+  isMissing: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** A replica has lost its volume with a node. It outlasts the service, until a restore or `volume accept-loss`. */
+export interface VolumeLoss {
+  id: string;
+  meta: Meta | undefined;
+  volume: string;
+  /** name */
+  service: string;
+  /** 0: unknown */
+  slot: number;
+  /** name */
+  node: string;
+  /** ms */
+  at: number;
+  /** the last one of the lost data; empty: none is known */
+  snapshot: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 export interface NodeStatus {
   state: NodeState;
   message: string;
@@ -659,7 +697,11 @@ export interface Node {
   proxy?: IngressAddress | undefined;
   secondHosts: SecondHost[];
   /** ms; when the cluster was restored from a repository, if the node has had no session since. It is removed unless its host answers. */
-  missingSince?: number | undefined;
+  missingSince?:
+    | number
+    | undefined;
+  /** its VolumeRecords are complete, so the lists of its description decide nothing */
+  hasVolumeRecords?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2200,6 +2242,12 @@ export interface StoreObject {
     | //
     /** never sent to clients */
     { $case: "declaration"; value: VolumeDeclaration }
+    | //
+    /** never sent to clients */
+    { $case: "volume"; value: VolumeRecord }
+    | //
+    /** never sent to clients */
+    { $case: "loss"; value: VolumeLoss }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -2307,6 +2355,8 @@ export interface BackupSnapshot {
   clusterId: string;
   /** ms; of the volume. Moves and restores keep it, so another time means other data */
   createdAt: number;
+  /** the volume had taken the place of a lost one, and nobody had accepted that */
+  followsLoss?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3095,6 +3145,9 @@ export const NodeDescription: MessageFns<NodeDescription> = {
     for (const v of message.volumesWithOptions) {
       writer.uint32(242).string(v!);
     }
+    if (message.volumesLeftOut !== undefined) {
+      writer.uint32(280).uint32(message.volumesLeftOut);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -3347,6 +3400,14 @@ export const NodeDescription: MessageFns<NodeDescription> = {
             message.volumesWithOptions.push(reader.string());
             continue;
           }
+          case 35: {
+            if (tag !== 280) {
+              break;
+            }
+
+            message.volumesLeftOut = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3445,6 +3506,7 @@ export const NodeDescription: MessageFns<NodeDescription> = {
       {},
     );
     message.volumesWithOptions = object.volumesWithOptions?.map((e) => e) || [];
+    message.volumesLeftOut = object.volumesLeftOut ?? undefined;
     return message;
   },
 };
@@ -5228,6 +5290,359 @@ export const VolumeDeclaration: MessageFns<VolumeDeclaration> = {
   },
 };
 
+function createBaseVolumeRecord(): VolumeRecord {
+  return {
+    id: "",
+    meta: undefined,
+    nodeId: "",
+    name: "",
+    createdAt: 0,
+    owners: [],
+    stack: "",
+    hasOptions: false,
+    usedAt: 0,
+    isMissing: false,
+  };
+}
+
+export const VolumeRecord: MessageFns<VolumeRecord> = {
+  encode(message: VolumeRecord, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== "") {
+      writer.uint32(10).string(message.id);
+    }
+    if (message.meta !== undefined) {
+      Meta.encode(message.meta, writer.uint32(18).fork()).join();
+    }
+    if (message.nodeId !== "") {
+      writer.uint32(26).string(message.nodeId);
+    }
+    if (message.name !== "") {
+      writer.uint32(34).string(message.name);
+    }
+    if (message.createdAt !== 0) {
+      writer.uint32(40).uint64(message.createdAt);
+    }
+    for (const v of message.owners) {
+      VolumeOwner.encode(v!, writer.uint32(50).fork()).join();
+    }
+    if (message.stack !== "") {
+      writer.uint32(58).string(message.stack);
+    }
+    if (message.hasOptions !== false) {
+      writer.uint32(64).bool(message.hasOptions);
+    }
+    if (message.usedAt !== 0) {
+      writer.uint32(72).uint64(message.usedAt);
+    }
+    if (message.isMissing !== false) {
+      writer.uint32(80).bool(message.isMissing);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): VolumeRecord {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseVolumeRecord();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.meta = Meta.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.createdAt = longToNumber(reader.uint64());
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.owners.push(VolumeOwner.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.stack = reader.string();
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.hasOptions = reader.bool();
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.usedAt = longToNumber(reader.uint64());
+            continue;
+          }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.isMissing = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<VolumeRecord>): VolumeRecord {
+    return VolumeRecord.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<VolumeRecord>): VolumeRecord {
+    const message = createBaseVolumeRecord();
+    message.id = object.id ?? "";
+    message.meta = (object.meta !== undefined && object.meta !== null) ? Meta.fromPartial(object.meta) : undefined;
+    message.nodeId = object.nodeId ?? "";
+    message.name = object.name ?? "";
+    message.createdAt = object.createdAt ?? 0;
+    message.owners = object.owners?.map((e) => VolumeOwner.fromPartial(e)) || [];
+    message.stack = object.stack ?? "";
+    message.hasOptions = object.hasOptions ?? false;
+    message.usedAt = object.usedAt ?? 0;
+    message.isMissing = object.isMissing ?? false;
+    return message;
+  },
+};
+
+function createBaseVolumeLoss(): VolumeLoss {
+  return { id: "", meta: undefined, volume: "", service: "", slot: 0, node: "", at: 0, snapshot: "" };
+}
+
+export const VolumeLoss: MessageFns<VolumeLoss> = {
+  encode(message: VolumeLoss, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== "") {
+      writer.uint32(10).string(message.id);
+    }
+    if (message.meta !== undefined) {
+      Meta.encode(message.meta, writer.uint32(18).fork()).join();
+    }
+    if (message.volume !== "") {
+      writer.uint32(26).string(message.volume);
+    }
+    if (message.service !== "") {
+      writer.uint32(34).string(message.service);
+    }
+    if (message.slot !== 0) {
+      writer.uint32(40).uint32(message.slot);
+    }
+    if (message.node !== "") {
+      writer.uint32(50).string(message.node);
+    }
+    if (message.at !== 0) {
+      writer.uint32(56).uint64(message.at);
+    }
+    if (message.snapshot !== "") {
+      writer.uint32(66).string(message.snapshot);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): VolumeLoss {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseVolumeLoss();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.meta = Meta.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.volume = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.service = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.slot = reader.uint32();
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.node = reader.string();
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.at = longToNumber(reader.uint64());
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.snapshot = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<VolumeLoss>): VolumeLoss {
+    return VolumeLoss.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<VolumeLoss>): VolumeLoss {
+    const message = createBaseVolumeLoss();
+    message.id = object.id ?? "";
+    message.meta = (object.meta !== undefined && object.meta !== null) ? Meta.fromPartial(object.meta) : undefined;
+    message.volume = object.volume ?? "";
+    message.service = object.service ?? "";
+    message.slot = object.slot ?? 0;
+    message.node = object.node ?? "";
+    message.at = object.at ?? 0;
+    message.snapshot = object.snapshot ?? "";
+    return message;
+  },
+};
+
 function createBaseNodeStatus(): NodeStatus {
   return { state: 0, message: "", addr: "", since: 0, left: false };
 }
@@ -5684,6 +6099,9 @@ export const Node: MessageFns<Node> = {
     if (message.missingSince !== undefined) {
       writer.uint32(136).uint64(message.missingSince);
     }
+    if (message.hasVolumeRecords !== undefined) {
+      writer.uint32(160).bool(message.hasVolumeRecords);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -5844,6 +6262,14 @@ export const Node: MessageFns<Node> = {
             message.missingSince = longToNumber(reader.uint64());
             continue;
           }
+          case 20: {
+            if (tag !== 160) {
+              break;
+            }
+
+            message.hasVolumeRecords = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5900,6 +6326,7 @@ export const Node: MessageFns<Node> = {
       : undefined;
     message.secondHosts = object.secondHosts?.map((e) => SecondHost.fromPartial(e)) || [];
     message.missingSince = object.missingSince ?? undefined;
+    message.hasVolumeRecords = object.hasVolumeRecords ?? undefined;
     return message;
   },
 };
@@ -19223,6 +19650,12 @@ export const StoreObject: MessageFns<StoreObject> = {
       case "declaration":
         VolumeDeclaration.encode(message.object.value, writer.uint32(138).fork()).join();
         break;
+      case "volume":
+        VolumeRecord.encode(message.object.value, writer.uint32(162).fork()).join();
+        break;
+      case "loss":
+        VolumeLoss.encode(message.object.value, writer.uint32(170).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -19384,6 +19817,22 @@ export const StoreObject: MessageFns<StoreObject> = {
             message.object = { $case: "declaration", value: VolumeDeclaration.decode(reader, reader.uint32()) };
             continue;
           }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.object = { $case: "volume", value: VolumeRecord.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 21: {
+            if (tag !== 170) {
+              break;
+            }
+
+            message.object = { $case: "loss", value: VolumeLoss.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -19513,6 +19962,18 @@ export const StoreObject: MessageFns<StoreObject> = {
       case "declaration": {
         if (object.object?.value !== undefined && object.object?.value !== null) {
           message.object = { $case: "declaration", value: VolumeDeclaration.fromPartial(object.object.value) };
+        }
+        break;
+      }
+      case "volume": {
+        if (object.object?.value !== undefined && object.object?.value !== null) {
+          message.object = { $case: "volume", value: VolumeRecord.fromPartial(object.object.value) };
+        }
+        break;
+      }
+      case "loss": {
+        if (object.object?.value !== undefined && object.object?.value !== null) {
+          message.object = { $case: "loss", value: VolumeLoss.fromPartial(object.object.value) };
         }
         break;
       }
@@ -20379,6 +20840,9 @@ export const BackupSnapshot: MessageFns<BackupSnapshot> = {
     if (message.createdAt !== 0) {
       writer.uint32(72).uint64(message.createdAt);
     }
+    if (message.followsLoss !== undefined) {
+      writer.uint32(120).bool(message.followsLoss);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -20475,6 +20939,14 @@ export const BackupSnapshot: MessageFns<BackupSnapshot> = {
             message.createdAt = longToNumber(reader.uint64());
             continue;
           }
+          case 15: {
+            if (tag !== 120) {
+              break;
+            }
+
+            message.followsLoss = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -20513,6 +20985,7 @@ export const BackupSnapshot: MessageFns<BackupSnapshot> = {
     message.bytes = object.bytes ?? 0;
     message.clusterId = object.clusterId ?? "";
     message.createdAt = object.createdAt ?? 0;
+    message.followsLoss = object.followsLoss ?? undefined;
     return message;
   },
 };

@@ -63,6 +63,7 @@ export const snapshotFlags = (snapshot: BackupSnapshot): string[] => {
     seriesTags(snapshot),
     ...(volume === "" ? [] : [`volume=${volume}`]),
     ...owners.map((owner) => `owner=${ownerName(owner)}`),
+    ...(snapshot.followsLoss ? ["follows-loss=true"] : []),
     `bytes=${bytes}`,
     `format=${FORMAT}`,
   ];
@@ -91,7 +92,8 @@ export const snapshotOf = ({ id, time, hostname = "", tags }: ListedSnapshot): B
     return service === undefined ? [] : { volume, service, slot: Number(slot) };
   });
   const at = Date.parse(time) || 0;
-  return { id: id.slice(0, 8), series, volume, owners, node: hostname, at, bytes, clusterId, createdAt };
+  const loss = values("follows-loss").length > 0 && { followsLoss: true };
+  return { id: id.slice(0, 8), series, volume, owners, node: hostname, at, bytes, clusterId, createdAt, ...loss };
 };
 
 const MAX_VOLUME_NAME = 255;

@@ -1,7 +1,7 @@
 // Which replicas of a service have lost which volumes.
 import type { LostCopy, LostData } from "#proto/gen/types.ts";
 
-const copiesOf = (lost: LostData | undefined): LostCopy[] => {
+export const copiesOf = (lost: LostData | undefined): LostCopy[] => {
   const { copies = [], volumes = [], slots = [] } = lost ?? {};
   if (copies.length > 0) return copies;
   return volumes.flatMap((volume) => (slots.length === 0 ? [0] : slots).map((slot) => ({ volume, slot })));
@@ -33,3 +33,7 @@ export const withoutLoss = (before: LostData, restored: LostCopy): LostData | un
     before,
     copiesOf(before).filter((known) => !covers(known, restored)),
   );
+
+/** The two ways to end a loss. */
+export const lossRemedy = (volume: string, snapshot = ""): string =>
+  `To restore its backup: tsctl volume restore --snapshot ${snapshot || "latest"} ${volume}. To go on without the data: tsctl volume accept-loss ${volume}`;

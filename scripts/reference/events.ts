@@ -145,7 +145,13 @@ ${SAMPLES.map((sample) => JSON.stringify(sample, undefined, 2)).join("\n")}
 
 export const eventsPage = (): string => {
   // A change of a task may be an event of a network.
-  const byType = Map.groupBy(Object.values(EVENT_KINDS).flat(), ({ type }) => type);
+  // Several tables can cause one kind.
+  const kinds = new Map(
+    Object.values(EVENT_KINDS)
+      .flat()
+      .map((kind) => [`${kind.type} ${kind.action}`, kind]),
+  );
+  const byType = Map.groupBy(kinds.values(), ({ type }) => type);
   const lines = [...byType.values()]
     .flat()
     .map(({ type, action, text }) => `| \`${type}\` | \`${action}\` | ${text} |\n`);

@@ -54,7 +54,6 @@ import { ANSWER_LIMIT_MS as DHCP_LIMIT_MS } from "#node-agent/networking/lan/lan
 import { MIN_INTERVAL_MS } from "#node-agent/task/health.ts";
 import { LIMIT_MS as MOUNT_LIMIT_MS } from "#node-agent/volumes/filesystem.ts";
 import { COPY_LIMIT_MS } from "#node-agent/volumes/image-files.ts";
-import { MAX_OWNERS } from "#node-agent/volumes/owners.ts";
 import { LIMITS as CLUSTER_TIMES } from "#proto/model/cluster-times.ts";
 import { MAX_ENDPOINTS, MAX_PREFIX_LENGTH, MAX_TLS_FILE_BYTES } from "#proto/model/datastore.ts";
 import { DENIAL_EVENTS, EARLIER_DENIALS } from "#proto/model/denials.ts";
@@ -62,6 +61,7 @@ import { MAX_FLOWS } from "#proto/model/flow-sums.ts";
 import { MAX_BCRYPT_COST } from "#proto/model/password-hash.ts";
 import { RELEASE_LIMITS } from "#proto/model/release.ts";
 import { TRACE_LIMITS } from "#proto/model/trace-limits.ts";
+import { MAX_OWNERS, MOST_RECORDED_VOLUMES } from "#proto/model/volume-records.ts";
 import { MAX_RESPONSE_BYTES } from "#proto/rpc/client.ts";
 import { MAX_REQUEST_BYTES } from "#proto/rpc/request.ts";
 import { MAX_ENTRIES, MAX_NAME, MAX_BYTES as MAX_SPEC_BYTES, MAX_TEXT } from "#specs/all-fields.ts";
@@ -260,7 +260,8 @@ ${HEAD}
 | time to copy the files of an image into an empty volume | ${duration(COPY_LIMIT_MS)} | \`volume-nocopy\` skips the copy |
 | images of a node that the managers know | ${MOST_COPY_BYTES >> 20} MiB of digests and names, about 20,000 images. \`node inspect\` and the dashboard show some hundred | the agent logs a warning, and only the used and the newest of the others are known |
 | images that a tag remembers | ${count(MOST_IMAGES_OF_TAG)} | older ones are not removed automatically |
-| volumes of a node that the managers know | ${count(MAX_REPORTED.volumes)} volumes, fewer if their descriptions are long | the scheduler doesn't know the others. \`tsctl node inspect --pretty\` reports that under \`Not accepted\` |
+| volumes of a node that the managers record | ${count(MOST_RECORDED_VOLUMES)} | of further ones, they record only those that services use. That is a [finding](findings.md#volumes_unknown) |
+| volumes in the description of a node | ${count(MAX_REPORTED.volumes)}, fewer if their names are long | \`tsctl node inspect\` leaves out those that were used longest ago |
 
 ## Logs and events
 

@@ -80,21 +80,30 @@ const writeVolumes = (node: NodeLayout, { name, createdAt }: Preview): void => {
   }
 };
 
+const allPreviews = (): Preview[] =>
+  Array.from({ length: PREVIEWS }, (_, i) => ({
+    name: `preview-${i + 1}`,
+    createdAt: Date.now() - AGE_MS + i * (AGE_MS / PREVIEWS),
+  }));
+
+/** Leaves only volumes of previews, at most 2,000, and all on this node. Returns when the managers have recorded them. */
+export const ageVolumes = (cluster: TestCluster, node: string, count: number): void => {
+  for (const preview of allPreviews().slice(0, count / VOLUMES.length)) writeVolumes(cluster.node(node), preview);
+  // The list finds the folders, and a change waits for all reports.
+  for (const line of ["ls -q", `create --node ${node} recorded`, "rm recorded"])
+    tsctl(cluster.node("node1"), "volume", ...line.split(" "));
+};
+
 /**
  * Leaves 500 removed previews, their 2,000 builds on `builder`, and their 2,000 volumes on all nodes. The hosts must be namespaces.
  * @param builder a manager
  */
 export const ageCluster = async (cluster: TestCluster, builder: string): Promise<void> => {
   const { nodes } = cluster.layout;
-  const previews = Array.from({ length: PREVIEWS }, (_, i) => ({
-    name: `preview-${i + 1}`,
-    createdAt: Date.now() - AGE_MS + i * (AGE_MS / PREVIEWS),
-  }));
+  const previews = allPreviews();
   await loadBuilds(cluster.node(builder), previews);
   await deployAndRemove(cluster.node(builder), previews);
   for (const [i, preview] of previews.entries()) writeVolumes(nodes[i % nodes.length]!, preview);
-  // Any change makes an agent report all its volumes.
-  for (const node of nodes) for (const verb of ["create", "rm"]) tsctl(node, "volume", verb, "reported");
   const count = (...args: string[]): number => list(cluster, builder, ...args).length;
   await eventually("the previews are gone", 30_000, () => count("network", "ls", "--filter", "name=preview-") === 0);
   const [images, volumes] = [count("image", "ls"), count("volume", "ls")];

@@ -9,7 +9,7 @@ import type { Client } from "@grpc/grpc-js";
 import { TswarmError } from "#base/errors.ts";
 import type { Random } from "#base/random.ts";
 import { createSupervisor } from "#base/supervisor.ts";
-import { withReports } from "#node-agent/description/reported-volumes.ts";
+import { localVolumesOf, withReports } from "#node-agent/description/reported-volumes.ts";
 import { TagReports } from "#node-agent/images/reports/tag-reports.ts";
 import { createImageSupply, type SupplyOptions } from "#node-agent/images/supply.ts";
 import { dispatcherOf } from "#node-agent/membership/current-membership.ts";
@@ -40,6 +40,7 @@ import { slowProbe } from "#test-cluster/control-sim/slow-start.ts";
 import { clockOf, EPOCH, loggerOf, newActor, type World } from "#test-cluster/control-sim/world.ts";
 import { between, chance, exponential, fork, pick } from "#test-cluster/sim-kit/draw.ts";
 import type { Actor } from "#test-cluster/sim-kit/event-heap.ts";
+import { simulatedVolumeReports } from "./volume-reports.ts";
 
 /** As in node-agent/description/description-changes.ts. */
 const CONFIRMATION_MS = 10_000;
@@ -231,10 +232,18 @@ export class SimHost {
     const managers = createManagerContact({ clock, session: () => instance.session, isOnlyManager: () => false });
     const wait = (ms: number): Promise<void> => world.time.wait(ms, actor);
     const report = (): Promise<void> => Promise.race([instance.session?.describe(), wait(CONFIRMATION_MS)]);
-    const reportVolumes = (): Promise<void> => wait(this.workload!.reportMs).then(report);
     const images = this.images.asStore();
     this.images.onChange = () => void report();
     const leader = () => dispatcherOf({ session: () => instance.session });
+    const records = simulatedVolumeReports(() => this.workload?.volumes(), {
+      used: () => localVolumesOf(instance.runner?.holders() ?? []),
+      isConnected: () => instance.session?.leader() !== undefined,
+      record: (request) => leader().recordVolumes(request, { deadlineMs: CONFIRMATION_MS }),
+      describe: report,
+      clock,
+      logger,
+    });
+    const reportVolumes = (): Promise<void> => wait(this.workload!.reportMs).then(records.report);
     const fetch: SupplyOptions["fetch"] = (request, signal) => leader().fetchImage(request, { signal });
     const registry = { pull: () => Promise.reject(new TswarmError("not_found", "there is no registry")) };
     const supplyImage = createImageSupply({ images, registry, fetch, logger });
@@ -270,13 +279,13 @@ export class SimHost {
         check: async () => {},
         remove: async () => {},
         prepare: async (task: Task) => {
-          if (this.workload?.useVolumes(task)) onChange();
+          if (this.workload?.useVolumes(task)) onChange("");
           return { mounts: task.spec!.container!.mounts, close: () => {} };
         },
         stopping: (task: Task) => {
           if (this.workload === undefined || task.spec!.container!.mounts.length === 0) return;
           this.workload.useVolumes(task);
-          onChange();
+          onChange("");
         },
         release: async () => {},
       })),
@@ -339,7 +348,8 @@ export class SimHost {
       description: async () => ({ ...description, images: this.images.describe(), ...this.workload?.volumes() }),
       statuses: () => runner.statuses(),
       witness: world.mix.hasWitnesses ? new Witness(clock, simulatedProbes(clock, this.#pings)) : undefined,
-      onAccepted: () => {
+      onAccepted: ({ hasVolumeRecords = false }) => {
+        records.sessionAccepted(hasVolumeRecords);
         managers.accepted();
         tags.sessionAccepted();
       },
@@ -354,9 +364,8 @@ export class SimHost {
       },
       onStream: (stream, channel) => {
         if (REAL_STREAMS.includes(stream.request?.$case)) void serveStream(stream, channel, context as StreamContext);
-        const describe = async (): Promise<void> => instance.session?.describe();
         void reportLoad((task) => this.loadOf(task), { tasks: runner.holders, wait }, stream, channel);
-        this.workload?.serve({ tasks: runner.holders, describe, wait }, stream, channel);
+        this.workload?.serve({ tasks: runner.holders, describe: records.report, wait }, stream, channel);
       },
       onRemoved: () => {
         world.note(`${actor.name} was removed`);

@@ -11,6 +11,7 @@ import { createQuorumService } from "#control-plane/api/quorum/quorum-service.ts
 import { followReleases } from "#control-plane/controllers/follow-releases.ts";
 import { followImages } from "#control-plane/controllers/image-upkeep.ts";
 import { createLeaderLoop } from "#control-plane/controllers/leader-loop.ts";
+import { followRemovedNodes } from "#control-plane/controllers/removed-nodes.ts";
 import { followTraffic } from "#control-plane/controllers/traffic/follow-traffic.ts";
 import { findLeader } from "#control-plane/manager/find-leader.ts";
 import { managerMembership } from "#control-plane/manager/membership.ts";
@@ -194,6 +195,7 @@ export class SimManager {
         followReleases({ replicated, clock, logger }),
         followTraffic({ replicated, broker: dispatcher.broker, clock, logger }),
         followVolumeMoves({ replicated, dispatcher, clock, logger }),
+        followRemovedNodes({ replicated, clock, logger }),
         followImages({ replicated, dispatcher, clock, logger }),
         followBackups({ replicated, broker: dispatcher.broker, log, clock, logger }),
       ],

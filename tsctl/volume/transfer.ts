@@ -50,4 +50,10 @@ export const fillVolume = async (
     if (isNew && !isRefused) await control.removeVolume({ name, node: nodeId }).catch(() => {});
     throw error;
   }
+  try {
+    warn(cli, ...(await control.acceptVolumeLoss({ name, fromArchive: true })).warnings);
+  } catch (error) {
+    const { code, message } = TswarmError.from(error);
+    if (code !== "unsupported") warn(cli, `the files are in place, but ${name} may still count as lost: ${message}`);
+  }
 };

@@ -112,7 +112,7 @@ const ofOwned = <T extends Owned>(
   return within(`${what}: `, check(scope, after.spec!));
 };
 
-const ofVolume = (scope: Scope, { before, after }: Write<"backup" | "restore">): Issue[] => {
+const ofVolume = (scope: Scope, { before, after }: Write<"backup" | "restore" | "loss">): Issue[] => {
   const { volume } = (after ?? before)!;
   return scope.ownsVolume(volume) ? [] : asIssues("volume", needsVolume(scope, volume));
 };
@@ -138,6 +138,8 @@ const WRITES: { readonly [T in TableName]?: (scope: Scope, write: Write<T>) => I
   // Its calls only change what these say about the stack that they deploy or remove. Agents record the names of builds.
   tag: () => [],
   declaration: () => [],
+  // A change of its own service may record one, even for a granted volume. Only the volume's owner ends it.
+  loss: (scope, write) => (write.after ? [] : ofVolume(scope, write)),
   // Released addresses.
   lease: () => [],
   backup: ofVolume,

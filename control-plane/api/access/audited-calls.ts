@@ -42,6 +42,7 @@ const AUDITED: Readonly<Record<string, Audited>> = {
   getUnlockKey: access(() => "the unlock key"),
   backup: access(() => "a backup of the cluster"),
   createVolume: change(({ name }: { name: string }) => `create volume ${name}`),
+  acceptVolumeLoss: change(({ name }: { name: string }) => `end the loss of volume ${name}`),
   removeVolume: change(({ name }: { name: string }) => `remove volume ${name}`),
   removeStackData: change(
     ({ name, volumes, images }: RemoveStackDataRequest) =>

@@ -124,6 +124,10 @@ export const VOLUME_CHANGES = {
     );
     return next(request);
   },
+  async acceptVolumeLoss(request, next, asking) {
+    requireVolume(asking, request.name);
+    return next(request);
+  },
   async removeVolume(request, next, asking) {
     requireVolume(asking, request.name);
     return next(request);

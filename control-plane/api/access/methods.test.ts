@@ -63,6 +63,7 @@ const requestsAbout = (stack, state) => {
     removeFile: { ref: file.id },
     rotateFile: { ref: file.id, data: Buffer.from("y") },
     createVolume: { node: "alpha", name: `${stack}_new` },
+    acceptVolumeLoss: { name: `${stack}_data` },
     removeVolume: { name: `${stack}_data` },
     startBackups: { volumes: [`${stack}_data`] },
     restoreVolume: { name: `${stack}_data`, snapshot: "latest" },

@@ -63,6 +63,7 @@ export const CONTROL_METHODS: Rows<ControlDefinition> = {
   rotateFile: ["deployer", FILES.rotateFile],
   createVolume: ["deployer", VOLUME_CHANGES.createVolume],
   removeVolume: ["deployer", VOLUME_CHANGES.removeVolume],
+  acceptVolumeLoss: ["deployer", VOLUME_CHANGES.acceptVolumeLoss],
   startBackups: ["deployer", VOLUME_CHANGES.startBackups],
   listSnapshots: ["deployer", asItIs],
   restoreVolume: ["deployer", VOLUME_CHANGES.restoreVolume],

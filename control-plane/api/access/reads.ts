@@ -192,6 +192,8 @@ export const QUORUM = {
         ...member,
         own: own && { ...own, refusals: scope.seesAll ? own.refusals : [] },
       })),
+      volumeLosses: status.volumeLosses.filter(({ volume }) => scope.ownsVolume(volume)),
+      missingVolumes: status.missingVolumes.filter(({ name }) => scope.ownsVolume(name)),
       volumeWaits: seenOf(status.volumeWaits, view.ofVolumes),
       troubledBackups: seenOf(status.troubledBackups, view.tables.backup),
       waitingRestores: seenOf(status.waitingRestores, view.tables.restore),

@@ -1,9 +1,11 @@
 // What belongs to a user: the objects of its stacks, and the names that only these stacks can have.
+
 import { nameKey } from "#base/text/same-name.ts";
 import { matchesWildcard } from "#base/text/wildcard.ts";
 import { having } from "#control-plane/operations/images.ts";
 import { taggedAs } from "#control-plane/operations/tags/read.ts";
 import { canonicalName, imagesOn } from "#control-plane/state/node-images.ts";
+import { volumeKey, volumesBy, volumesOfNode } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Mount, User } from "#proto/gen/types.ts";
 import { formerName } from "#proto/model/backup.ts";
@@ -74,13 +76,12 @@ export class Scope {
   /** @param name it may have `*` in place of templates */
   ownsVolume(name: string): boolean {
     if (this.seesAll) return true;
-    const known = this.#volumeStacks();
-    const names = name.includes("*") ? [...known.keys()].filter((other) => matchesWildcard(name, other)) : [];
+    const names = name.includes("*") ? this.#volumesOfStacks().filter((other) => matchesWildcard(name, other)) : [];
     const fixed = name.split("*", 1)[0]!;
     const couldBeOfOthers = (stack: string): boolean =>
       prefixesOf(formerName(name), /_/g).some((prefix) => prefix.includes("*") && matchesWildcard(prefix, stack));
     const owns = (start: string, whole: string): boolean =>
-      this.#owns(formerName(start), /_/g, known.get(whole) ?? known.get(formerName(whole)));
+      this.#owns(formerName(start), /_/g, this.#stacksWith(whole) ?? this.#stacksWith(formerName(whole)));
     return (
       owns(fixed, name) &&
       names.every((other) => owns(other, other)) &&
@@ -91,7 +92,7 @@ export class Scope {
   /** The volumes with this name that have driver options, or are about to get them. @param name as for `ownsVolume` */
   volumesWithOptions(name: string): string[] {
     this.#withOptions ??= [
-      ...[...this.committed.all("node")].flatMap(({ description }) => description?.volumesWithOptions ?? []),
+      ...volumesBy(this.committed, volumeKey.withOptions).map((volume) => volume.name),
       ...this.#volumeMounts().flatMap(({ source, driverOpts }) => (Object.keys(driverOpts).length > 0 ? source : [])),
     ];
     return this.#withOptions.filter((other) => matchesWildcard(name, other));
@@ -185,11 +186,21 @@ export class Scope {
     return mounts.filter(({ type }) => type === "volume" || type === "");
   }
 
-  #volumeStacks(): ReadonlyMap<string, ReadonlySet<string>> {
+  #volumesOfStacks(): string[] {
+    const all = [...this.committed.all("node")].flatMap((node) => volumesOfNode(this.committed, node));
+    return [...all.flatMap(({ name, stack }) => (stack === "" ? [] : name)), ...this.#mountingStacks().keys()];
+  }
+
+  /** The stacks that have created a volume with this name, or are about to. */
+  #stacksWith(volume: string): ReadonlySet<string> | undefined {
+    const created = volumesBy(this.committed, volumeKey.name(volume)).flatMap(({ stack }) => stack || []);
+    const stacks = new Set([...created, ...(this.#mountingStacks().get(volume) ?? [])]);
+    return stacks.size === 0 ? undefined : stacks;
+  }
+
+  #mountingStacks(): ReadonlyMap<string, ReadonlySet<string>> {
     if (this.#volumes !== undefined) return this.#volumes;
     const stacks = new Map<string, Set<string>>();
-    for (const { description } of this.committed.all("node"))
-      for (const [volume, stack] of Object.entries(description?.volumeStacks ?? {})) addTo(stacks, volume, stack);
     for (const { source, labels } of this.#volumeMounts())
       if (labels[STACK_LABEL]) addTo(stacks, source, labels[STACK_LABEL]);
     this.#volumes = stacks;

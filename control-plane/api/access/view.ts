@@ -143,6 +143,8 @@ export class View {
     tag: () => undefined,
     copy: () => undefined,
     declaration: () => undefined,
+    volume: () => undefined,
+    loss: () => undefined,
     user: () => undefined,
   };
 

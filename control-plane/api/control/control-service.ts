@@ -19,7 +19,7 @@ import { resolveImages } from "#control-plane/api/control/resolve-images.ts";
 import { removeStackData } from "#control-plane/api/control/stack-data.ts";
 import { streamStats } from "#control-plane/api/control/stats.ts";
 import { traceHandler } from "#control-plane/api/control/trace.ts";
-import { createVolume, listVolumes, removeVolume } from "#control-plane/api/control/volumes.ts";
+import { createVolume, listVolumes, removeVolume, volumesForMove } from "#control-plane/api/control/volumes.ts";
 import { watchState } from "#control-plane/api/control/watch.ts";
 import type { Dispatcher } from "#control-plane/nodes/dispatcher/dispatcher.ts";
 import { streamProbes } from "#control-plane/nodes/dispatcher/probe.ts";
@@ -28,6 +28,7 @@ import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";
 import { moveVolume } from "#control-plane/volumes/move/begin.ts";
 import type { ControlDefinition } from "#proto/gen/control.ts";
 import type { Handlers } from "#proto/rpc/server.ts";
+import { acceptVolumeLoss } from "./accept-loss.ts";
 import { backupHandlers } from "./handlers/backups.ts";
 import { clusterHandlers, credentialHandlers } from "./handlers/cluster.ts";
 import { containerHandlers } from "./handlers/containers.ts";
@@ -83,10 +84,11 @@ export const createControlService = (options: ControlOptions): Handlers<ControlD
     removeStackData: (request, call) => removeStackData({ access, broker, clock }, request, call),
     getRepeatWindow: async () => access.read(() => ({ windowMs: replicated.repeatWindowMs() })),
     listVolumes: (request) => listVolumes(state, broker, request),
+    acceptVolumeLoss: (request, call) => acceptVolumeLoss(access, broker, request, call),
     createVolume: (request) => createVolume(state, broker, request),
     removeVolume: (request) => removeVolume(state, broker, request),
     async moveVolume(request, call) {
-      const { volumes } = await listVolumes(state, broker, { filters: [], size: false });
+      const volumes = await volumesForMove(state, broker, request.name);
       return { move: await access.writeAlone(call, (tx, ctx) => moveVolume(tx, ctx, request, volumes)) };
     },
     listVolumeMoves: async () => access.read((tx) => ({ moves: [...tx.all("move")] })),

@@ -1,5 +1,6 @@
 // `tsctl stack rm --volumes --images`: removes what a removed stack has left on the nodes. The labels of volumes and the tags
 // of images outlast the stack, so the call can be repeated.
+
 import type { Clock } from "#base/clock.ts";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { sleepWith } from "#base/sleep.ts";
@@ -10,6 +11,7 @@ import { discardImages } from "#control-plane/operations/tags/discard.ts";
 import { planUpkeep } from "#control-plane/operations/tags/upkeep.ts";
 import { imagesOn } from "#control-plane/state/node-images.ts";
 import { hasTable } from "#control-plane/state/node-versions.ts";
+import { hasUnknownVolumes, volumesOfNode } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { refuseIfMoving } from "#control-plane/volumes/move/begin.ts";
 import {
@@ -23,7 +25,7 @@ import { nodeName, STACK_LABEL } from "#proto/model/object-names.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 import { limitsOf } from "./handlers/limits.ts";
 import type { StateAccess } from "./handlers/state-access.ts";
-import { askVolumes } from "./volumes.ts";
+import { askVolumes, named } from "./volumes.ts";
 
 /** A node releases the volumes of a task a moment after the managers have deleted it, and does not report that. */
 const RELEASE = { attempts: 25, pauseMs: 200 };
@@ -71,24 +73,27 @@ const removeVolume = async (
   return false;
 };
 
-/** Returns the volumes that are left on the node, or undefined if it has not answered. */
-const removeVolumesOn = async (removal: Removal, node: Node): Promise<Volume[] | undefined> => {
-  const { broker, stack, result } = removal;
-  const volumes = await askVolumes(broker, node, { $case: "list", value: { filters: [], size: false } }).catch(
+/** Returns the names of the volumes that are left on the node, or undefined if they are unknown. */
+const removeVolumesOn = async (removal: Removal, node: Node): Promise<string[] | undefined> => {
+  const { access, broker, stack, result } = removal;
+  const known = volumesOfNode(access.state, node);
+  const own = known.flatMap((volume) => (volume.stack === stack ? volume.name : []));
+  const volumes = await askVolumes(broker, node, { $case: "list", value: named([`${stack}_`, ...own]) }).catch(
     TswarmError.from,
   );
   if (volumes instanceof TswarmError) {
     if (volumes.retryable) throw volumes;
-    const hasSome = Object.values(node.description?.volumeStacks ?? {}).includes(stack);
-    (hasSome ? result.errors : result.warnings).push(
+    (own.length > 0 ? result.errors : result.warnings).push(
       `no volumes were removed from ${nodeName(node)}: ${volumes.message}`,
     );
     return undefined;
   }
-  const left: Volume[] = [];
-  for (const volume of volumes)
-    if (volume.labels[STACK_LABEL] !== stack || !(await removeVolume(removal, node, volume))) left.push(volume);
-  return left;
+  const left = new Set([...known, ...volumes].map(({ name }) => name));
+  // A missing volume has no labels.
+  const isOwn = ({ name, labels, error }: Volume): boolean =>
+    error ? own.includes(name) : labels[STACK_LABEL] === stack;
+  for (const volume of volumes.filter(isOwn)) if (await removeVolume(removal, node, volume)) left.delete(volume.name);
+  return hasUnknownVolumes(access.state, node) ? undefined : [...left];
 };
 
 /** Also forgets the declarations of all removed stacks whose volumes are gone. */
@@ -99,11 +104,15 @@ const removeVolumes = async (removal: Removal): Promise<void> => {
   );
   const lists = await Promise.all([...access.state.all("node")].map((node) => removeVolumesOn(removal, node)));
   if (lists.includes(undefined)) return;
-  const names = new Set(lists.flatMap((volumes) => volumes!.map(({ name }) => name)));
+  const names = new Set(lists.flatMap((left) => left!));
   const exists = (source: string): boolean =>
     source.includes("{{") ? names.values().some((name) => mayBeVolume(source, name)) : names.has(source);
   const obsolete = ofRemovedStacks.filter(({ source }) => !exists(source));
+  const isGivenUp = (volume: string): boolean =>
+    (limitsOf(call)?.ownsVolume(volume) ?? true) &&
+    obsolete.some(({ stack, source, isOwn }) => stack === removal.stack && isOwn && mayBeVolume(source, volume));
   await access.write(call, (tx) => {
+    for (const { id, volume } of [...tx.all("loss")]) if (isGivenUp(volume)) tx.delete("loss", id);
     for (const { id, stack } of obsolete.slice(0, MOST_FORGOTTEN))
       if (tx.get("declaration", id) && tx.servicesOfStack(stack).every(({ pendingDelete }) => pendingDelete))
         tx.delete("declaration", id);

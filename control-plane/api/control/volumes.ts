@@ -1,10 +1,12 @@
-// `tsctl volume`: volumes exist only on the nodes, so the manager asks these. Of a node that is not connected it knows
-// the names of the volumes, from the node's last description.
+// `tsctl volume`: the manager asks the nodes, because its records lack options, labels and sizes.
+
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { Broker } from "#control-plane/nodes/dispatcher/broker.ts";
 import { resolveNode } from "#control-plane/operations/references.ts";
+import { volumesOfNode } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { refuseIfMoving } from "#control-plane/volumes/move/begin.ts";
+import { withCompanions } from "#control-plane/volumes/users.ts";
 import {
   type CreateVolumeRequest,
   type CreateVolumeResponse,
@@ -64,17 +66,23 @@ type Found = { readonly volume: Volume; readonly error?: TswarmError };
 const problemOf = ({ volume, error }: Found): string | undefined =>
   error?.message ?? (volume.error && `${volume.hostname}: ${volume.error}`);
 
-const findVolumes = async (state: ReadTx, broker: Asking, size: boolean): Promise<Found[]> => {
+/** Selects the volumes whose names contain one of these. */
+export const named = (names: readonly string[]): ListVolumesRequest => ({
+  filters: [{ key: "name", values: [...names] }],
+  size: false,
+});
+
+/** The nodes use the filters only to read less, so the result has other volumes too. */
+const findVolumes = async (state: ReadTx, broker: Asking, request: ListVolumesRequest): Promise<Found[]> => {
   const findOn = async (node: Node): Promise<Found[]> => {
     try {
-      const volumes = await askVolumes(broker, node, { $case: "list", value: { filters: [], size } });
+      const volumes = await askVolumes(broker, node, { $case: "list", value: request });
       return volumes.map((volume) => ({ volume }));
     } catch (thrown) {
       const error = TswarmError.from(thrown);
       if (error.retryable) throw error;
       const place = { nodeId: node.id, hostname: nodeName(node) };
-      const names = node.description?.volumes ?? [];
-      return names.map((name) => ({ volume: Volume.fromPartial({ name, ...place }), error }));
+      return volumesOfNode(state, node).map(({ name }) => ({ volume: Volume.fromPartial({ name, ...place }), error }));
     }
   };
   return (await Promise.all([...state.all("node")].map(findOn))).flat();
@@ -88,7 +96,7 @@ export const listVolumes = async (
   broker: Asking,
   { filters, size }: ListVolumesRequest,
 ): Promise<ListVolumesResponse> => {
-  const found = await findVolumes(state, broker, size);
+  const found = await findVolumes(state, broker, { filters, size });
   const warnings = new Set(found.flatMap((one) => problemOf(one) ?? []));
   const saved = new Map([...state.all("backup")].map(({ nodeId, volume, last }) => [`${nodeId}/${volume}`, last]));
   const volumes = found.map(({ volume }) => {
@@ -109,11 +117,11 @@ export const createVolume = async (
 };
 
 /**
- * Returns the node with the volume. Asks the nodes, because their descriptions lack a volume that was just created. Throws
+ * Returns the node with the volume. Throws
  * `not_found`, or `conflict` if several nodes have a volume with this name.
  */
 export const nodeOfVolume = async (state: ReadTx, broker: Asking, name: string): Promise<string> => {
-  const found = (await findVolumes(state, broker, false)).filter(({ volume }) => volume.name === name);
+  const found = (await findVolumes(state, broker, named([name]))).filter(({ volume }) => volume.name === name);
   if (found.length === 1) return found[0]!.volume.nodeId;
   if (found.length === 0) throw noVolume(name);
   const nodes = found.map(({ volume }) => volume.hostname).join(", ");
@@ -127,7 +135,7 @@ export const removeVolume = async (
   { name, node }: RemoveVolumeRequest,
 ): Promise<RemoveVolumeResponse> => {
   const chosen = node === "" ? undefined : resolveNode(state, node).id;
-  const found = (await findVolumes(state, broker, false)).filter(
+  const found = (await findVolumes(state, broker, named([name]))).filter(
     ({ volume }) => volume.name === name && (chosen === undefined || volume.nodeId === chosen),
   );
   const lost = found.find(({ error }) => error !== undefined)?.error;
@@ -142,4 +150,11 @@ export const removeVolume = async (
   const request: AgentVolumesRequest["request"] = { $case: "remove", value: { name, node: "" } };
   await Promise.all(found.map(({ volume }) => askVolumes(broker, state.get("node", volume.nodeId)!, request)));
   return {};
+};
+
+/** The copies of a volume, and of all that may have to move with it. */
+export const volumesForMove = async (state: ReadTx, broker: Asking, name: string): Promise<Volume[]> => {
+  const { volumes } = await listVolumes(state, broker, named([name]));
+  const names = new Set(volumes.flatMap(({ nodeId }) => withCompanions(state, nodeId, name, { has: () => true })));
+  return names.size <= 1 ? volumes : (await listVolumes(state, broker, named([...names]))).volumes;
 };

@@ -60,6 +60,8 @@ const INTERNAL: ReadonlySet<string> = new Set([
   "tag",
   "copy",
   "declaration",
+  "volume",
+  "loss",
 ]);
 const isForClients: Matcher = ({ table }) => !INTERNAL.has(table);
 

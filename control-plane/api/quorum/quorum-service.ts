@@ -22,6 +22,7 @@ import { floatingHolder } from "#proto/model/floating.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { createClient } from "#proto/rpc/client.ts";
 import type { Handlers } from "#proto/rpc/server.ts";
+import { lostVolumes } from "./lost-volumes.ts";
 import { volumeWaits } from "./volume-waits.ts";
 
 /** A manager that does not answer within this time counts as unreachable. */
@@ -117,6 +118,7 @@ export const createQuorumService = (options: QuorumOptions): Handlers<QuorumDefi
         clusterVersion: clusterVersion(state),
         floating: cluster?.spec?.floating?.addresses.map((each) => floatingHolder(each, [...state.all("node")])) ?? [],
         heartbeatMs: heartbeatPeriodMs(state),
+        ...lostVolumes(state),
         volumeWaits: volumeWaits(state),
         troubledBackups: troubledSeries(state, clock.now()),
         waitingRestores: [...state.all("restore")].filter(

@@ -25,6 +25,9 @@ export type QuorumView = Omit<
   | "floating"
   | "troubledBackups"
   | "waitingRestores"
+  | "volumeLosses"
+  | "missingVolumes"
+  | "nodesWithUnknownVolumes"
   | "volumeWaits"
 >;
 

@@ -1,5 +1,6 @@
 // Validates all reports of agents about their node and tasks before they are written to the state or sent to other
 // nodes.
+
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { KeyedMutex } from "#base/flow-control/mutex.ts";
 import type { Logger } from "#base/log.ts";
@@ -12,6 +13,7 @@ import type { Refusals } from "#control-plane/nodes/identity/refusals.ts";
 import { checkNodeVersion } from "#control-plane/operations/cluster-version.ts";
 import { claimAddress } from "#control-plane/operations/node-claims.ts";
 import { applyNodeSession, applyTaskStatuses, recordCertificate } from "#control-plane/operations/nodes.ts";
+import { checkVolumeRecords } from "#control-plane/operations/record-volumes.ts";
 import {
   type AcceptedDescription,
   acceptDescription,
@@ -104,7 +106,8 @@ export const createAdmission = ({
     const described = isWritten ? accepted : { description: undefined };
     const describe: Operation = (tx, ctx) => {
       claimAddress(tx, ctx, nodeId, addr, mayTake);
-      applyNodeSession(tx, ctx, nodeId, { ...described, addr });
+      const node = applyNodeSession(tx, ctx, nodeId, { ...described, addr });
+      if (isWritten) checkVolumeRecords(tx, node);
       // The certificate of this session may have been replaced in the meantime.
       if (certificate && !isVoid(tx, peer!)) recordCertificate(tx, nodeId, certificate);
     };

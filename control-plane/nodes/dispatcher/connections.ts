@@ -1,4 +1,5 @@
 // The connections of agents: which node has a session, when a session ends, and which nodes are down.
+
 import type { Clock } from "#base/clock.ts";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { createOutbox } from "#base/flow-control/outbox.ts";
@@ -20,6 +21,7 @@ import { trustedRoots } from "#control-plane/nodes/identity/issuing-ca.ts";
 import type { Refusals } from "#control-plane/nodes/identity/refusals.ts";
 import { applyNodeSession, leaveNode, type Surveyed, setNodeState } from "#control-plane/operations/nodes.ts";
 import { needsPatience } from "#control-plane/orchestrator/needs-patience.ts";
+import { volumeKey } from "#control-plane/state/node-volumes.ts";
 import { comesFrom } from "#control-plane/state/reports/node-report.ts";
 import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";
 import type { ManagerAddr, ManagerMessage } from "#proto/gen/dispatcher.ts";
@@ -188,12 +190,14 @@ export class Connections {
     this.#ensureReady(session);
     const cluster = this.#state.cluster()!;
     const node = this.#state.get("node", nodeId);
+    const hasVolumeRecords = node?.hasVolumeRecords || this.#state.volumeRecords(volumeKey.node(nodeId)).length > 0;
     const accepted = {
       sessionId: session.id,
       heartbeatMs: session.heartbeatMs,
       clusterId: cluster.id,
       dataPathPort: cluster.spec?.dataPathPort ?? 0,
       ...(this.#state.copiesOfNode(nodeId).length > 0 && { hasImageCopies: true }),
+      ...(hasVolumeRecords && { hasVolumeRecords }),
       node: node?.spec,
     };
     session.out.put("accepted", () => ({ message: { $case: "accepted", value: accepted } }));

@@ -31,6 +31,7 @@ import { nodeState } from "#proto/model/node.ts";
 import { nodeNameOr } from "#proto/model/object-names.ts";
 import type { HandshakeQueue } from "#proto/rpc/handshake-queue.ts";
 import type { Handlers, RpcContext } from "#proto/rpc/server.ts";
+import { createRecordVolumes } from "./volume-records.ts";
 
 /** A node that shuts down waits this long at most until the others know where its tasks have moved. */
 const MOVED_VIEWS_MS = 2_000;
@@ -222,6 +223,7 @@ export const createDispatcher = (options: DispatcherOptions): Dispatcher => {
       fetchImage: createImageRelay(state, broker, clock, prefetch),
       findServiceImages: createServiceImages(state, clock),
       ...imageRecordHandlers(replicated, clock),
+      recordVolumes: createRecordVolumes(replicated, clock),
       reportDenial: createReportDenial(replicated, clock),
       moveTasks: createMoveTasks(replicated, clock, () => views.allCaughtUp(MOVED_VIEWS_MS)),
     },

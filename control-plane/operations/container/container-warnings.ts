@@ -1,6 +1,7 @@
 // Warnings about a standalone container that was accepted.
 
 import { enforcementWarnings } from "#control-plane/operations/policy/enforceable.ts";
+import { hasVolume } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Node, Task } from "#proto/gen/types.ts";
 import { nodeName } from "#proto/model/object-names.ts";
@@ -13,7 +14,7 @@ const newVolumeWarnings = (tx: ReadTx, { nodeId, byWorker, spec }: Task): string
   const node = tx.get("node", nodeId);
   // Workers may not see what other nodes have.
   if (node === undefined || byWorker) return [];
-  const has = ({ description }: Node, name: string): boolean => description?.volumes.includes(name) === true;
+  const has = ({ id }: Node, name: string): boolean => hasVolume(tx, id, name);
   return (spec?.container?.mounts ?? []).flatMap(({ type, source: name, driverOpts }) => {
     if (type !== "volume" || Object.keys(driverOpts).length > 0 || has(node, name)) return [];
     const [holder] = [...tx.all("node")].filter((other) => has(other, name));

@@ -12,6 +12,7 @@ import { nodeGroupOf } from "#control-plane/scheduler/same-node.ts";
 import { type Allowed, refusalText, requirementsOf, withData, withGroup } from "#control-plane/scheduler/schedule.ts";
 import { getsUserNamespace } from "#control-plane/scheduler/user-namespaces.ts";
 import { hasOneSlot, volumesFor, volumesOfService } from "#control-plane/scheduler/volumes.ts";
+import { volumeOn } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { RunContainerRequest, type RunInServiceRequest } from "#proto/gen/control.ts";
 import { HealthCheck, MovePhase, type Node, type Service, Task, type TaskSpec } from "#proto/gen/types.ts";
@@ -25,9 +26,10 @@ import { expandTemplates } from "#specs/templates.ts";
 import { runContainer } from "./containers.ts";
 
 /** Whether only other replicas have written to the volumes on this node. */
-const isForeign = ({ description }: Node, { serviceName, slot }: Task, names: ReadonlySet<string>): boolean => {
-  const owners =
-    description?.volumeOwners.filter(({ service, volume }) => service === serviceName && names.has(volume)) ?? [];
+const isForeign = (tx: ReadTx, node: Node, { serviceName, slot }: Task, names: ReadonlySet<string>): boolean => {
+  const owners = [...names]
+    .flatMap((name) => volumeOn(tx, node, name)?.owners ?? [])
+    .filter(({ service }) => service === serviceName);
   return owners.length > 0 && !owners.some((owner) => owner.slot === slot);
 };
 
@@ -35,7 +37,7 @@ const isForeign = ({ description }: Node, { serviceName, slot }: Task, names: Re
 const nodesOfData = (tx: ReadTx, service: Service, replica: Task, all: readonly Candidate[]): Allowed | undefined => {
   const names = volumesFor(tx, replica);
   const data = withData(tx, replica, all, () => false);
-  const nodes = data.nodes.filter(({ node }) => !isForeign(node, replica, names));
+  const nodes = data.nodes.filter(({ node }) => !isForeign(tx, node, replica, names));
   if (data.because.length > 0 && (nodes.length > 0 || data.nodes.length === 0)) return { ...data, nodes };
   if (data.because.length === 0 && replica.slot === 1 && hasOneSlot(service)) return undefined;
   // Any node may have the volume of another replica.

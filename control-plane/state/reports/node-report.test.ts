@@ -23,7 +23,8 @@ describe("reports of a node about itself", () => {
       fc.assert(
         fc.property(absurdIn(field), (given) => {
           const { description, refused } = acceptDescription(given);
-          expect({ ...description, [field]: HONEST[field] }).to.deep.equal(HONEST);
+          const counted = field === "volumes" && { volumesLeftOut: HONEST.volumesLeftOut };
+          expect({ ...description, ...counted, [field]: HONEST[field] }).to.deep.equal(HONEST);
           const bytes = NodeDescription.encode(description).finish();
           expect(bytes.length).to.be.lessThan(1 << 20);
           expect(NodeDescription.decode(bytes)).to.deep.equal(description);

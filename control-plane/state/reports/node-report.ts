@@ -31,7 +31,9 @@ import {
   TaskState,
   type TaskStatus,
   type VolumeOwner,
+  type VolumeRecord,
 } from "#proto/gen/types.ts";
+import { MAX_OWNERS, MOST_DESCRIBED_VOLUMES, volumeId } from "#proto/model/volume-records.ts";
 import { MOST_HOOKS } from "#specs/container/hooks.ts";
 import { isVolumeName } from "#specs/container/mount-text.ts";
 import { isGenericResource } from "#specs/generic-resources.ts";
@@ -41,7 +43,7 @@ import { isGenericResource } from "#specs/generic-resources.ts";
  */
 const LIST_BYTES = 128 << 10;
 const MOST_REFUSED = 20;
-export const MAX_REPORTED = { images: 2_000, volumes: 1_000, routeErrors: 200 } as const;
+export const MAX_REPORTED = { images: 2_000, volumes: MOST_DESCRIBED_VOLUMES, routeErrors: 200 } as const;
 /**
  * The maximum number of statuses in a message. Agents send fewer, because they limit a message to 1 MiB of memory and a
  * status without texts takes about 140 bytes.
@@ -165,6 +167,8 @@ const quote = (value: unknown): string => {
 /** Reads fields and collects the values that were dropped, with the reasons. */
 class Reader {
   readonly refused: string[] = [];
+  /** The fields whose lists were too long. */
+  readonly cut = new Set<string>();
   #more = 0;
 
   leaveOut(field: string, value: unknown, reason = "is not valid"): void {
@@ -195,7 +199,10 @@ class Reader {
   list<T, R>(field: string, given: readonly T[], most: number, read: (item: T) => R | undefined): R[] {
     const accepted: R[] = [];
     let bytes = 0;
-    const tooMany = (count: number): void => this.leaveOut(field, count, `of ${given.length} are too many`);
+    const tooMany = (count: number): void => {
+      this.cut.add(field);
+      this.leaveOut(field, count, `of ${given.length} are too many`);
+    };
     for (const [i, item] of given.slice(0, most).entries()) {
       const result = read(item);
       if (result === undefined) {
@@ -308,6 +315,27 @@ const readVolumeOwner = ({ volume, service, slot }: VolumeOwner): VolumeOwner | 
     ? { volume, service, slot }
     : undefined;
 
+/** The valid parts of a record that this node has reported. */
+export const readVolume = (nodeId: string, given: VolumeRecord): VolumeRecord | undefined => {
+  const { name, hasOptions, isMissing } = given;
+  if (!isVolumeName(name)) return undefined;
+  const owners = given.owners
+    .slice(0, MAX_OWNERS)
+    .flatMap((owner) => readVolumeOwner({ ...owner, volume: name }) ?? []);
+  return {
+    id: volumeId(nodeId, name),
+    meta: undefined,
+    nodeId,
+    name,
+    owners,
+    hasOptions,
+    isMissing,
+    stack: oneLine(given.stack, 64),
+    createdAt: time(given.createdAt),
+    usedAt: time(given.usedAt),
+  };
+};
+
 /** The keys are hosts with paths, which may be longer than those of other maps, and may contain "=". */
 const readProxy = ({ error, routeErrors }: ProxyStatus, read: Reader): ProxyStatus => {
   const entries = read.list("proxy.routeErrors", Object.keys(routeErrors), MAX_REPORTED.routeErrors, (key) =>
@@ -367,6 +395,9 @@ export const acceptDescription = (given: NodeDescription): AcceptedDescription =
       clusterVersion: read.count("clusterVersion", given.clusterVersion, MOST_VERSIONS),
     }),
   };
+  const dropped = read.cut.has("volumes") ? given.volumes.length - description.volumes.length : 0;
+  const leftOut = read.count("volumesLeftOut", given.volumesLeftOut ?? 0, 2 ** 31) + dropped;
+  if (leftOut > 0) description.volumesLeftOut = Math.min(leftOut, 2 ** 31);
   return { description, refused: read.summary() };
 };
 

@@ -36,6 +36,10 @@ const about = ({ table, object, previous }: StateEvent, command: AppliedCommand)
   }
   if (table === "file") return { id, name: specName(object.spec) || specName(previous?.spec), stack: stackOf(object) };
   if (table === "user") return { id, name: userName(object) };
+  if (table === "volume") {
+    const { name, nodeId } = object;
+    return { id: name, name, nodeId, node: nodeNameOr(command.state.get("node", nodeId), nodeId) };
+  }
   if (table === "move") return { id, name: object.volumes.join(", ") };
   if (table === "restore") return { id, name: object.series };
   return table === "certificate" || table === "backup" ? { id, name: id } : { id };

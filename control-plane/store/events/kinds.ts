@@ -374,10 +374,28 @@ const isAnonymous = (name: string): boolean => /^[0-9a-f]{64}$/.test(name);
 /** The volumes that only the first of two descriptions of a node has. */
 const volumesOnlyIn = (node: Change<"node">["after"], other: Change<"node">["after"]): OtherObject[] => {
   const [own, others] = [node?.description?.volumes, other?.description?.volumes];
-  if (own === undefined || others === undefined || own === others) return [];
+  if (own === undefined || others === undefined || own === others || other?.description?.volumesLeftOut) return [];
   const known = new Set(others);
   return own.filter((name) => !known.has(name) && !isAnonymous(name)).map((name) => ({ id: name, name, reason: "" }));
 };
+
+const VOLUME_CREATE = {
+  type: "volume",
+  action: "create",
+  text: "A node has a new volume. Volumes without a name cause no events.",
+};
+const VOLUME_DESTROY = { type: "volume", action: "destroy", text: "A volume was removed from a node." };
+
+/** Until the records of a node are complete, its description causes the events. */
+const recordedVolume = ({ before, after, command }: Change<"volume">): "" | undefined => {
+  const { name, nodeId } = (after ?? before)!;
+  return command.state.get("node", nodeId)?.hasVolumeRecords && !isAnonymous(name) ? "" : undefined;
+};
+
+const VOLUME = kindsOf("volume", [
+  { ...VOLUME_CREATE, find: (change) => (change.before ? undefined : recordedVolume(change)) },
+  { ...VOLUME_DESTROY, find: (change) => (change.after ? undefined : recordedVolume(change)) },
+]);
 
 const NODE = kindsOf("node", [
   {
@@ -454,18 +472,8 @@ const NODE = kindsOf("node", [
     text: "A node was removed from the cluster.",
     find: ({ after }) => (after === undefined ? "" : undefined),
   },
-  {
-    type: "volume",
-    action: "create",
-    text: "A node has a new volume. Volumes without a name cause no events.",
-    find: ({ before, after }) => volumesOnlyIn(after, before),
-  },
-  {
-    type: "volume",
-    action: "destroy",
-    text: "A volume was removed from a node.",
-    find: ({ before, after }) => volumesOnlyIn(before, after),
-  },
+  { ...VOLUME_CREATE, find: ({ before, after }) => (after?.hasVolumeRecords ? [] : volumesOnlyIn(after, before)) },
+  { ...VOLUME_DESTROY, find: ({ before, after }) => (after?.hasVolumeRecords ? [] : volumesOnlyIn(before, after)) },
 ]);
 
 const NETWORK = kindsOf("network", [
@@ -701,6 +709,8 @@ export const EVENT_KINDS: { readonly [T in TableName]: readonly EventKind<T>[] }
   tag: [],
   copy: [],
   declaration: [],
+  volume: VOLUME,
+  loss: [],
   certificate: CERTIFICATE,
   move: MOVE,
   backup: BACKUP,

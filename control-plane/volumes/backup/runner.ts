@@ -28,6 +28,7 @@ const essence = (node: Node | undefined): unknown => {
 
 const matters = (state: ReadTx, { table, action, object, previous }: StateEvent): boolean => {
   if (table === "node") return action === "remove" || !sameData(essence(object), essence(previous));
+  if (table === "volume") return true;
   if (table === "move") return object.phase !== previous?.phase;
   if (table !== "service") return table === "cluster" || table === "backup" || table === "restore";
   const hasPolicy = Boolean(object.spec?.backups.length || previous?.spec?.backups.length);

@@ -3,6 +3,7 @@
 import { TswarmError } from "#base/errors.ts";
 import { interrupted, isPassing, openUntil } from "#control-plane/nodes/dispatcher/ask-node.ts";
 import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
+import { lossesOf } from "#control-plane/operations/volume-losses.ts";
 import type { Stopped } from "#control-plane/orchestrator/reasons/volume.ts";
 import { acceptSnapshot } from "#control-plane/state/reports/node-report.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
@@ -21,6 +22,7 @@ import { afterFailure, afterSuccess, changeSeries, nextAttempt } from "#control-
 import type { AgentBackupRequest } from "#proto/gen/dispatcher.ts";
 import { type BackupSeries, BackupSnapshot } from "#proto/gen/types.ts";
 import { isUnfinished, STATE_SERIES } from "#proto/model/backup.ts";
+import { lossRemedy } from "#proto/model/lost-data.ts";
 import { isLost, isReady } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { hasEnded, isLive, isRunning } from "#proto/model/task.ts";
@@ -48,15 +50,16 @@ const requestFor = (tx: ReadTx, series: BackupSeries): AgentBackupRequest => {
   if (isLost(node)) throw new TswarmError("conflict", `${nodeName(node)} is down`);
   const found = policiesIn(tx).of(copy);
   const bereft = servicesWith(tx, copy).find((service) => hasLost(service, copy));
-  // An empty database would become the latest snapshot, and in time replace all others.
+  const [loss] = lossesOf(tx, copy);
+  // Once an update has followed, the new data is worth saving. Its snapshots say that they follow a loss.
   if (bereft !== undefined) {
     const name = objectName(bereft);
-    const remedy = `Restore it, or accept the loss: tsctl service update --force ${name}`;
+    const remedy = lossRemedy(volume, loss?.snapshot);
     throw new TswarmError("conflict", `${name} has lost the data of this volume. ${remedy}`);
   }
   const { consistent = "pause", before = [] } = found[0]?.policy ?? {};
   const about = { series: series.id, volume, owners: [...owners], node: nodeName(node), clusterId: tx.cluster()!.id };
-  const snapshot = BackupSnapshot.fromPartial(about);
+  const snapshot = BackupSnapshot.fromPartial({ ...about, followsLoss: loss && true });
   return { repository, snapshot, consistent, before, taskId: taskForCommand(tx, copy, found) };
 };
 

@@ -2,6 +2,7 @@
 
 import { updateConfigOf } from "#control-plane/orchestrator/rollout/status.ts";
 import { hasAllVolumes } from "#control-plane/scheduler/moving-volumes.ts";
+import { hasVolume } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type Delay, delayOf, type Hold, holdTasks, withWait } from "#control-plane/volumes/hold.ts";
 import { followersOf, obstacleOf, usersOf } from "#control-plane/volumes/users.ts";
@@ -51,7 +52,7 @@ export const afterLoss = (tx: ReadTx, move: VolumeMove): VolumeMove | undefined 
   if (!hasSwitched(move) && !hasSource && hasAllVolumes(tx, toNodeId, move))
     return fail("the source was removed, and the copy is kept");
   if (phase <= MovePhase.MOVE_STOPPING && !hasSource) return afterFailure(move, "the source was removed", false);
-  const hasOriginal = move.volumes.some((name) => tx.get("node", fromNodeId)?.description?.volumes.includes(name));
+  const hasOriginal = move.volumes.some((name) => hasVolume(tx, fromNodeId, name));
   if (phase === MovePhase.MOVE_STARTING && hasSource && !hasOriginal)
     return fail("the original was removed before the tasks were stable");
   return undefined;

@@ -3,6 +3,7 @@
 import { fieldError } from "#base/errors.ts";
 import { listSome } from "#control-plane/operations/list-some.ts";
 import { resolveNode } from "#control-plane/operations/references.ts";
+import { recordLosses } from "#control-plane/operations/volume-losses.ts";
 import { movesOf } from "#control-plane/scheduler/moving-volumes.ts";
 import { restoresOf } from "#control-plane/scheduler/saved-volumes.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
@@ -17,6 +18,7 @@ import { isGlobal } from "#proto/model/service.ts";
 import { isVolumeName } from "#specs/container/mount-text.ts";
 import { failed, refuseUsers } from "./phases.ts";
 import { requireNode } from "./placement.ts";
+import { refuseSuccessor } from "./successors.ts";
 
 const MOST_NAMED = 8;
 
@@ -107,6 +109,7 @@ export const beginRestore = (
           copies.find((copy) => copy.node.id === named?.id),
         )
       : snapshotById(snapshots, request.snapshot, "See `tsctl backup ls`");
+  if (request.snapshot === "latest") refuseSuccessor(tx, snapshot, snapshots);
   if (snapshot.volume === "")
     throw fieldError(
       "invalid",
@@ -154,7 +157,9 @@ const noteLoss = (tx: Tx, { now }: WriteContext, restore: VolumeRestore): void =
   if (!restore.isRecovery || restore.snapshot === "") return;
   for (const service of servicesWith(tx, restore)) {
     const copy = { volume: restore.volume, slot: taskFor(service, restore).slot };
-    tx.put("service", { ...service, lostData: withLoss(service.lostData, { node: "a lost node", at: now }, [copy]) });
+    const bereft = { ...service, lostData: withLoss(service.lostData, { node: "a lost node", at: now }, [copy]) };
+    tx.put("service", bereft);
+    recordLosses(tx, bereft, new Map([[restore.volume, restore.snapshot]]));
   }
 };
 

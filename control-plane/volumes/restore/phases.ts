@@ -2,6 +2,8 @@
 
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
+import { endLosses } from "#control-plane/operations/volume-losses.ts";
+import { hasVolume } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { allCopies, type Copy, hasLost, servicesWith, taskFor, tasksWith } from "#control-plane/volumes/copies.ts";
 import { type Hold, holdTasks } from "#control-plane/volumes/hold.ts";
@@ -74,9 +76,6 @@ export const stopUsers = (tx: Tx, ctx: WriteContext, restore: VolumeRestore): Vo
   return { ...restore, phase: RestorePhase.RESTORE_SWITCHING, budgetWait: undefined };
 };
 
-const isOnItsNode = (tx: ReadTx, { volume, nodeId }: VolumeRestore): boolean =>
-  tx.get("node", nodeId)?.description?.volumes.includes(volume) ?? false;
-
 /** Without a node whose copy is renamed, or gone. */
 export const withoutReplaced = (restore: VolumeRestore, isDone: (nodeId: string) => boolean): VolumeRestore => {
   const replacedNodeIds = restore.replacedNodeIds.filter((id) => !isDone(id));
@@ -89,10 +88,12 @@ const remainingLoss = (service: Service, restore: VolumeRestore): Service["lostD
 
 /** The one write after which tasks get the restored volume. */
 export const switchToRestored = (tx: Tx, restore: VolumeRestore): VolumeRestore => {
-  if (!isOnItsNode(tx, restore)) throw new TswarmError("unavailable", "the node has not reported the volume");
+  if (!hasVolume(tx, restore.nodeId, restore.volume))
+    throw new TswarmError("unavailable", "the node has not reported the volume");
   const services = servicesWith(tx, restore);
   for (const service of services.filter((each) => hasLost(each, restore)))
     tx.put("service", { ...service, lostData: remainingLoss(service, restore) });
+  endLosses(tx, restore);
   const done = { ...restore, message: "", failure: undefined, serviceIds: services.map(({ id }) => id) };
   return withoutReplaced(done, (id) => id === restore.nodeId);
 };

@@ -7,6 +7,7 @@ import { isActive } from "#control-plane/scheduler/filters.ts";
 import { createRoom } from "#control-plane/scheduler/replacement.ts";
 import { restoresOf } from "#control-plane/scheduler/saved-volumes.ts";
 import { volumesFor } from "#control-plane/scheduler/volumes.ts";
+import { hasVolume } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { copiesOn, currentCopies, type Owned, servicesWith, taskFor } from "#control-plane/volumes/copies.ts";
 import { type Node, RestorePhase, type Task, type VolumeRestore } from "#proto/gen/types.ts";
@@ -52,7 +53,7 @@ type Place = Owned & { readonly nodeId: string };
 const otherRestores = (tx: ReadTx, { id }: VolumeRestore): VolumeRestore[] =>
   [...tx.all("restore")].filter((other) => {
     if (other.id === id || other.nodeId === "" || other.phase === RestorePhase.RESTORE_FAILED) return false;
-    const isThere = tx.get("node", other.nodeId)?.description?.volumes.includes(other.volume);
+    const isThere = hasVolume(tx, other.nodeId, other.volume);
     return other.phase <= RestorePhase.RESTORE_SWITCHING || isThere;
   });
 
@@ -67,7 +68,7 @@ const companionsOf = (tx: ReadTx, restore: VolumeRestore, tenants: readonly Task
     });
   const present = [...tx.all("node")]
     .filter(isPresent)
-    .flatMap((node) => copiesOn(node, (name) => names.has(name)).map((copy) => ({ ...copy, nodeId: node.id })));
+    .flatMap((node) => copiesOn(tx, node, names).map((copy) => ({ ...copy, nodeId: node.id })));
   return [...present, ...others.filter(({ volume }) => names.has(volume))].filter((place) => !isOfOtherReplica(place));
 };
 
@@ -90,7 +91,7 @@ const obstaclesFor = (tx: ReadTx, restore: VolumeRestore): ((node: Node) => stri
       isUnfinished(other)
         ? other.nodeId === node.id || other.series === seriesOf(volume, [], name)
         : other.replacedNodeIds.includes(node.id);
-    const hasNamesake = node.description!.volumes.includes(volume) && !replacedNodeIds.includes(node.id);
+    const hasNamesake = hasVolume(tx, node.id, volume) && !replacedNodeIds.includes(node.id);
     if (hasNamesake || namesakes.some(needsNode)) return `${name} has another volume ${volume}`;
     const excluded = tenants.find(({ spec }) => !matchesPlacement(node, spec?.placement));
     if (excluded !== undefined) return `${name} does not satisfy the constraints of ${excluded.serviceName}`;

@@ -11,6 +11,7 @@ import { isLost, isManager } from "#proto/model/node.ts";
 import { isGlobal } from "#proto/model/service.ts";
 import { replacing, snapshotById } from "./begin.ts";
 import { waitingAgain } from "./phases.ts";
+import { isOfOtherSuccessor } from "./successors.ts";
 
 const MOST_NAMED = 8;
 /** Also for a node that was down at the time of the backup. */
@@ -47,7 +48,9 @@ export const restartRestores = (tx: Tx): void => {
  * begin empty unasked. Must be called before the new manager is registered.
  */
 export const planRecovery = (tx: Tx, ctx: WriteContext, snapshots: readonly BackupSnapshot[]): void => {
-  const own = snapshots.filter(({ clusterId }) => clusterId === tx.cluster()!.id);
+  const own = snapshots.filter(
+    (snapshot) => snapshot.clusterId === tx.cluster()!.id && !isOfOtherSuccessor(tx, snapshot),
+  );
   const latest = new Map(own.map((snapshot) => [snapshot.series, snapshot]));
   const earlier = [...tx.all("restore")].filter(isUnfinished);
   const needed = new Map([...earlier, ...currentCopies(tx, () => true)].map((each) => [each.series, each]));

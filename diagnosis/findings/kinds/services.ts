@@ -5,6 +5,7 @@ import { count, duration, shortImage, taskName } from "#diagnosis/records/text.t
 import { commandLine } from "../command-line.ts";
 import { declareKind, type Fault, groupsOf, type Kind, merged } from "../kind.ts";
 import { OBSTACLE, obstacleOf, placementCaution, placementRemedy } from "../placement.ts";
+import { dataLost, dataLostEarlier, volumeMissing } from "./lost-volumes.ts";
 import { nodeDown } from "./nodes.ts";
 
 const MIB = 1 << 20;
@@ -328,39 +329,6 @@ const serviceStarting = declareKind({
     }),
 });
 
-const HOUR_MS = 3_600_000;
-
-const losses = (
-  { services, now }: Cluster,
-  fromMs: number,
-  toMs: number,
-): Fault<{ service: string; node: string; volumes: readonly string[] }>[] =>
-  services.flatMap(({ id, name, lostData }) => {
-    if (lostData === undefined || now - lostData.at < fromMs || now - lostData.at >= toMs) return [];
-    const { node, volumes, at } = lostData;
-    return { args: { service: name, node, volumes }, since: at, about: ["services", name], concerns: [id] };
-  });
-
-const dataLost = declareKind({
-  code: "data_lost",
-  severity: "wrong",
-  example: { service: "db", node: "node2", volumes: ["data"] as readonly string[] },
-  title: ({ service, volumes }) => `${service} has lost the data of volume ${volumes.join(", ")}`,
-  text: ({ node, service, volumes }) =>
-    `It was on ${node}, which was removed. The service gets a new volume, or an old copy on another node. ` +
-    `To restore a snapshot: ${commandLine`tsctl volume restore --snapshot latest ${volumes[0]!}`}. For an archive, scale it to 0, ` +
-    `remove that volume, use tsctl volume restore, and scale it up. To accept the loss: ${runAgain(service)}`,
-  remedy: ({ volumes }) => commandLine`tsctl volume ls --filter ${`name=${volumes[0]}`}`,
-  find: (cluster) => losses(cluster, Number.NEGATIVE_INFINITY, HOUR_MS),
-});
-
-const dataLostEarlier = declareKind({
-  ...dataLost,
-  code: "data_lost_earlier",
-  severity: "advice",
-  find: (cluster) => losses(cluster, HOUR_MS, 24 * HOUR_MS),
-});
-
 /** The reasons why a service or standalone container may not run. */
 export const SERVICE_KINDS: readonly Kind[] = [
   updatePaused,
@@ -373,4 +341,5 @@ export const SERVICE_KINDS: readonly Kind[] = [
   containerFailing,
   dataLost,
   dataLostEarlier,
+  volumeMissing,
 ];

@@ -82,13 +82,14 @@ export const readSurroundings = async (
 ): Promise<Surroundings> => {
   const containers = tasks.map(({ spec }) => spec!.container!);
   const digests = [...new Set(containers.map(({ imageDigest }) => imageDigest))];
-  const hasVolumes = containers.some(({ mounts }) => mounts.some(({ type, source }) => type === "volume" && source));
+  const mounted = containers.flatMap(({ mounts }) => mounts.filter(({ type, source }) => type === "volume" && source));
+  const filters = [{ key: "name", values: [...new Set(mounted.map(({ source }) => source))] }];
   const names = [...new Set(tasks.filter(isStandalone).map(({ spec }) => spec!.container!.image))];
   const [images, namedImages, volumes, all] = await Promise.all([
     // An ended container does not keep its image.
     Promise.all(digests.map(async (digest) => [digest, (await readImage(api, digest))?.config ?? {}] as const)),
     Promise.all(names.map(async (name) => [name, await digestNamed(api, name)] as const)),
-    hasVolumes ? api.local.listVolumes({ filters: [], size: false }) : { volumes: [] },
+    mounted.length > 0 ? api.local.listVolumes({ filters, size: false }) : { volumes: [] },
     // The agent only knows the networks of containers that have not ended.
     usesUnknownNetwork(tasks, networks) ? api.control.listNetworks({ filters: [] }) : { networks },
   ]);

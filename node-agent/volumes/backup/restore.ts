@@ -55,7 +55,8 @@ const download = async (request: AgentRestoreRequest, incoming: string, signal: 
 };
 
 const setAside = async ({ dir, untilUnused, onChange }: RestoreOptions, volume: string, keptAs: string) => {
-  if (!isVolume(join(dir, volume))) return;
+  // Its files may be missing.
+  if (!isVolume(join(dir, volume))) return onChange(volume, true);
   await untilUnused(volume);
   renameSync(join(dir, volume), join(dir, keptAs));
   syncFolder(dir);

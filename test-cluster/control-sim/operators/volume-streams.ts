@@ -106,6 +106,7 @@ const answer = async (call: Call, request: StreamRequest["request"]): Promise<vo
   if (request.value.request?.$case === "remove") {
     await untilUnused(agent, request.value.request.value.name);
     disk.volumes.delete(request.value.request.value.name);
+    await agent.describe();
   }
   const volumes = [...disk.volumes.keys()].map((name) =>
     Volume.fromPartial({ name, tasks: usersOf(agent, name).map((task) => task.name) }),

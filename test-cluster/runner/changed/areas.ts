@@ -54,9 +54,14 @@ const CONTROL_PLANE = [
     "control properties scale/turns hosts/address-ranges e2e/full-subnet.long upgrade:latest",
   ),
   area(
+    `control-plane/state/node-volumes.ts control-plane/operations/{record-volumes,volume-losses,lost-data}.ts
+     node-agent/description/*volume*.ts node-agent/volumes/inventory.ts`,
+    "e2e/lost-volumes.long operators",
+  ),
+  area(
     `control-plane/volumes/* control-plane/volumes/move/** control-plane/scheduler/{moving-volumes,anti-affinity,rivals}.ts node-agent/volumes/{moves,rsync,direct-link}.ts
      node-agent/streams/volume-move.ts tsctl/volume/{move,follow-move}.ts tsctl/node/move-volumes.ts`,
-    "e2e/{volume-moves,databases,held-tasks}.long operators",
+    "e2e/{volume-moves,lost-volumes,databases,held-tasks}.long operators",
   ),
   area(
     `base/linux/restic*.ts base/restic-*.ts control-plane/volumes/* control-plane/volumes/{backup,restore}/**

@@ -78,6 +78,7 @@ const MINUTES: Readonly<Record<string, number>> = {
   "e2e/traffic.long": 10,
   "e2e/users.long": 5,
   "e2e/volume-moves.long": 5,
+  "e2e/lost-volumes.long": 3,
   "e2e/findings.long": 4,
   "e2e/floating-address.long": 2,
   "e2e/haproxy.long": 3,

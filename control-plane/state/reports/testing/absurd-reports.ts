@@ -31,6 +31,7 @@ export const HONEST: NodeDescription = {
   portErrors: ["port 80/tcp of this host is in use by nginx (pid 9)"],
   volumes: ["shop_db"],
   volumeOwners: [{ volume: "shop_db", service: "shop_db", slot: 1 }],
+  volumesLeftOut: 3,
   volumesWithOptions: ["shop_db"],
   volumeStacks: { shop_db: "shop" },
   volumeUses: { shop_db: 1_800_000_000_000 },

@@ -1,0 +1,62 @@
+// A loss of data stays on record until a restore, or until a user accepts it. `Service.lostData` ends with the next update.
+import { volumesOfService } from "#control-plane/scheduler/volumes.ts";
+import { hasTable } from "#control-plane/state/node-versions.ts";
+import type { ReadTx, Tx } from "#control-plane/state/types.ts";
+import type { Service, ServiceSpec, VolumeLoss, VolumeOwner, VolumeRestore } from "#proto/gen/types.ts";
+import { seriesOf } from "#proto/model/backup.ts";
+import { copiesOf, lossRemedy, withoutLoss } from "#proto/model/lost-data.ts";
+import { objectName, specName } from "#proto/model/object-names.ts";
+import { mayBeVolume } from "./stack-volumes.ts";
+
+type Owned = { readonly volume: string; readonly owners: readonly VolumeOwner[] };
+
+/** If the successor of a lost volume is lost too, the first loss stays. */
+export const recordLoss = (tx: Tx, loss: Omit<VolumeLoss, "id" | "meta">): void => {
+  const id = seriesOf(loss.volume, [loss], "");
+  if (tx.get("loss", id) === undefined && hasTable(tx, "loss")) tx.put("loss", { ...loss, id, meta: undefined });
+};
+
+/** Records what the service's `lostData` says. @param snapshots by volume, the last ones of the lost data */
+export const recordLosses = (tx: Tx, service: Service, snapshots?: ReadonlyMap<string, string>): void => {
+  for (const { volume, slot } of copiesOf(service.lostData)) {
+    const { node, at } = service.lostData!;
+    recordLoss(tx, { volume, slot, node, at, service: objectName(service), snapshot: snapshots?.get(volume) ?? "" });
+  }
+};
+
+/** The losses in whose place this volume stands. Other replicas of the service have lost nothing. */
+export const lossesOf = (tx: Pick<ReadTx, "all">, { volume, owners }: Owned): VolumeLoss[] =>
+  [...tx.all("loss")].filter((loss) => {
+    const slots = owners.flatMap(({ service, slot }) => (service === loss.service ? slot : []));
+    return loss.volume === volume && (loss.slot === 0 || slots.length === 0 || slots.includes(loss.slot));
+  });
+
+/** The recovery of a cluster may only bring back the successor. */
+export const endLosses = (tx: Tx, restore: VolumeRestore): void => {
+  for (const { id, snapshot } of lossesOf(tx, restore))
+    if (!restore.isRecovery || snapshot === restore.snapshot) tx.delete("loss", id);
+};
+
+/** Ends the losses of all replicas. Returns whether there was one. */
+export const acceptLosses = (tx: Tx, volume: string): boolean => {
+  const losses = lossesOf(tx, { volume, owners: [] });
+  for (const { id } of losses) tx.delete("loss", id);
+  const services = [...tx.all("service")].filter(({ lostData }) => lostData?.volumes.includes(volume));
+  for (const service of services) {
+    let { lostData } = service;
+    for (const { slot } of copiesOf(lostData)) lostData &&= withoutLoss(lostData, { volume, slot });
+    tx.put("service", { ...service, lostData });
+  }
+  return losses.length + services.length > 0;
+};
+
+export const lossWarnings = (tx: ReadTx, spec: ServiceSpec): string[] => {
+  if (tx.count("loss") === 0) return [];
+  const sources = volumesOfService({ spec });
+  const losses = [...tx.all("loss")].filter(({ volume }) => sources.some((source) => mayBeVolume(source, volume)));
+  const texts = losses.map(
+    ({ volume, node, snapshot }) =>
+      `${specName(spec)} lacks the data that volume ${volume} had on ${node}. ${lossRemedy(volume, snapshot)}`,
+  );
+  return [...new Set(texts)];
+};

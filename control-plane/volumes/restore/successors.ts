@@ -1,0 +1,30 @@
+// The volume that takes the place of a lost one is saved too. Its snapshots must not pass for the latest ones of the lost data.
+import { fieldError } from "#base/errors.ts";
+import { lossesOf } from "#control-plane/operations/volume-losses.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
+import { currentCopies } from "#control-plane/volumes/copies.ts";
+import type { BackupSnapshot } from "#proto/gen/types.ts";
+
+/** Whether it is of a successor that this state does not have: it is from before the loss, or the data was restored since. */
+export const isOfOtherSuccessor = (tx: ReadTx, { followsLoss, volume, createdAt }: BackupSnapshot): boolean =>
+  followsLoss === true && !currentCopies(tx, [volume]).some(({ record }) => record.createdAt === createdAt);
+
+/**
+ * Throws `conflict` if the user may mean the lost data instead of `latest`.
+ * @param all the oldest comes first
+ */
+export const refuseSuccessor = (tx: ReadTx, latest: BackupSnapshot, all: readonly BackupSnapshot[]): void => {
+  if (!latest.followsLoss) return;
+  const isAccepted = lossesOf(tx, latest).length === 0 && !isOfOtherSuccessor(tx, latest);
+  const lost = all.findLast(
+    ({ series, clusterId, at, followsLoss }) =>
+      series === latest.series && clusterId === latest.clusterId && at <= latest.at && !followsLoss,
+  );
+  if (isAccepted || lost === undefined) return;
+  throw fieldError(
+    "conflict",
+    "snapshot",
+    `the latest one, ${latest.id}, was made after ${latest.volume} had lost its data`,
+    `Give its id, or restore the lost data: tsctl volume restore --snapshot ${lost.id} ${latest.volume}`,
+  );
+};

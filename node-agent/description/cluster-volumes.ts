@@ -1,0 +1,69 @@
+// Opens the volumes of this node, and connects them to the cluster's records.
+import { watch } from "node:fs";
+import type { Logger } from "#base/log.ts";
+import { realClock } from "#base/node/system.ts";
+import { dispatcherOf, type Membership } from "#node-agent/membership/current-membership.ts";
+import type { TaskVolumesOptions } from "#node-agent/volumes/task-volumes.ts";
+import { openVolumes, type Volumes } from "#node-agent/volumes/volumes.ts";
+import { isStandalone } from "#proto/model/task.ts";
+import { localVolumesOf, withReports } from "./reported-volumes.ts";
+import { VolumeReports } from "./volume-reports.ts";
+
+const DEADLINE = { deadlineMs: 15_000 };
+/** Nothing notifies of a mount, or of changes inside of a volume's folder. */
+const SCAN_MS = 60_000;
+/** A new folder is no volume until it has content. */
+const SETTLE_MS = 1_000;
+
+/** People also copy, delete and mount folders by hand. */
+const followFolders = (dir: string, { inventory }: Volumes, reports: VolumeReports, logger: Logger): void => {
+  const warn = (error: unknown): void => logger.warn("failed to follow the folders of volumes", { error });
+  const logged = (work: () => void) => (): void => {
+    try {
+      work();
+    } catch (error) {
+      warn(error);
+    }
+  };
+  let touched = new Set<string | null>();
+  const scanTouched = logged(() => {
+    const names = touched;
+    touched = new Set();
+    inventory.scan((name) => names.has(name));
+  });
+  const scanAll = logged(() => {
+    inventory.scan();
+    reports.scanned();
+  });
+  const onTouched = (_event: string, name: string | null): void => {
+    if (touched.size === 0) setTimeout(scanTouched, SETTLE_MS).unref();
+    touched.add(name);
+  };
+  logged(() => watch(dir, { persistent: false }, onTouched).on("error", warn))();
+  setInterval(scanAll, SCAN_MS).unref();
+};
+
+export const connectVolumes = (
+  options: Omit<TaskVolumesOptions, "onChange">,
+  membership: Membership,
+  describe: () => Promise<void>,
+): { readonly volumes: Volumes; readonly volumeReports: VolumeReports } => {
+  const { tasks, logger } = options;
+  const volumes: Volumes = withReports(
+    (name) => volumeReports.changed(name),
+    (onChange) => openVolumes({ ...options, onChange }),
+  );
+  const { inventory } = volumes;
+  const volumeReports = new VolumeReports({
+    volumes: () => inventory.records,
+    used: () => localVolumesOf(tasks().filter((task) => !isStandalone(task))),
+    expect: (name) => inventory.expect(name),
+    isConnected: membership.hasLeader,
+    record: (request) => dispatcherOf(membership).recordVolumes(request, DEADLINE),
+    describe,
+    clock: realClock,
+    logger,
+  });
+  followFolders(options.dir, volumes, volumeReports, logger);
+  return { volumes, volumeReports };
+};

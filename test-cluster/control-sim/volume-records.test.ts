@@ -1,0 +1,170 @@
+// An agent's reports and the managers' records together.
+import { expect } from "chai";
+import { silentLogger as logger } from "#base/log.ts";
+import { createManualClock } from "#base/testing/manual-clock.ts";
+import { lostVolumes } from "#control-plane/api/quorum/lost-volumes.ts";
+import { followRemovedNodes } from "#control-plane/controllers/removed-nodes.ts";
+import { requireVersions } from "#control-plane/operations/cluster-version.ts";
+import { giveUpVolumes } from "#control-plane/operations/lost-data.ts";
+import { removeNode } from "#control-plane/operations/nodes.ts";
+import { checkVolumeRecords, recordVolumes } from "#control-plane/operations/record-volumes.ts";
+import { acceptLosses } from "#control-plane/operations/volume-losses.ts";
+import { volumeWarnings } from "#control-plane/operations/volume-warnings.ts";
+import { hasVolume } from "#control-plane/state/node-volumes.ts";
+import { acceptDescription } from "#control-plane/state/reports/node-report.ts";
+import { refuseSuccessor } from "#control-plane/volumes/restore/successors.ts";
+import { requestBackups } from "#control-plane/volumes/series.ts";
+import { savedCluster, using } from "#control-plane/volumes/testing/saved-cluster.ts";
+import { describeVolumes } from "#node-agent/description/described-volumes.ts";
+import { VolumeReports } from "#node-agent/description/volume-reports.ts";
+import { BackupSnapshot, VolumeRecord } from "#proto/gen/types.ts";
+import { STACK_LABEL } from "#proto/model/object-names.ts";
+
+describe("the records of volumes", () => {
+  let c: ReturnType<typeof savedCluster>;
+  let clock: ReturnType<typeof createManualClock>;
+  const owners = [{ volume: "data", service: "db", slot: 1 }];
+  const DATA = { name: "data", owners, createdAt: 1, usedAt: 1 };
+  const LEFTOVERS = Array.from({ length: 1_100 }, (_, i) => ({ name: `a${i}`, usedAt: 2 }));
+  const agentOf = async (id, given) => {
+    const volumes = new Map(given.map((each) => [each.name, VolumeRecord.fromPartial(each)]));
+    const agent = { volumes, used: new Set(), calls: [], expected: [], isConnected: true, fails: false };
+    const describe = async () =>
+      c.changeNode(id, (node) => ({
+        ...node,
+        ...acceptDescription({ ...node.description, ...describeVolumes(volumes, agent.used) }),
+      }));
+    const record = async (request) =>
+      c.run((tx) => {
+        if (agent.fails) throw new Error("no answer");
+        agent.calls.push(request);
+        const answer = recordVolumes(tx, id, request);
+        requireVersions(tx, c.state);
+        return answer;
+      });
+    const reports = new VolumeReports({
+      volumes: () => volumes,
+      used: () => agent.used,
+      expect: (name) => agent.expected.push(name),
+      isConnected: () => agent.isConnected,
+      record,
+      describe,
+      clock,
+      logger,
+    });
+    await reports.reported();
+    const create = (fields) => {
+      volumes.set(fields.name, VolumeRecord.fromPartial(fields));
+      agent.used.add(fields.name);
+      return reports.changed(fields.name);
+    };
+    return Object.assign(agent, { reports, create, describe });
+  };
+  const remove = (ref) =>
+    c.run((tx) => giveUpVolumes(tx, c.ctx, removeNode(tx, c.ctx, { ref, force: true, members: [] })));
+
+  beforeEach(() => {
+    c = savedCluster(3);
+    clock = createManualClock();
+  });
+
+  it("keep a task and its backups with a volume that the description leaves out", async () => {
+    const { expected } = await agentOf("n3", [...LEFTOVERS, DATA]);
+    const { description, refused } = c.state.get("node", "n3");
+    expect([description.volumes.includes("data"), refused, expected]).to.eql([false, [], ["data"]]);
+    c.create("db", using(["data"]));
+    c.settle();
+    expect(c.nodesOf("db")).to.eql(["n3"]);
+    expect(c.run((tx) => requestBackups(tx, 0, ["data"]))[0].nodeId).to.equal("n3");
+    expect(lostVolumes(c.state).nodesWithUnknownVolumes).to.eql([]);
+  });
+
+  it("begin with a new volume of a service, so an upgrade alone leaves the way back", async () => {
+    const agent = await agentOf("n1", [{ name: "old" }]);
+    expect([c.state.count("volume"), hasVolume(c.state, "n1", "old")]).to.eql([0, true]);
+    await agent.create(DATA);
+    expect(c.state.count("volume")).to.equal(2);
+  });
+
+  it("are not kept beside an earlier version, where volumes in use come first, and the others are a finding", async () => {
+    c.changeNode("n2", (node) => ({ ...node, description: { ...node.description, clusterVersion: 18 } }));
+    await (await agentOf("n1", LEFTOVERS)).create(DATA);
+    expect([c.state.count("volume"), hasVolume(c.state, "n1", "data")]).to.eql([0, true]);
+    expect(lostVolumes(c.state).nodesWithUnknownVolumes).to.eql(["n1"]);
+  });
+
+  it("cost one entry for a change, which is sent again after an error", async () => {
+    const agent = await agentOf("n1", LEFTOVERS);
+    agent.calls = [];
+    await agent.create(DATA);
+    expect(agent.calls.map(({ volumes }) => volumes.length)).to.eql([1]);
+    agent.fails = true;
+    await agent.create({ name: "late" });
+    agent.fails = false;
+    await clock.pass(5_000);
+    expect(hasVolume(c.state, "n1", "late")).to.equal(true);
+  });
+
+  it("don't hide what has changed while the node was away", async () => {
+    const agent = await agentOf("n1", []);
+    await agent.create(DATA);
+    agent.isConnected = false;
+    agent.volumes.delete("data");
+    await agent.create({ name: "other" });
+    c.run((tx) => checkVolumeRecords(tx, tx.get("node", "n1")));
+    expect(["data", "other"].map((name) => hasVolume(c.state, "n1", name))).to.eql([false, true]);
+    agent.isConnected = true;
+    agent.reports.sessionAccepted(true);
+    await agent.reports.recorded();
+    expect([...c.state.all("volume")].map(({ name }) => name)).to.eql(["other"]);
+  });
+
+  it("keep the owner of missing files, whose task goes to no other node", async () => {
+    const agent = await agentOf("n3", []);
+    await agent.create(DATA);
+    await agent.create({ name: "data", isMissing: true });
+    expect(lostVolumes(c.state).missingVolumes[0]).to.deep.include(DATA);
+    c.create("db", using(["data"]));
+    c.settle();
+    expect(c.nodesOf("db")).to.eql(["n3"]);
+  });
+
+  it("are deleted with their node", async () => {
+    await agentOf("n3", LEFTOVERS);
+    await agentOf("n2", [DATA]);
+    const replicated = { state: c.state, write: async (operation) => ({ value: c.run(operation) }) };
+    followRemovedNodes({ replicated, clock, logger }).start();
+    await clock.pass(5_000);
+    remove("n3");
+    await clock.pass(5_000);
+    expect(c.state.count("volume")).to.equal(1);
+  });
+
+  it("warn a stack that gets the leftover of another one, until it is declared as external", async () => {
+    await agentOf("n1", [{ name: "crm_db_data", stack: "crm" }]);
+    const warnings = (labels) => {
+      const mounts = [{ type: "volume", source: "crm_db_data", labels }];
+      return volumeWarnings(c.state, c.specOf("x", { task: { container: { mounts } } })).join();
+    };
+    expect(warnings({ [STACK_LABEL]: "crm_db" })).to.include("that stack crm has left");
+    expect([warnings({ [STACK_LABEL]: "crm" }), warnings({})]).to.eql(["", ""]);
+  });
+
+  it("keep a loss beyond updates, and `latest` means the successor only when that is accepted", async () => {
+    await (await agentOf("n3", [])).create(DATA);
+    c.create("db", using(["data"]));
+    c.settle();
+    remove("n3");
+    await agentOf("n2", [{ ...DATA, createdAt: 2 }]);
+    const { spec } = c.update("db", using(["data", "logs"]));
+    const all = [
+      { id: "good", createdAt: 1 },
+      { id: "empty", createdAt: 2, followsLoss: true },
+    ].map((fields) => BackupSnapshot.fromPartial({ volume: "data", owners, ...fields }));
+    expect(volumeWarnings(c.state, spec).join()).to.include("accept-loss data");
+    expect(() => refuseSuccessor(c.state, all[1], all)).to.throw("--snapshot good data");
+    c.run((tx) => acceptLosses(tx, "data"));
+    expect(volumeWarnings(c.state, spec)).to.eql([]);
+    expect(() => refuseSuccessor(c.state, all[1], all)).not.to.throw();
+  });
+});

@@ -1,0 +1,20 @@
+// The real reports of volumes, for a simulated disk.
+import { type VolumeReportOptions, VolumeReports } from "#node-agent/description/volume-reports.ts";
+import { NodeDescription, type VolumeRecord } from "#proto/gen/types.ts";
+import { recordsOf, type VolumeLists } from "#proto/model/volume-records.ts";
+
+export const simulatedVolumeReports = (
+  lists: () => Partial<VolumeLists> | undefined,
+  options: Omit<VolumeReportOptions, "volumes" | "expect">,
+): Pick<VolumeReports, "sessionAccepted"> & { report(): Promise<void> } => {
+  const volumes = (): Map<string, VolumeRecord> =>
+    new Map(recordsOf("", NodeDescription.fromPartial(lists() ?? {})).map((record) => [record.name, record]));
+  const reports = new VolumeReports({ ...options, volumes, expect: () => {} });
+  return {
+    sessionAccepted: (hasRecords) => reports.sessionAccepted(hasRecords),
+    report() {
+      reports.scanned();
+      return reports.reported();
+    },
+  };
+};
