@@ -1235,6 +1235,7 @@ export interface UpdateClusterResponse {
   unlockKey: string;
   /** the repository for backups did not exist */
   createdRepository?: boolean | undefined;
+  warnings: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -15411,7 +15412,7 @@ export const UpdateClusterRequest: MessageFns<UpdateClusterRequest> = {
 };
 
 function createBaseUpdateClusterResponse(): UpdateClusterResponse {
-  return { cluster: undefined, unlockKey: "" };
+  return { cluster: undefined, unlockKey: "", warnings: [] };
 }
 
 export const UpdateClusterResponse: MessageFns<UpdateClusterResponse> = {
@@ -15424,6 +15425,9 @@ export const UpdateClusterResponse: MessageFns<UpdateClusterResponse> = {
     }
     if (message.createdRepository !== undefined) {
       writer.uint32(24).bool(message.createdRepository);
+    }
+    for (const v of message.warnings) {
+      writer.uint32(82).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -15473,6 +15477,14 @@ export const UpdateClusterResponse: MessageFns<UpdateClusterResponse> = {
             message.createdRepository = reader.bool();
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.warnings.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -15507,6 +15519,7 @@ export const UpdateClusterResponse: MessageFns<UpdateClusterResponse> = {
       : undefined;
     message.unlockKey = object.unlockKey ?? "";
     message.createdRepository = object.createdRepository ?? undefined;
+    message.warnings = object.warnings?.map((e) => e) || [];
     return message;
   },
 };

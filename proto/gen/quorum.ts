@@ -165,6 +165,8 @@ export interface QuorumStatusResponse {
   missingVolumes: VolumeRecord[];
   /** ids */
   nodesWithUnknownVolumes: string[];
+  /** of volumes that have a snapshot, and whose node is not ready */
+  strandedBackups: BackupSeries[];
   /** absent with the embedded log */
   datastore?:
     | DatastoreStatus
@@ -1408,6 +1410,7 @@ function createBaseQuorumStatusResponse(): QuorumStatusResponse {
     volumeLosses: [],
     missingVolumes: [],
     nodesWithUnknownVolumes: [],
+    strandedBackups: [],
     troubledBackups: [],
     waitingRestores: [],
     volumeWaits: [],
@@ -1475,6 +1478,9 @@ export const QuorumStatusResponse: MessageFns<QuorumStatusResponse> = {
     }
     for (const v of message.nodesWithUnknownVolumes) {
       writer.uint32(258).string(v!);
+    }
+    for (const v of message.strandedBackups) {
+      BackupSeries.encode(v!, writer.uint32(322).fork()).join();
     }
     if (message.datastore !== undefined) {
       DatastoreStatus.encode(message.datastore, writer.uint32(146).fork()).join();
@@ -1672,6 +1678,14 @@ export const QuorumStatusResponse: MessageFns<QuorumStatusResponse> = {
             message.nodesWithUnknownVolumes.push(reader.string());
             continue;
           }
+          case 40: {
+            if (tag !== 322) {
+              break;
+            }
+
+            message.strandedBackups.push(BackupSeries.decode(reader, reader.uint32()));
+            continue;
+          }
           case 18: {
             if (tag !== 146) {
               break;
@@ -1755,6 +1769,7 @@ export const QuorumStatusResponse: MessageFns<QuorumStatusResponse> = {
     message.volumeLosses = object.volumeLosses?.map((e) => VolumeLoss.fromPartial(e)) || [];
     message.missingVolumes = object.missingVolumes?.map((e) => VolumeRecord.fromPartial(e)) || [];
     message.nodesWithUnknownVolumes = object.nodesWithUnknownVolumes?.map((e) => e) || [];
+    message.strandedBackups = object.strandedBackups?.map((e) => BackupSeries.fromPartial(e)) || [];
     message.datastore = (object.datastore !== undefined && object.datastore !== null)
       ? DatastoreStatus.fromPartial(object.datastore)
       : undefined;

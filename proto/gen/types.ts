@@ -1563,6 +1563,21 @@ export interface Service {
     | undefined;
   /** `spec` is a new release whose migrations have not completed yet */
   awaitsMigration?: boolean | undefined;
+  undone?: UndoneMigration | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Restores have given volumes the data of a time before this version of a migration completed. */
+export interface UndoneMigration {
+  specVersion: number;
+  /** ms; by BackupSeries.id */
+  restoredAt: { [key: string]: number };
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface UndoneMigration_RestoredAtEntry {
+  key: string;
+  value: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -14113,6 +14128,9 @@ export const Service: MessageFns<Service> = {
     if (message.awaitsMigration !== undefined) {
       writer.uint32(304).bool(message.awaitsMigration);
     }
+    if (message.undone !== undefined) {
+      UndoneMigration.encode(message.undone, writer.uint32(362).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -14329,6 +14347,14 @@ export const Service: MessageFns<Service> = {
             message.awaitsMigration = reader.bool();
             continue;
           }
+          case 45: {
+            if (tag !== 362) {
+              break;
+            }
+
+            message.undone = UndoneMigration.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -14394,6 +14420,194 @@ export const Service: MessageFns<Service> = {
     message.previousCompleted = object.previousCompleted ?? undefined;
     message.completedBefore = object.completedBefore ?? undefined;
     message.awaitsMigration = object.awaitsMigration ?? undefined;
+    message.undone = (object.undone !== undefined && object.undone !== null)
+      ? UndoneMigration.fromPartial(object.undone)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseUndoneMigration(): UndoneMigration {
+  return { specVersion: 0, restoredAt: {} };
+}
+
+export const UndoneMigration: MessageFns<UndoneMigration> = {
+  encode(message: UndoneMigration, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.specVersion !== 0) {
+      writer.uint32(8).uint64(message.specVersion);
+    }
+    globalThis.Object.entries(message.restoredAt).forEach(([key, value]: [string, number]) => {
+      UndoneMigration_RestoredAtEntry.encode({ key: key as any, value }, writer.uint32(18).fork()).join();
+    });
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): UndoneMigration {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseUndoneMigration();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.specVersion = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            const entry2 = UndoneMigration_RestoredAtEntry.decode(reader, reader.uint32());
+            if (entry2.value !== undefined) {
+              message.restoredAt[entry2.key] = entry2.value;
+            }
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<UndoneMigration>): UndoneMigration {
+    return UndoneMigration.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<UndoneMigration>): UndoneMigration {
+    const message = createBaseUndoneMigration();
+    message.specVersion = object.specVersion ?? 0;
+    message.restoredAt = (globalThis.Object.entries(object.restoredAt ?? {}) as [string, number][]).reduce(
+      (acc: { [key: string]: number }, [key, value]: [string, number]) => {
+        if (value !== undefined) {
+          acc[key] = globalThis.Number(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    return message;
+  },
+};
+
+function createBaseUndoneMigration_RestoredAtEntry(): UndoneMigration_RestoredAtEntry {
+  return { key: "", value: 0 };
+}
+
+export const UndoneMigration_RestoredAtEntry: MessageFns<UndoneMigration_RestoredAtEntry> = {
+  encode(message: UndoneMigration_RestoredAtEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== "") {
+      writer.uint32(10).string(message.key);
+    }
+    if (message.value !== 0) {
+      writer.uint32(16).uint64(message.value);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): UndoneMigration_RestoredAtEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseUndoneMigration_RestoredAtEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.value = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<UndoneMigration_RestoredAtEntry>): UndoneMigration_RestoredAtEntry {
+    return UndoneMigration_RestoredAtEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<UndoneMigration_RestoredAtEntry>): UndoneMigration_RestoredAtEntry {
+    const message = createBaseUndoneMigration_RestoredAtEntry();
+    message.key = object.key ?? "";
+    message.value = object.value ?? 0;
     return message;
   },
 };

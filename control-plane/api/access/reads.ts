@@ -187,6 +187,7 @@ export const QUORUM = {
     const status = await next(request);
     return {
       ...status,
+      strandedBackups: seenOf(status.strandedBackups, view.tables.backup),
       cluster: status.cluster && view.cluster(status.cluster),
       members: status.members.map(({ own, ...member }) => ({
         ...member,

@@ -19,6 +19,7 @@ import { Datastore } from "#proto/gen/datastore.ts";
 import { type EventBusStatus, QuorumDefinition, type QuorumMember } from "#proto/gen/quorum.ts";
 import { isRestoreOver } from "#proto/model/backup.ts";
 import { floatingHolder } from "#proto/model/floating.ts";
+import { isReady } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { createClient } from "#proto/rpc/client.ts";
 import type { Handlers } from "#proto/rpc/server.ts";
@@ -119,6 +120,9 @@ export const createQuorumService = (options: QuorumOptions): Handlers<QuorumDefi
         floating: cluster?.spec?.floating?.addresses.map((each) => floatingHolder(each, [...state.all("node")])) ?? [],
         heartbeatMs: heartbeatPeriodMs(state),
         ...lostVolumes(state),
+        strandedBackups: [...state.all("backup")].filter(
+          ({ volume, last, nodeId }) => volume !== "" && last !== undefined && !isReady(state.get("node", nodeId)),
+        ),
         volumeWaits: volumeWaits(state),
         troubledBackups: troubledSeries(state, clock.now()),
         waitingRestores: [...state.all("restore")].filter(

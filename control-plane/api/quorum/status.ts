@@ -22,6 +22,7 @@ export type QuorumView = Omit<
   | "nodes"
   | "heartbeatMs"
   | "answeredBy"
+  | "strandedBackups"
   | "floating"
   | "troubledBackups"
   | "waitingRestores"

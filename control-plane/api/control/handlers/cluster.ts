@@ -63,6 +63,7 @@ export const clusterHandlers = (
       return {
         cluster: withoutSecrets(current("cluster", cluster)),
         unlockKey,
+        warnings: [],
         ...(isNew && { createdRepository: true }),
       };
     },
