@@ -30,7 +30,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   "control-plane/monitoring": [OWN_FILES, "metrics", "findings", "event-bus"],
   "control-plane/controllers": [OWN_FILES, "certificates", "traffic"],
   "control-plane/controllers/certificates": ["acme", "dns"],
-  "control-plane/volumes": ["backup", "restore", "move", OWN_FILES],
+  "control-plane/volumes": ["backup", "restore", "move"],
   "control-plane/nodes": [OWN_FILES, "dispatcher", "identity", "faults", "view"],
   "control-plane/store": [OWN_FILES, "events", "backup-file", "log"],
   "control-plane/store/log": ["etcd", "raft", "raft-algorithm", OWN_FILES],

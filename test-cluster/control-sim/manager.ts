@@ -28,9 +28,9 @@ import type { InitialMembers } from "#control-plane/store/log/raft/member-files.
 import { openRaftLog, type RaftLog } from "#control-plane/store/log/raft/raft-log.ts";
 import { testKeys } from "#control-plane/store/log/raft/testing/keys.ts";
 import { createReplicatedState, type ReplicatedState } from "#control-plane/store/replicated-state.ts";
-import { followBackups } from "#control-plane/volumes/backup/runner.ts";
-import { followVolumeMoves } from "#control-plane/volumes/move/mover.ts";
+import { followVolumeMoves } from "#control-plane/volumes/move/jobs.ts";
 import { beginRestore } from "#control-plane/volumes/restore/begin.ts";
+import { followBackups } from "#control-plane/volumes/runner.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { DispatcherDefinition } from "#proto/gen/dispatcher.ts";
 import { NodeLocalDefinition } from "#proto/gen/node.ts";

@@ -2,8 +2,8 @@
 import { createManualClock } from "#base/testing/manual-clock.ts";
 import type { Request } from "#control-plane/nodes/dispatcher/ask-node.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
-import { followBackups } from "#control-plane/volumes/backup/runner.ts";
-import { followVolumeMoves } from "#control-plane/volumes/move/mover.ts";
+import { followVolumeMoves } from "#control-plane/volumes/move/jobs.ts";
+import { followBackups } from "#control-plane/volumes/runner.ts";
 import { BackupSnapshot } from "#proto/gen/types.ts";
 import type { savedCluster } from "./saved-cluster.ts";
 

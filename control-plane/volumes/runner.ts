@@ -11,9 +11,9 @@ import { updateRestores } from "#control-plane/volumes/restore/phases.ts";
 import { removeLostNodes } from "#control-plane/volumes/restore/recovery.ts";
 import { updateSeries } from "#control-plane/volumes/series.ts";
 import type { Node } from "#proto/gen/types.ts";
-import { createCleanup } from "./cleanup-job.ts";
-import { saveJobs } from "./save-jobs.ts";
-import type { Waited } from "./turn.ts";
+import { createCleanup } from "./backup/cleanup-job.ts";
+import { saveJobs } from "./backup/save-jobs.ts";
+import type { Waited } from "./backup/turn.ts";
 
 /** Changes within this time share one pass. */
 const GATHER_MS = 100;
