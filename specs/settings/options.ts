@@ -27,6 +27,7 @@ export const namedOptions = <T extends object>({ name, options, preset, none }: 
   return {
     shape: "scalar",
     placeholder: "<options>",
+    options: names,
     fromFlag(read, flag, written) {
       if (written === OFF) return none;
       const value = { ...preset };

@@ -62,6 +62,8 @@ export type Scalar<T> = {
   /** The placeholder of the value in help texts. Empty for boolean flags. */
   readonly placeholder: string;
   readonly choices?: readonly string[];
+  /** Its subkeys, if it is a mapping in stack files. */
+  readonly options?: readonly string[];
   /** For an enum, its words. */
   readonly json?: JsonType | Readonly<Record<string, T>>;
   /** Adds an issue and returns undefined if the text is not a valid value. */

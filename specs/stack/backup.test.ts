@@ -26,8 +26,15 @@ describe("x-backup", () => {
     expect(parse('{ x-backup: { schedule: "@daily" } }', "[]").warnings.join()).to.include("no service mounts it");
   });
 
+  for (const [volumes, warning] of [
+    ['{ name: "d-{{.Task.ID}}", x-backup: { schedule: "@daily" } }', "each task gets a new volume"],
+    ['{ x-backup: { schedule: "@hourly" } }\n  b: { name: s_data, x-backup: { schedule: "@daily" } }', "only the last"],
+  ])
+    it(`warns that it has no effect in ${volumes}`, () => expect(parse(volumes).warnings.join()).to.include(warning));
+
   for (const [volume, error] of [
     ["{ x-backup: { schedule: daily } }", /x-backup.schedule.*five fields/],
+    ['{ x-backup: { schedule: "0 0 30 2 *" } }', /x-backup.schedule/],
     ["{ x-backup: { shedule: daily } }", /shedule/],
     ["{ x-backup: { keep: { daily: 0 } } }", /x-backup.keep.*keeps no snapshot/],
     ["{ x-backup: { keep: { daily: 1000000 } } }", /keep.daily.*at most/],

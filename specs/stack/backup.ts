@@ -1,5 +1,6 @@
 // Reads `x-backup` of a volume, and gives it to the services that mount the volume.
 
+import { sameData } from "#base/same-data.ts";
 import { type BackupPolicy, Retention, type ServiceSpec } from "#proto/gen/types.ts";
 import { isLocalVolume } from "#proto/model/task.ts";
 import { CONSISTENCIES, checkBackupPolicy, RETENTION_KEYS } from "#specs/backup-policy.ts";
@@ -47,6 +48,10 @@ export const stackBackup = (volume: string, value: Value | undefined): BackupPol
   }
   if (policy.schedule === "")
     value.found.warnings.add(`x-backup of ${volume} has no schedule, so only tsctl backup now saves the volume`);
+  if (volume.includes(".Task.ID"))
+    value.found.warnings.add(
+      `x-backup of ${volume} has no effect, because each task gets a new volume. Name it with {{.Task.Slot}}`,
+    );
   return policy;
 };
 
@@ -55,7 +60,10 @@ export const withBackups = <Service extends { readonly spec: ServiceSpec }>(
   volumes: Iterable<{ readonly backup?: BackupPolicy | undefined }>,
   found: Findings,
 ): Service[] => {
-  const policies = new Map([...volumes].flatMap(({ backup }) => (backup ? [[backup.volume, backup] as const] : [])));
+  const written = [...volumes].flatMap(({ backup }) => backup ?? []);
+  const policies = new Map(written.map((policy) => [policy.volume, policy]));
+  for (const { volume } of written.filter((policy) => !sameData(policy, policies.get(policy.volume))))
+    found.warnings.add(`Several volumes are named ${volume}, and only the last x-backup has an effect. Keep one`);
   const unused = new Set(policies.keys());
   const result = services.map((service) => {
     const names = new Set(service.spec.task!.container!.mounts.filter(isLocalVolume).map(({ source }) => source));

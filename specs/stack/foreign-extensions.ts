@@ -1,7 +1,7 @@
 // Other tools and people's own scripts use keys such as `x-backup` too. A value of another shape than ours is theirs.
 
 import { ownValue } from "#base/own-value.ts";
-import { FLAGS, isNothing, type Value } from "#specs/stack/reader.ts";
+import { FLAGS, isBlank, isNothing, type Value } from "#specs/stack/reader.ts";
 
 const SHAPES: Readonly<Record<string, "mapping" | "text">> = {
   "x-autoscale": "mapping",
@@ -23,6 +23,7 @@ export const unlessForeign = (value: Value | undefined): Value | undefined => {
   const isOwnWord = node.kind === "text" && node.text === "off" && path.endsWith(".x-request-log");
   if (isOwnWord || (node.kind === shape && isOn === undefined)) return value;
   const wanted = shape === "mapping" ? "a mapping of its options" : "one of its values";
-  if (isOn !== false) found.warnings.add(`Ignoring ${path}: it only has an effect with ${wanted}`);
+  // Empty values have a warning of their own.
+  if (isOn !== false && !isBlank(value)) found.warnings.add(`Ignoring ${path}: it only has an effect with ${wanted}`);
   return undefined;
 };

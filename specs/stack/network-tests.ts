@@ -4,8 +4,8 @@ import { fieldError, TswarmError } from "#base/errors.ts";
 import { type NamedFault, parseFault } from "#specs/network/fault.ts";
 import { parseRouteUrl } from "#specs/network/route-url.ts";
 import { parseTarget, TARGET_EXAMPLES, type Target } from "#specs/network/target.ts";
-import { keys } from "#specs/stack/key-set.ts";
 import { loadStack, type StackText, withDotenv } from "#specs/stack/load.ts";
+import { FAULT, TEST } from "#specs/stack/network-test-keys.ts";
 import type { Node } from "#specs/stack/node.ts";
 import { type StackOptions, throwIfFound } from "#specs/stack/parse.ts";
 import { placeText } from "#specs/stack/place.ts";
@@ -54,21 +54,6 @@ export type NetworkTest = {
   readonly place: string;
 };
 
-const TEST = keys("x-tests", [
-  "from",
-  "to",
-  "expect",
-  "client_address",
-  "encrypted",
-  "resolves_to",
-  "max_rtt",
-  "max_loss",
-  "http_status",
-  "full_size",
-  "fault",
-]);
-
-const FAULT = keys("x-tests.fault", ["from", "to", "loss", "delay", "rate", "partition", "refuse", "for"]);
 /** Longer than a test takes. It only matters if tsctl is killed. */
 const FAULT_DURATION = "1m";
 

@@ -8,6 +8,7 @@ import { checkServiceSpec } from "#specs/service.ts";
 import { withBackups } from "#specs/stack/backup.ts";
 import { bridgeWarnings, withSameNodeLabels } from "#specs/stack/bridges.ts";
 import { withReadLimit } from "#specs/stack/budget.ts";
+import { checkExtensions } from "#specs/stack/extensions/check.ts";
 import type { Variables } from "#specs/stack/interpolate.ts";
 import type { Keys } from "#specs/stack/key-set.ts";
 import { FILE } from "#specs/stack/keys.ts";
@@ -31,7 +32,6 @@ import { sameNameWarnings } from "#specs/stack/same-names.ts";
 import { relationsOf } from "#specs/stack/service/relations.ts";
 import { stackService } from "#specs/stack/service/service.ts";
 import type { StackService } from "#specs/stack/service/stack-service.ts";
-import { warnAboutStrayKeys } from "#specs/stack/service/stray-keys.ts";
 import { withVolumesFrom } from "#specs/stack/service/volumes-from.ts";
 import { secretsOnlyOfBuilds, stackFile } from "#specs/stack/shared-files.ts";
 import { stackVolume } from "#specs/stack/volume.ts";
@@ -158,6 +158,8 @@ export const parseStack = (files: string | readonly StackText[], options: StackO
   const active = profiles.length > 0 ? profiles : (env.COMPOSE_PROFILES ?? "").split(",").map((word) => word.trim());
   const root = selectServices(loaded, active);
   const top = fields(root, FILE);
+  // These warnings come first, because a long list is cut.
+  checkExtensions(root);
   const stack = stackName(root, options);
   const networks = networksOf(root, stack);
   const names = new Map(networks.map((network) => [network.key, network.name]));
@@ -176,7 +178,6 @@ export const parseStack = (files: string | readonly StackText[], options: StackO
   const relations = relationsOf(wanted, stack);
   const named = { networks: names, volumes, secrets: namesOf(secrets), configs: namesOf(configs) };
   const keys = new Set(entries(valueAt(loaded, "services")).map(([key]) => key));
-  warnAboutStrayKeys(root);
   const separate = wanted.map(([key, at]): [string, StackService] => [
     key,
     stackService(at, { env, readFile, stack, service: key, services: keys, ...named }, relations.get(key)!),

@@ -91,6 +91,9 @@ const isRemoved = ({ node }: Child): boolean => node.tag === "!reset";
 export const isNothing = (v: Value | undefined): v is undefined =>
   v === undefined || isRemoved(v) || (v.node.kind === "text" && v.node.isNull);
 
+/** Whether the key has no value or only spaces, as from an empty variable. */
+export const isBlank = ({ node }: Value): boolean => node.kind === "text" && (node.isNull || node.text.trim() === "");
+
 /** Whether there is no value, or an empty list or mapping. */
 const isEmpty = (value: Value): boolean =>
   isNothing(value) ||

@@ -6,7 +6,7 @@ const warningsOf = (service: string, top = ""): string =>
 
 describe("misplaced and misspelled keys", () => {
   for (const [service, top, key] of [
-    ["", "x-policy: { default: deny }", "x-policy, directly in a service or network"],
+    ["", "x-policy: { default: deny }", "x-policy, directly in a service or in a network"],
     ["", "networks: { n: { x-limit-egress: 1mbit } }", "x-limit-egress, directly in a service"],
     ["x-allow-from: []", "", "allow_from in x-policy"],
     ["x-policy: { x-allow_to: [] }", "", "allow_to in x-policy"],
@@ -23,6 +23,7 @@ describe("misplaced and misspelled keys", () => {
     expect(warningsOf("x-policy: *p", "x-policy: &p { allow_from: [] }")).to.equal("");
     expect(warningsOf("x-policy: *p", "x-policies: { closed: &p { allow_from: [] } }")).to.equal("");
     expect(warningsOf("x-limit-egress: *r", "x-limit-egress: &r 1mbit")).to.equal("");
+    expect(warningsOf("x-backup: false, x-canary: !reset null", "x-backup: &b { schedule: }")).to.equal("");
     expect(warningsOf("x-team: a, deploy: { labels: { x-policy: b } }", "x-notes: c")).to.equal("");
     const text = "x-policy: &p { allow_from: [] }\nservices: { a: { image: i, x-policy: *p } }";
     expect(
