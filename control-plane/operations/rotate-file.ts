@@ -12,6 +12,7 @@ import { referencesTo, resolveFile, rotateData, usersOf } from "./files.ts";
 import { isPaused } from "./rollback.ts";
 import { moveRouteSecrets } from "./routes/certificates.ts";
 import { updateService } from "./services.ts";
+import { variableWarnings } from "./variable-warnings.ts";
 
 const withVersion = (spec: ServiceSpec, file: SharedFile): ServiceSpec => {
   const container = spec.task!.container!;
@@ -70,6 +71,9 @@ export const rotateFile = function* (
     services: [...new Set([...behind.filter((service) => !isSkipped(service)), ...routed].map(objectName))],
     userIds: users.map(({ id }) => id),
     routedIds: tx.servicesByRouteSecret(file.id).map(({ id }) => id),
-    warnings: behind.filter(isSkipped).map(objectName).map(notRunWarning),
+    warnings: [
+      ...behind.filter(isSkipped).map(objectName).map(notRunWarning),
+      ...(file.spec!.secret ? variableWarnings(tx, objectName(file)) : []),
+    ],
   };
 };

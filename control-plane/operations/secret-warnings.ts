@@ -2,8 +2,9 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import type { SharedFileSpec } from "#proto/gen/types.ts";
 import { objectName, specName } from "#proto/model/object-names.ts";
 import { referencesTo, usersOf, wasRotated } from "./files.ts";
+import { variableWarnings } from "./variable-warnings.ts";
 
-/** Where the secret of a stack file is not in use after the deployment. */
+/** Where the secret of a stack file is not in use after the deployment, or may be misread. */
 export const secretWarnings = (tx: ReadTx, given: SharedFileSpec): string[] => {
   const name = specName(given);
   const secret = given.secret ? tx.fileByName("secret", name) : undefined;
@@ -22,5 +23,5 @@ export const secretWarnings = (tx: ReadTx, given: SharedFileSpec): string[] => {
       `secret ${name} keeps its rotated value, because its file has a former one. Put the present value into the file. ` +
         `To return to the former one: tsctl secret rotate ${name} FILE`,
     );
-  return warnings;
+  return [...warnings, ...variableWarnings(tx, name)];
 };

@@ -150,7 +150,12 @@ export const clusterUpdate: Verb = (noun, cli) =>
       const withRouteFlags = await readRouteFlags(cli, flags);
       const control = await cli.control();
       let before: ClusterSpec | undefined;
-      const { unlockKey, cluster, createdRepository } = await retryConflicts(async () => {
+      const {
+        unlockKey,
+        cluster,
+        createdRepository,
+        warnings = [],
+      } = await retryConflicts(async () => {
         const { view } = await control.getCluster({});
         const { meta, spec } = view!.cluster!;
         before = spec;
@@ -164,7 +169,7 @@ export const clusterUpdate: Verb = (noun, cli) =>
         cli.out.write(
           "Created a new repository. Keep its password outside of the cluster: no restore works without it.\n",
         );
-      warn(cli, ...backupWarnings(before?.backup, cluster?.spec?.backup, flags));
+      warn(cli, ...warnings, ...backupWarnings(before?.backup, cluster?.spec?.backup, flags));
       await warnOfAddressesOffLan(cli, flags);
       await warnOfTrust(cli, flags, before);
     });

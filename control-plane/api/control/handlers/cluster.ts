@@ -9,6 +9,7 @@ import { keepSettings } from "#control-plane/api/control/lost-settings.ts";
 import { withoutSecrets } from "#control-plane/api/control/without-secrets.ts";
 import { issuingCa } from "#control-plane/nodes/identity/issuing-ca.ts";
 import * as ops from "#control-plane/operations/index.ts";
+import { variableWarnings } from "#control-plane/operations/variable-warnings.ts";
 import { listViewers } from "#control-plane/operations/viewers.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { ReplicatedLog } from "#control-plane/store/log/log.ts";
@@ -55,15 +56,19 @@ export const clusterHandlers = (
     async updateCluster({ version, spec }, call) {
       const freshKey = newUnlockKey(random);
       const isNew = spec?.backup && (await read((tx) => prepareRepository(tx, spec.backup)));
-      const { cluster, unlockKey } = await writeAlone(call, (tx, ctx) => {
+      const { cluster, unlockKey, warnings } = await writeAlone(call, (tx, ctx) => {
         keepSettings(call, "ClusterSpec", "cluster", tx.cluster()?.spec, spec);
         const updated = ops.updateCluster(tx, ctx, { version, spec, freshKey });
-        return { cluster: updated, unlockKey: updated.unlockKey === freshKey ? freshKey : "" };
+        return {
+          cluster: updated,
+          unlockKey: updated.unlockKey === freshKey ? freshKey : "",
+          warnings: variableWarnings(tx),
+        };
       });
       return {
         cluster: withoutSecrets(current("cluster", cluster)),
         unlockKey,
-        warnings: [],
+        warnings,
         ...(isNew && { createdRepository: true }),
       };
     },
