@@ -1,5 +1,7 @@
 // Opens the volumes of this node, and connects them to the cluster's records.
+
 import { watch } from "node:fs";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import type { Logger } from "#base/log.ts";
 import { realClock } from "#base/node/system.ts";
 import { dispatcherOf, type Membership } from "#node-agent/membership/current-membership.ts";
@@ -14,33 +16,36 @@ const DEADLINE = { deadlineMs: 15_000 };
 const SCAN_MS = 60_000;
 /** A new folder is no volume until it has content. */
 const SETTLE_MS = 1_000;
+/** Heartbeats must get through, also on a slow disk. */
+const NAMES_PER_TURN = 100;
 
 /** People also copy, delete and mount folders by hand. */
 const followFolders = (dir: string, { inventory }: Volumes, reports: VolumeReports, logger: Logger): void => {
   const warn = (error: unknown): void => logger.warn("failed to follow the folders of volumes", { error });
-  const logged = (work: () => void) => (): void => {
-    try {
-      work();
-    } catch (error) {
-      warn(error);
+  const scan = async (names: string[]): Promise<void> => {
+    while (names.length > 0) {
+      inventory.scan(names.splice(0, NAMES_PER_TURN));
+      await nextTurn();
     }
   };
-  let touched = new Set<string | null>();
-  const scanTouched = logged(() => {
-    const names = touched;
-    touched = new Set();
-    inventory.scan((name) => names.has(name));
-  });
-  const scanAll = logged(() => {
-    inventory.scan();
-    reports.scanned();
-  });
-  const onTouched = (_event: string, name: string | null): void => {
-    if (touched.size === 0) setTimeout(scanTouched, SETTLE_MS).unref();
-    touched.add(name);
+  const touched = new Set<string>();
+  const scanTouched = (): void => {
+    scan([...touched]).catch(warn);
+    touched.clear();
   };
-  logged(() => watch(dir, { persistent: false }, onTouched).on("error", warn))();
-  setInterval(scanAll, SCAN_MS).unref();
+  const scanAll = async (): Promise<void> => {
+    await scan(inventory.candidates());
+    reports.scanned();
+  };
+  setInterval(() => scanAll().catch(warn), SCAN_MS).unref();
+  try {
+    watch(dir, { persistent: false }, (_event, name) => {
+      if (touched.size === 0) setTimeout(scanTouched, SETTLE_MS).unref();
+      touched.add(name ?? "");
+    }).on("error", warn);
+  } catch (error) {
+    warn(error);
+  }
 };
 
 export const connectVolumes = (

@@ -50,12 +50,16 @@ export class Inventory {
     return record;
   }
 
-  /** Reads the selected volumes again, and finds folders that were copied here. Returns their names, sorted. */
-  scan(isWanted: (name: string) => boolean = () => true): string[] {
+  /** The names that are volumes, or may be ones. */
+  candidates(): string[] {
+    return [...new Set([...namesIn(this.#dir), ...this.#expected, ...this.#records.keys()])];
+  }
+
+  /** Reads these folders again. Returns the names of those that are volumes, sorted. */
+  scan(names = this.candidates()): string[] {
     const mounted = new Set(mountPoints(`${this.#dir}/`));
-    const names = new Set([...namesIn(this.#dir), ...this.#expected, ...this.#records.keys()].filter(isWanted));
     const exists = (name: string): boolean => this.#check(name, mounted.has(join(this.#dir, name))) !== undefined;
-    return [...names].filter(isVolumeName).filter(exists).sort();
+    return names.filter(isVolumeName).filter(exists).sort();
   }
 
   /** From now on, the volume counts as missing while it has no files. */

@@ -71,7 +71,7 @@ export type Filling = {
 };
 
 export type Volumes = TaskVolumes & {
-  readonly inventory: Pick<Inventory, "records" | "scan" | "expect">;
+  readonly inventory: Pick<Inventory, "records" | "candidates" | "scan" | "expect">;
   /** Without the fields about this node. Of the filters, it applies only those for the name. */
   list(options: { readonly size: boolean; readonly filters?: readonly Filter[] }): Promise<Volume[]>;
   /** Gives up a volume whose files are missing. Throws `conflict` if they are back. */
@@ -195,6 +195,14 @@ const openInventory = (dir: string, options: TaskVolumesOptions): Tracking => {
   return { inventory, onChange, requireFiles: (name) => inventory.requireFiles(name) };
 };
 
+const clearMissing = (inventory: Inventory, dir: string, name: string): void => {
+  checkVolumeName(name);
+  if (inventory.refresh(name)?.isMissing === false)
+    throw fieldError("conflict", "volume", `the files of ${name} are back`, "Nothing is lost");
+  // The next volume must have another identity.
+  rmSync(join(dir, name, SPEC), { force: true });
+};
+
 export const openVolumes = (options: TaskVolumesOptions): Volumes => {
   const { tasks, hasEnded, logger } = options;
   const dir = prepareFolder(options.dir);
@@ -257,15 +265,12 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
     watch: changes.watch,
     ...createTransfers({ dir, runDir: options.runDir, untilUnused, onChange: announce }),
     forget(name) {
-      checkVolumeName(name);
-      if (inventory.refresh(name)?.isMissing === false)
-        throw fieldError("conflict", "volume", `the files of ${name} are back`, "Nothing is lost");
-      // The next volume must have another identity.
-      rmSync(join(dir, name, SPEC), { force: true });
+      clearMissing(inventory, dir, name);
       announce(name, true);
     },
     async list({ size, filters = [] }) {
-      const found = await Promise.all(inventory.scan((name) => hasName(filters, name)).map(describeAnyway));
+      const names = inventory.scan(inventory.candidates().filter((name) => hasName(filters, name)));
+      const found = await Promise.all(names.map(describeAnyway));
       const own = found.flatMap(({ driverOpts, mountpoint }) => (hasOptions(driverOpts) ? [] : mountpoint || []));
       const sizes = await sizesOf(size ? own : []);
       return found.map((volume) => ({ ...volume, sizeBytes: sizes.get(volume.mountpoint) }));
