@@ -18,6 +18,9 @@ const ownerOf = ({ source, labels }: Mount): string => {
   return stack !== "" && source.startsWith(`${stack}_`) ? stack : "";
 };
 
+/** Without a name, an external volume is named by its key in the file, and so is another one. */
+const asExternal = ({ source }: Mount): string => `write external: true and name: ${source}`;
+
 /**
  * Returns a function that throws `name_conflict` if a service of the stack would use a volume of another stack by accident.
  * For example, both the volume `db_data` of stack `shop` and `data` of `shop_db` are called `shop_db_data`.
@@ -37,7 +40,7 @@ export const foreignVolumesCheck = (tx: ReadTx, stack: string): ((spec: ServiceS
         "name_conflict",
         `task.container.mounts[${i}].source`,
         `volume ${mount.source} belongs to stack ${other}`,
-        "Rename the stack, or give the volume another name. To share it, write external: true",
+        `Rename the stack, or give the volume another name. To share it, ${asExternal(mount)}`,
       );
     }
   };
@@ -55,7 +58,7 @@ export const leftoverWarnings = (tx: ReadTx, spec: ServiceSpec): string[] =>
     const found = own === "" ? [] : volumesBy(tx, volumeKey.name(mount.source));
     const other = found.find(({ stack }) => stack !== "" && stack !== own);
     if (other === undefined) return [];
-    const remedy = "Give the volume another name. To keep these files, write external: true";
+    const remedy = `Give the volume another name. To keep these files, ${asExternal(mount)}`;
     return `${specName(spec)} gets the files that stack ${other.stack} has left in volume ${mount.source}. ${remedy}`;
   });
 

@@ -20,16 +20,17 @@ const tooManyReplicas = (tx: ReadTx, spec: ServiceSpec): string[] => {
   if (spec.replicas <= Math.max(nodes.length, 1)) return [];
   return [
     `${specName(spec)} has more replicas than nodes, so some share volume ${volume}. ` +
-      `To give each its own, name it ${volume}-{{.Task.Slot}}`,
+      `To give each its own, name it ${volume}-{{.Task.Slot}}. These are new volumes, which begin empty`,
   ];
 };
 
 const startsFirst = (spec: ServiceSpec): string[] => {
   const volume = writtenVolumes(spec.task).find((name) => !name.includes(".Task.ID"));
-  if (volume === undefined || ![spec.update?.order, spec.rollback?.order].includes(UpdateOrder.START_FIRST)) return [];
+  const changes = (["update", "rollback"] as const).filter((change) => spec[change]?.order === UpdateOrder.START_FIRST);
+  if (volume === undefined || changes.length === 0) return [];
   return [
     `with order start-first, the old and the new task of ${specName(spec)} write to volume ${volume} at the same time. ` +
-      "Use stop-first unless the program allows that",
+      `Use stop-first for ${changes.map((change) => `${change}s`).join(" and ")} unless the program allows that`,
   ];
 };
 

@@ -1,5 +1,6 @@
 // The tasks that a move concerns, and whether they can follow their volumes.
 
+import { shellWord } from "#base/text/shell-word.ts";
 import { runsOnce } from "#control-plane/orchestrator/slot.ts";
 import { isActive } from "#control-plane/scheduler/filters.ts";
 import { createRoom } from "#control-plane/scheduler/replacement.ts";
@@ -12,14 +13,14 @@ import {
   volumesOn,
 } from "#control-plane/scheduler/volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { type Task, UpdateState, type VolumeMove } from "#proto/gen/types.ts";
+import { type Node, type Service, type Task, UpdateState, type VolumeMove } from "#proto/gen/types.ts";
 import { isAutoRemoved } from "#proto/model/container.ts";
 import { keepersOf } from "#proto/model/container-volumes.ts";
 import { isReady } from "#proto/model/node.ts";
-import { nodeName, nodeNameOr } from "#proto/model/object-names.ts";
+import { nodeName, nodeNameOr, objectName } from "#proto/model/object-names.ts";
 import { isGlobal, isInProgress, isJob } from "#proto/model/service.ts";
 import { hasEnded, isLive, isStandalone } from "#proto/model/task.ts";
-import { matchesPlacement } from "#specs/constraint.ts";
+import { matchesConstraints, matchesPlacement } from "#specs/constraint.ts";
 
 export type Route = Pick<VolumeMove, "volumes" | "fromNodeId" | "toNodeId">;
 
@@ -73,9 +74,19 @@ const containerObstacle = (tx: ReadTx, { volumes, fromNodeId }: Route): Obstacle
   if (kept !== undefined)
     return {
       reason: `container ${kept.name} has the volume, and containers don't move`,
-      remedy: `Remove it: tsctl rm ${kept.name}`,
+      remedy: `Remove it: tsctl rm ${hasEnded(kept) ? "" : "--force "}${kept.name}`,
     };
   return keepers[0] && { reason: `container ${keepers[0].name} still uses the volume` };
+};
+
+/** The service must allow both nodes: while its constraints exclude the source, its task there keeps the former ones. */
+const constraintRemedy = (service: Service, nodes: readonly Node[]): string => {
+  const flags = (service.spec?.task?.placement?.constraints ?? [])
+    .filter((text) => nodes.some((node) => !matchesConstraints(node, [text])))
+    .map((text) => `--constraint-rm ${shellWord(text)}`);
+  if (flags.length === 0) return "Choose another node";
+  const command = `tsctl service update ${flags.join(" ")} ${objectName(service)}`;
+  return `Choose another node, or allow both nodes during the move, which restarts nothing: ${command}`;
 };
 
 const taskObstacles = (tx: ReadTx, route: Route): Obstacle[] => {
@@ -100,7 +111,7 @@ const taskObstacles = (tx: ReadTx, route: Route): Obstacle[] => {
     if (!matchesPlacement(to, task.spec?.placement))
       return {
         reason: `${nodeName(to)} does not satisfy the constraints of ${name}`,
-        remedy: `Choose another node, or remove the constraint, which restarts nothing: tsctl service update --constraint-rm CONSTRAINT ${serviceName}`,
+        remedy: constraintRemedy(service, [tx.get("node", route.fromNodeId)!, to]),
       };
     // The move waits for the end of the update (hold.ts), and only then is the room known.
     if (task.nodeId !== "" && isInProgress(service.updateStatus?.state ?? UpdateState.UPDATE_STATE_UNSPECIFIED))

@@ -13,20 +13,24 @@ export const OBSTACLE = {
   isNodeReady: true,
   running: 2,
   stack: "",
+  separatesWriters: false,
 };
 
 export const obstacleOf = ({ nodes, services }: Cluster, { task, service }: Task): typeof OBSTACLE => {
   const { filter = "", subject = "", node = "" } = task.obstacle ?? {};
   const isNodeReady = nodes.some(({ name, isReady }) => name === node && isReady);
-  const { running = 0, stack = "" } = services.find(({ id }) => id === service) ?? {};
-  return { filter, subject, node, isNodeReady, running, stack };
+  const { running = 0, stack = "", separatesWriters = false } = services.find(({ id }) => id === service) ?? {};
+  return { filter, subject, node, isNodeReady, running, stack, separatesWriters };
 };
 
 /** What the remedy does besides helping, as a further sentence. Empty if there is nothing to consider. */
-export const placementCaution = ({ filter, running }: typeof OBSTACLE): string =>
-  filter === "host-address" || (filter === "host-port" && running === 0)
+export const placementCaution = ({ filter, running, separatesWriters }: typeof OBSTACLE): string => {
+  if (filter === "max-replicas" && separatesWriters)
+    return ". Replicas on one node would write to the same files, so keep the limit. Add a node, or run fewer replicas";
+  return filter === "host-address" || (filter === "host-port" && running === 0)
     ? ". A port that is published without a mode and an address is open on all addresses of all nodes"
     : "";
+};
 
 export const placementRemedy = (args: typeof OBSTACLE & { readonly service: string }): string => {
   const { service, filter, subject, node, isNodeReady, running } = args;
@@ -54,7 +58,8 @@ export const placementRemedy = (args: typeof OBSTACLE & { readonly service: stri
     case "image":
       return "tsctl image load --input FILE";
     case "max-replicas":
-      return commandLine`tsctl service update --replicas-max-per-node 0 ${service}`;
+      if (!args.separatesWriters) return commandLine`tsctl service update --replicas-max-per-node 0 ${service}`;
+      return running > 0 ? commandLine`tsctl service scale ${`${service}=${running}`}` : "tsctl node ls";
     case "avoid":
       // If the service is the avoided one, its tasks show which other service has the rule.
       if (isSameName(subject, service)) return commandLine`tsctl service ps --no-trunc ${service}`;

@@ -36,7 +36,16 @@ import { nodeName, objectName, specName, stackOf } from "#proto/model/object-nam
 import { routeUrl } from "#proto/model/route.ts";
 import { secretVersionsOf } from "#proto/model/secret-versions.ts";
 import { isBetweenRuns, isJob, isPaused, isRollback, modeName, replicaCounts } from "#proto/model/service.ts";
-import { hasEnded, isAssigned, isRunning, isStandalone, isUnhealthy, observed, statusTime } from "#proto/model/task.ts";
+import {
+  hasEnded,
+  isAssigned,
+  isRunning,
+  isStandalone,
+  isUnhealthy,
+  observed,
+  statusTime,
+  writtenVolumes,
+} from "#proto/model/task.ts";
 import { errorInfoOf, PROGRAM_ENDED, restartInfoOf, withoutTaskPrefix } from "#proto/model/task-error.ts";
 import { shownReason } from "#proto/model/task-reasons.ts";
 import { authorText } from "#proto/model/user.ts";
@@ -191,6 +200,12 @@ const secretsOf = (service: Service): { readonly secretVersions?: Record<string,
   return secretVersions ? { secretVersions } : {};
 };
 
+const separatesWriters = (spec: TaskSpec | undefined): boolean => {
+  if (!spec?.placement?.maxReplicasPerNode) return false;
+  const binds = spec.container?.mounts.filter(({ type, readOnly }) => type === "bind" && !readOnly) ?? [];
+  return [...writtenVolumes(spec), ...binds.map(({ source }) => source)].some((source) => !source.includes(".Task."));
+};
+
 export const serviceRecord = (service: Service, view: ServiceView) => ({
   name: specName(service.spec),
   /** The name of its stack. May be empty. */
@@ -219,6 +234,8 @@ export const serviceRecord = (service: Service, view: ServiceView) => ({
   ...runsOf(service),
   ...trafficOf(service),
   ...secretsOf(service),
+  /** Set if only its limit of replicas for each node keeps them from writing to the same files. */
+  ...(separatesWriters(service.spec?.task) && { separatesWriters: true }),
   /** Its update is held back, and its stable revision needs this secret. */
   ...(view.rollout?.removedSecret && { removedSecret: view.rollout.removedSecret }),
   /** Set if the node with these volumes was removed. `at` is in ms. */
@@ -383,6 +400,12 @@ const restoreRecord = ({ volume, series, message, meta }: VolumeRestore) => ({
   since: meta?.createdAt ?? 0,
 });
 
+/** The last snapshot of a volume whose node is not ready. `node` is an id, `owners` are names of services, and `at` is in ms. */
+const strandedRecord = ({ volume, nodeId, last }: BackupSeries) => {
+  const { id, at, owners } = last!;
+  return { volume, node: nodeId, snapshot: id, at, owners: owners.map(({ service }) => service) };
+};
+
 const volumeWaitRecord = (work: VolumeWait): { subject: string; wait: BudgetWait } => ({
   subject: volumesText(work),
   wait: work.budgetWait!,
@@ -404,6 +427,7 @@ export const clusterRecord = (status: QuorumStatusResponse) => ({
   advice: status.advice,
   /** ms; when the quorum was lost, or else the first manager that is missing. 0: none is missing, or it is unknown */
   missingSince: missingSince(status),
+  ...(status.strandedBackups.length > 0 && { stranded: status.strandedBackups.map(strandedRecord) }),
   /** `node`: the name of the holder, or "". */
   ...(status.volumeLosses.length > 0 && {
     losses: status.volumeLosses.map(({ volume, service, node, at, snapshot }) => ({

@@ -144,7 +144,7 @@ const fillVolume = async (
 ): Promise<void> => {
   const { dir, tasks, logger } = options;
   const { name, mountpoint } = volume;
-  const remedy = "Use --force to add files and overwrite existing ones";
+  const remedy = "Choose another name. To add files and overwrite existing ones, use tsctl volume restore --force";
   const notEmpty = fieldError("conflict", "volume", `${name} is not empty`, remedy);
   if (!filling.force && !(await isEmpty(mountpoint))) throw notEmpty;
   const isInPlace = usersOf(name, tasks()).length > 0 || [join(dir, name), mountpoint].some(isMounted);

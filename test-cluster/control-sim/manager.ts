@@ -29,7 +29,7 @@ import { openRaftLog, type RaftLog } from "#control-plane/store/log/raft/raft-lo
 import { testKeys } from "#control-plane/store/log/raft/testing/keys.ts";
 import { createReplicatedState, type ReplicatedState } from "#control-plane/store/replicated-state.ts";
 import { followVolumeMoves } from "#control-plane/volumes/move/jobs.ts";
-import { beginRestore } from "#control-plane/volumes/restore/begin.ts";
+import { beginRestore, cancelRestores } from "#control-plane/volumes/restore/begin.ts";
 import { followBackups } from "#control-plane/volumes/runner.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { DispatcherDefinition } from "#proto/gen/dispatcher.ts";
@@ -218,7 +218,11 @@ export class SimManager {
       ...createControlService({ replicated, log, dispatcher, clock, random }),
       // The real handler asks restic for the snapshots.
       restoreVolume: (request, call) =>
-        writeAlone(call, (tx, ctx) => ({ restores: [beginRestore(tx, ctx, request, world.snapshots)] })),
+        writeAlone(call, (tx, ctx) => ({
+          restores: request.cancel
+            ? cancelRestores(tx, ctx, request)
+            : [beginRestore(tx, ctx, request, world.snapshots)],
+        })),
     };
     const listen = (address: string): Listener["methods"] => {
       const methods: Listener["methods"] = new Map();

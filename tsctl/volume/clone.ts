@@ -1,6 +1,21 @@
-import type { Verb } from "#tsctl/cli.ts";
+import { fieldError } from "#base/errors.ts";
+import type { Cli, Verb } from "#tsctl/cli.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
 import { fillVolume, readVolume } from "#tsctl/volume/transfer.ts";
+
+/** The managers would advise --node, which here is the destination. */
+const requireOneSource = async (cli: Cli, name: string): Promise<void> => {
+  const filters = [{ key: "name", values: [name] }];
+  const { volumes } = await (await cli.control()).listVolumes({ filters, size: false });
+  const nodes = volumes.filter((volume) => volume.name === name).map(({ hostname }) => hostname);
+  if (nodes.length > 1)
+    throw fieldError(
+      "conflict",
+      "volume",
+      `${name} is on several nodes: ${nodes.join(", ")}`,
+      "Choose one with --from",
+    );
+};
 
 export const volumeClone: Verb = (noun, cli) =>
   noun
@@ -12,6 +27,7 @@ export const volumeClone: Verb = (noun, cli) =>
     .option("--node <node>", "the node for the copy (default: the connected node)")
     .action(async (name: string, copy: string, options: { from?: string; node?: string }) => {
       await disableOptimizer();
+      if (!options.from) await requireOneSource(cli, name);
       await fillVolume(cli, copy, options, readVolume(cli, name, options.from ?? ""));
       cli.out.write(`${copy}\n`);
     });

@@ -107,6 +107,11 @@ describe("tsctl volume", () => {
     expect(removed).to.deep.equal([]);
   });
 
+  it("clone names the flag that chooses its source", async () => {
+    expect((await run("clone --node n2 db new")).err).to.include("node-2, node-1. Choose one with --from");
+    expect((await run("clone --from n1 --node n2 db new")).err).to.include(filesError.message);
+  });
+
   it("rm deletes a volume on all nodes or on one", async () => {
     const { out, code } = await run("rm db none");
     expect([out, code]).to.deep.equal(["db\n", 1]);

@@ -1,6 +1,6 @@
 // `tsctl volume`: the manager asks the nodes, because its records lack options, labels and sizes.
 
-import { fieldError, TswarmError } from "#base/errors.ts";
+import { fieldError, firstOf, TswarmError } from "#base/errors.ts";
 import type { Broker } from "#control-plane/nodes/dispatcher/broker.ts";
 import { resolveNode } from "#control-plane/operations/references.ts";
 import { volumesOfNode } from "#control-plane/state/node-volumes.ts";
@@ -17,9 +17,11 @@ import {
   Volume,
 } from "#proto/gen/control.ts";
 import type { AgentVolumesRequest, StreamRequest } from "#proto/gen/dispatcher.ts";
-import type { Node } from "#proto/gen/types.ts";
+import type { Node, Task } from "#proto/gen/types.ts";
 import { keepersOf } from "#proto/model/container-volumes.ts";
 import { nodeName } from "#proto/model/object-names.ts";
+import { isGlobal } from "#proto/model/service.ts";
+import { isStandalone } from "#proto/model/task.ts";
 import { unknownOutcome } from "#proto/rpc/lost-connection.ts";
 import { checkVolume } from "#specs/container/volume-options.ts";
 import { selectVolumes } from "#specs/filters.ts";
@@ -128,6 +130,20 @@ export const nodeOfVolume = async (state: ReadTx, broker: Asking, name: string):
   throw fieldError("conflict", "volume", `${name} is on several nodes: ${nodes}`, "Choose one with --node");
 };
 
+/** The task of a service can't be removed by itself, because the service would replace it. */
+const howToEnd = (state: ReadTx, users: readonly Task[]): string => {
+  const commands = users.flatMap((task) => {
+    if (isStandalone(task)) return `tsctl rm --force ${task.name}`;
+    const service = state.get("service", task.serviceId);
+    if (service === undefined || service.pendingDelete) return [];
+    return isGlobal(service.spec)
+      ? `tsctl service rm ${task.serviceName}`
+      : `tsctl service scale ${task.serviceName}=0`;
+  });
+  const shown = firstOf([...new Set(commands)], "more");
+  return shown.length === 0 ? "Remove the tasks first" : `Remove the tasks first: ${shown.join("; ")}`;
+};
+
 /** Removes the volume from one node, or from all that have it. Removes nothing if a task on one of them uses it. */
 export const removeVolume = async (
   state: ReadTx,
@@ -145,8 +161,13 @@ export const removeVolume = async (
   const usersOf = ({ tasks, nodeId }: Volume): readonly string[] =>
     tasks.length > 0 ? tasks : keepersOf(name, state.tasksOfNode(nodeId)).map((task) => task.name);
   const users = found.flatMap(({ volume }) => usersOf(volume));
-  if (users.length > 0)
-    throw fieldError("conflict", "volume", `${name} is in use by ${users.join(", ")}`, "Remove the tasks first");
+  if (users.length > 0) {
+    const tasks = found.flatMap(({ volume }) => {
+      const names = new Set(usersOf(volume));
+      return state.tasksOfNode(volume.nodeId).filter((task) => names.has(task.name));
+    });
+    throw fieldError("conflict", "volume", `${name} is in use by ${users.join(", ")}`, howToEnd(state, tasks));
+  }
   const request: AgentVolumesRequest["request"] = { $case: "remove", value: { name, node: "" } };
   await Promise.all(found.map(({ volume }) => askVolumes(broker, state.get("node", volume.nodeId)!, request)));
   return {};

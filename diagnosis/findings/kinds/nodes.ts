@@ -5,6 +5,7 @@ import { count, someOf } from "#diagnosis/records/text.ts";
 import { driftSentence } from "#proto/model/drift-sentence.ts";
 import { commandLine } from "../command-line.ts";
 import { collected, declareKind, type Fault, groupsOf, type Kind, merged } from "../kind.ts";
+import { restoresFor, restoresText } from "../stranded-volumes.ts";
 
 const MAX_NAMES = 5;
 
@@ -76,6 +77,7 @@ export const nodeDown = declareKind({
     manager: "",
     reason: "no heartbeat",
     waiting: ["db"],
+    restores: [] as string[],
     warnings: ["no other manager may fail"],
   },
   title({ node, nodes, state, silence }) {
@@ -85,11 +87,12 @@ export const nodeDown = declareKind({
     const title = `${node} is ${state === "down" || state === "disconnected" ? state : "not ready"}`;
     return answers ? `${title}, but its host answers pings` : title;
   },
-  text: ({ nodes, silence, firewall, reason, waiting, warnings }) =>
+  text: ({ nodes, silence, firewall, reason, waiting, restores, warnings }) =>
     [
       nodes.length > 1 ? `no heartbeat from ${someOf(nodes, MAX_NAMES)}` : reason,
       silenceText(silence, firewall, nodes.length === 1),
       waitingText(waiting),
+      restoresText(restores),
       warnings.length === 0 ? "" : `. ${nodes.length > 1 ? "One" : "It"} is a manager: ${warningsText(warnings)}`,
     ].join(""),
   remedy: ({ address, nodeRef, manager }) =>
@@ -102,14 +105,20 @@ export const nodeDown = declareKind({
       const warnings = id === lostManager(cluster) ? [...cluster.about!.warnings] : [];
       const args = { nodes: [name], state, silence, reason: problem, waiting: waitingFor(node, cluster), warnings };
       const closed = silence === "host answers" ? closedPortOf(cluster) : undefined;
-      const fault = onNode(node, since, { ...args, firewall: "", manager: "", ...closed?.args });
+      const restores = restoresFor(node, args.waiting, cluster);
+      const fault = onNode(node, since, { ...args, restores, firewall: "", manager: "", ...closed?.args });
       const concerns = [id, ...tasks.flatMap((task) => [task.id, task.service])];
       return { ...fault, concerns, breaks: closed ? [id, managerPortOf(closed.id)] : [id] };
     }),
   join: (faults) =>
     groupsOf(faults, ({ node, silence }) => silence || `node ${node}`).map((group) => {
-      const all = (field: "nodes" | "waiting" | "warnings"): string[] => collected(group, field);
-      const fault = merged(group, { nodes: all("nodes"), waiting: all("waiting"), warnings: all("warnings") });
+      const all = (field: "nodes" | "waiting" | "restores" | "warnings"): string[] => collected(group, field);
+      const fault = merged(group, {
+        nodes: all("nodes"),
+        waiting: all("waiting"),
+        restores: all("restores"),
+        warnings: all("warnings"),
+      });
       return group.length === 1 ? fault : { ...fault, about: ["nodes"] };
     }),
 });

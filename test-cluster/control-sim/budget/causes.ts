@@ -28,6 +28,8 @@ const versionOf = (spec: TaskSpec | undefined): unknown => [
   spec?.container?.secrets,
   spec?.placement?.constraints,
   spec?.placement?.avoid,
+  spec?.placement?.maxReplicasPerNode,
+  spec?.container?.mounts,
   spec?.reservations?.nanoCpus,
   spec?.forceUpdate,
 ];

@@ -106,6 +106,11 @@ const CONTROL_PLANE = [
     "diagnosis/findings/kinds/budget.ts tsctl/output/budget-waits.ts tsctl/node/drain.ts",
     "e2e/overlapping-changes.long",
   ),
+  area(
+    `control-plane/volumes/** control-plane/operations/{stack-volumes,volume-warnings}.ts control-plane/api/control/volumes.ts
+     diagnosis/findings/{placement,stranded-volumes}.ts tsctl/volume/**`,
+    "e2e/volume-remedies.long",
+  ),
   area("control-plane/operations/rebalance.ts control-plane/nodes/dispatcher/respread.ts", "e2e/rebalance.long"),
   area("control-plane/operations/{images,service-images}.ts", "e2e/image-versions.long"),
   area("control-plane/api/* control-plane/{api/control,operations}/**", "control e2e/example-stacks.long clients"),

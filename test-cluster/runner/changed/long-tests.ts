@@ -82,6 +82,7 @@ const MINUTES: Readonly<Record<string, number>> = {
   "e2e/findings.long": 4,
   "e2e/floating-address.long": 2,
   "e2e/haproxy.long": 3,
+  "e2e/volume-remedies.long": 1,
   "e2e/other-builders.long": 2,
   "e2e/overlapping-changes.long": 3,
   "e2e/overlapping-volumes.long": 3,
