@@ -3,6 +3,8 @@
 import type { Command } from "commander";
 import { backupLs } from "#tsctl/backup/ls.ts";
 import { backupNow } from "#tsctl/backup/now.ts";
+import { backupStatus } from "#tsctl/backup/status.ts";
+import { backupVerify } from "#tsctl/backup/verify.ts";
 import { build } from "#tsctl/build/build.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { clusterBackup } from "#tsctl/cluster/backup.ts";
@@ -249,7 +251,7 @@ export const NOUNS: readonly Noun[] = [
     name: "backup",
     text: "Save volumes and the state of the cluster in a restic repository",
     group: "Workloads:",
-    verbs: [backupNow, backupLs],
+    verbs: [backupNow, backupLs, backupStatus, backupVerify],
   },
   {
     name: "container",

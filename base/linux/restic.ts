@@ -49,6 +49,11 @@ export const openRepository = async (repository: Repository, limitMs?: number): 
   }
 };
 
+/** Must precede `forget` and `prune`. If the storage kept their exclusive lock, no backup would work again. */
+export const requireRemovableLocks = async (repository: Repository, options: ResticOptions): Promise<void> => {
+  await restic(repository, ["cat", "config"], { ...options, withoutCache: true });
+};
+
 type Message = { snapshot_id?: string; item?: string };
 
 const messageIn = (line: string): Message => attempt(() => JSON.parse(line)) ?? {};
@@ -81,10 +86,13 @@ const saveOnce = async (repository: Repository, args: readonly string[], options
     await followRestic(repository, ["backup", "--json", ...args], { ...options, signal }, { onOutput, onError });
   } catch (error) {
     if (id === "" || !incomplete.signal.aborted) throw error;
-    await restic(repository, ["forget", id], { limitMs: ANSWER_MS }).catch(() => {
-      const rest = `Snapshot ${id} is incomplete: remove it with restic forget`;
-      throw new TswarmError("internal", `${TswarmError.from(error).message}. ${rest}`);
-    });
+    const limit = { limitMs: ANSWER_MS };
+    await requireRemovableLocks(repository, limit)
+      .then(() => restic(repository, ["forget", id], limit))
+      .catch(() => {
+        const rest = `Snapshot ${id} is incomplete: remove it with restic forget`;
+        throw new TswarmError("internal", `${TswarmError.from(error).message}. ${rest}`);
+      });
     throw error;
   }
   if (id === "") throw new TswarmError("internal", "restic has not reported a snapshot");

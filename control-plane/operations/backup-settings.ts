@@ -16,6 +16,7 @@ export const checkBackupSettings = (issues: Issues, tx: ReadTx, settings: Backup
   const wrongUrl = urlProblem(repository);
   if (wrongUrl) issues.add("backup.repository", wrongUrl.reason, wrongUrl.remedy);
   if (schedule !== "") checkCron(issues, "backup.schedule", schedule);
+  if (settings.checkSchedule) checkCron(issues, "backup.checkSchedule", settings.checkSchedule);
   const secret = tx.fileByName("secret", name);
   if (secret === undefined) {
     const reason = name === "" ? "it is missing" : noSuch("secret", name);

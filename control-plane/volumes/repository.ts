@@ -24,6 +24,9 @@ const refusal = (thrown: unknown, fields: Fields): TswarmError => {
 
 export type Fields = { readonly repository: string; readonly secret: string };
 
+/** For the cluster's own repository. */
+export const SETTINGS: Fields = { repository: "backup.repository", secret: "backup.secret" };
+
 const open = (repository: Repository): Promise<unknown> => askRestic(repository, ["cat", "--no-lock", "config"]);
 
 /** Throws `invalid` unless the repository exists, and the secret opens it. */

@@ -11,6 +11,7 @@ import { updateRestores } from "#control-plane/volumes/restore/phases.ts";
 import { removeLostNodes } from "#control-plane/volumes/restore/recovery.ts";
 import { updateSeries } from "#control-plane/volumes/series.ts";
 import type { Node } from "#proto/gen/types.ts";
+import { checkJobs } from "./backup/check-job.ts";
 import { createCleanup } from "./backup/cleanup-job.ts";
 import { saveJobs } from "./backup/save-jobs.ts";
 import type { Waited } from "./backup/turn.ts";
@@ -88,6 +89,7 @@ const runUntil = (options: RunnerOptions, stopped: AbortSignal): void => {
       ...restoreJobs(state),
       ...saveJobs(state, now, waited).sort((a, b) => a.at - b.at),
       ...cleanupJobs(state, now),
+      ...checkJobs(state),
     ];
     const keys = new Set(jobs.map(({ key }) => key));
     for (const [{ key }, controller] of running) if (!keys.has(key)) controller.abort();

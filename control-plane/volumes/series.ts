@@ -6,6 +6,7 @@ import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import { type BackupFailure, BackupSeries, type BackupSnapshot, Schedule } from "#proto/gen/types.ts";
 import { isFailing, isRequested, lateAt, STATE_SERIES } from "#proto/model/backup.ts";
+import { hasFailedCheck } from "#proto/model/backup-checks.ts";
 import { nextRun } from "#specs/schedule.ts";
 import { type Copy, currentCopies, policiesIn } from "./copies.ts";
 
@@ -25,7 +26,13 @@ const updated = (tx: ReadTx, source: Source, now: number): BackupSeries => {
   const repository = tx.cluster()?.spec?.backup?.repository ?? "";
   const isOverdue = source.schedule !== "" && before.dueAt > 0 && before.dueAt <= now;
   const dueAt = source.schedule === before.schedule || isOverdue ? before.dueAt : nextTime(source.schedule, now);
-  const moved = repository !== before.repository && { last: undefined, failure: undefined, cleanupError: "" };
+  const moved = repository !== before.repository && {
+    last: undefined,
+    failure: undefined,
+    cleanupError: "",
+    verified: [],
+    check: undefined,
+  };
   return { ...before, ...source, dueAt, repository, ...moved };
 };
 
@@ -123,7 +130,9 @@ export const afterFailure = (
 };
 
 export const troubledSeries = (tx: Pick<ReadTx, "all">, now: number): BackupSeries[] =>
-  [...tx.all("backup")].filter((series) => isFailing(series) || lateAt(series) <= now || series.cleanupError !== "");
+  [...tx.all("backup")].filter(
+    (series) => isFailing(series) || lateAt(series) <= now || series.cleanupError !== "" || hasFailedCheck(series),
+  );
 
 /** Does nothing if the series is gone. */
 export const changeSeries = (tx: Tx, id: string, next: (series: BackupSeries) => BackupSeries): void => {

@@ -94,6 +94,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The scheduled backup of {{ $labels.backup }} is missing. See `tsctl status`"
+      - alert: TswarmBackupDamaged
+        expr: max without (instance) (tswarm_cluster_backup_repository_damaged) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The repository for backups is damaged. See `tsctl backup status`"
 
   - name: certificates
     rules:

@@ -111,6 +111,9 @@ const FAULTS: Readonly<Record<string, Changes>> = {
   backup_failed: backup({ error: "x" }),
   backup_late: backup({ lateAt: 1 }),
   backup_cleanup_failed: backup({ cleanupError: "x" }),
+  backup_damaged: backup({ verified: [{ series: "a/a.1", snapshot: "1", at: 1, damage: "x" }] }),
+  backup_repository_damaged: backup({ check: { damage: "x", damagedSince: 1 } }),
+  backup_check_failed: backup({ check: { error: "x", triedAt: 1 } }),
   restore_waits: {
     cluster: { cluster: sampleAbout({ restores: [{ volume: "a", subject: "a", reason: "x", since: 1 }] }) },
   },

@@ -25,6 +25,7 @@ import {
 } from "#proto/gen/types.ts";
 import { isAutoscaled } from "#proto/model/autoscale.ts";
 import { isFailing, lateAt, seriesText } from "#proto/model/backup.ts";
+import { hasFailedCheck } from "#proto/model/backup-checks.ts";
 import { isObserved } from "#proto/model/canary.ts";
 import { CERTIFICATE_FAILURES, isLocalName } from "#proto/model/certificate.ts";
 import { isAtRest } from "#proto/model/container.ts";
@@ -391,6 +392,8 @@ const backupRecord = (series: BackupSeries) => ({
   dueAt: series.dueAt,
   lateAt: lateAt(series),
   cleanupError: series.cleanupError,
+  ...(hasFailedCheck(series) && { verified: series.verified }),
+  ...(series.check && { check: series.check }),
 });
 
 const restoreRecord = ({ volume, series, message, meta }: VolumeRestore) => ({

@@ -7,6 +7,7 @@ import { createQueue } from "#base/queue.ts";
 import { VERSION } from "#base/version.ts";
 import { inPieces } from "#client/archives.ts";
 import { namingCalls } from "#node-agent/api/naming-calls.ts";
+import { restoreCalls } from "#node-agent/api/restore-calls.ts";
 import type { Builder } from "#node-agent/build/build-image.ts";
 import type { BuildNetworks } from "#node-agent/build/build-network.ts";
 import { checkPlatform } from "#node-agent/images/platform.ts";
@@ -120,7 +121,7 @@ export const createLocalService = (
     return {};
   },
   recover: (request) => node.recover(request),
-  restore: (pieces) => node.restore(pieces),
+  ...restoreCalls(node, images),
   ...createLocalReads({ node, images, containers, dataDir, ...rest }),
   watchContainers: ({ id }, { signal }) => containers.watch(id, signal),
   async listVolumes({ filters, size }) {

@@ -30,7 +30,7 @@ import { nodePaths, runExclusively } from "#node-agent/membership/node-store.ts"
 import { createOwnManager } from "#node-agent/membership/own-manager.ts";
 import { enterOther, initCluster } from "#node-agent/membership/private-cluster.ts";
 import { recoverCluster } from "#node-agent/membership/recover.ts";
-import { restoreCluster } from "#node-agent/membership/restore.ts";
+import { type LoadImages, restoreCluster } from "#node-agent/membership/restore.ts";
 import type { NodeInfo } from "#node-agent/membership/state/commands.ts";
 import { knownManagers, type ManagerAccess, managerAccess } from "#node-agent/membership/state/known-managers.ts";
 import { type NodeState, subjectOf } from "#node-agent/membership/state/node-state.ts";
@@ -102,7 +102,7 @@ export type ClusterNode = {
   /** Continues as the only manager after the quorum was lost permanently. */
   recover(request: RecoverRequest): Promise<RecoverResponse>;
   /** Creates a cluster from a backup, with this node as its first manager. */
-  restore(pieces: AsyncIterable<RestorePiece>): Promise<RestoreResponse>;
+  restore(pieces: AsyncIterable<RestorePiece>, loadImages?: LoadImages): Promise<RestoreResponse>;
   info(): NodeInfo & Pick<InfoResponse, "managerPid">;
   readonly session: () => Session | undefined;
   /**
@@ -233,7 +233,7 @@ export const createClusterNode = (options: NodeOptions): ClusterNode => {
     init: (request) => initCluster(parts, channel.get, request),
     join: (request) => enterOther(parts, channel.get, request),
     leave: (force) => leaveCluster(parts, force),
-    restore: (pieces) => restoreCluster(parts, pieces),
+    restore: (pieces, loadImages) => restoreCluster(parts, pieces, loadImages),
     recover: () => recoverCluster(parts),
     unlock: (unlockKey) => unlock(parts, unlockKey),
     info: () => ({ ...options.membership.info(), managerPid: manager.process()?.pid() ?? 0 }),

@@ -13,12 +13,19 @@ import { runExclusively } from "#node-agent/membership/node-store.ts";
 import { replaceLog, requireLostQuorum } from "#node-agent/membership/recover.ts";
 import { writeBackup } from "#node-agent/membership/restore-file.ts";
 import { alreadyMember } from "#node-agent/membership/state/commands.ts";
-import type { RestorePiece, RestoreResponse, RestoreStart } from "#proto/gen/node.ts";
+import type { RestoreImagesRequest, RestorePiece, RestoreResponse, RestoreStart } from "#proto/gen/node.ts";
+import type { SavedImage } from "#proto/gen/types.ts";
 
 type Pieces = AsyncIterator<RestorePiece>;
 type Restored = Omit<RestoreResponse, "advertiseAddr">;
+export type LoadImages = (request: RestoreImagesRequest) => Promise<unknown>;
 
-const restoreAsNewNode = (parts: NodeParts, start: RestoreStart, pieces: Pieces): Promise<RestoreResponse> =>
+const restoreAsNewNode = (
+  parts: NodeParts,
+  start: RestoreStart,
+  pieces: Pieces,
+  loadImages?: LoadImages,
+): Promise<RestoreResponse> =>
   enterCluster(parts, async () => {
     const { paths, store, runRecovery } = parts;
     const { managerDir, identityDir } = paths;
@@ -30,7 +37,7 @@ const restoreAsNewNode = (parts: NodeParts, start: RestoreStart, pieces: Pieces)
     await writeBackup(backup, pieces);
     // Save the addresses first: the recovery writes the identity, which makes this node a member.
     store.update({ addresses: { ...addresses, managers: [advertise] } });
-    const restored = await runRecovery<Restored>({
+    const { images = [], ...restored } = await runRecovery<Restored & { images?: SavedImage[] }>({
       kind: "restore",
       dataDir: managerDir,
       identityDir,
@@ -43,6 +50,8 @@ const restoreAsNewNode = (parts: NodeParts, start: RestoreStart, pieces: Pieces)
       recoverySecret,
       repository,
     });
+    // Before the manager starts, so that no task fails for lack of its image. The client asks again, and reports what has failed.
+    if (repository) await loadImages?.({ repository, images });
     // Without a backup, the datastore has the only copy of the state.
     const created = recoverySecret ? undefined : datastore;
     await startFirstManager(parts, { identity: identityOf(loadIdentity(identityDir)!) }, created);
@@ -90,6 +99,7 @@ const restoreInPlace = (
 export const restoreCluster = async (
   parts: NodeParts,
   stream: AsyncIterable<RestorePiece>,
+  loadImages?: LoadImages,
 ): Promise<RestoreResponse> => {
   const pieces = stream[Symbol.asyncIterator]();
   const first = (await pieces.next()).value?.piece;
@@ -102,5 +112,5 @@ export const restoreCluster = async (
     throw alreadyMember(
       "Add --in-place for a backup of this cluster, which keeps the containers. Otherwise leave it with `tsctl cluster leave`",
     );
-  return restoreAsNewNode(parts, first.value, pieces);
+  return restoreAsNewNode(parts, first.value, pieces, loadImages);
 };

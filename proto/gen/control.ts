@@ -972,6 +972,56 @@ export interface ListBackupsResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+export interface GetBackupStatusRequest {
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface GetBackupStatusResponse {
+  items: BackupStatus[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Something that a recovery needs. */
+export interface BackupStatus {
+  /** "repository", "state", "volume" or "image" */
+  kind: string;
+  name: string;
+  /** of the state or the volume */
+  series: string;
+  /** see docs/reference/backups.md */
+  state: string;
+  reason: string;
+  /** a recovery may fail or lose data because of it */
+  isProblem: boolean;
+  /** that a recovery would use */
+  snapshot?:
+    | BackupSnapshot
+    | undefined;
+  /** ms; 0: never */
+  checkedAt: number;
+  /** that use the image */
+  stacks: string[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Reads the latest snapshots. Without `volumes`: all that the cluster saves, and the whole repository if it was damaged. */
+export interface VerifyBackupsRequest {
+  volumes: string[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface VerifyBackupsResponse {
+  /** empty: the repository itself */
+  series: string;
+  snapshot?:
+    | BackupSnapshot
+    | undefined;
+  /** false: the reading begins */
+  hasEnded: boolean;
+  problem: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 export interface ListSnapshotsRequest {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -987,8 +1037,12 @@ export interface ListSnapshotsResponse {
 /** Begins to restore a volume. If that restore is in progress, it is returned. */
 export interface RestoreVolumeRequest {
   name: string;
-  /** an id, or "latest" */
+  /** an id, "latest", or "by-time" */
   snapshot: string;
+  /** ms; "by-time" means the latest snapshot until then */
+  at?:
+    | number
+    | undefined;
   /** if empty, the managers choose one */
   node: string;
   /** end the restores of this name instead: that of `snapshot`, else those without one, else all */
@@ -12396,6 +12450,505 @@ export const ListBackupsResponse: MessageFns<ListBackupsResponse> = {
   },
 };
 
+function createBaseGetBackupStatusRequest(): GetBackupStatusRequest {
+  return {};
+}
+
+export const GetBackupStatusRequest: MessageFns<GetBackupStatusRequest> = {
+  encode(message: GetBackupStatusRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetBackupStatusRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetBackupStatusRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetBackupStatusRequest>): GetBackupStatusRequest {
+    return GetBackupStatusRequest.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<GetBackupStatusRequest>): GetBackupStatusRequest {
+    const message = createBaseGetBackupStatusRequest();
+    return message;
+  },
+};
+
+function createBaseGetBackupStatusResponse(): GetBackupStatusResponse {
+  return { items: [] };
+}
+
+export const GetBackupStatusResponse: MessageFns<GetBackupStatusResponse> = {
+  encode(message: GetBackupStatusResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.items) {
+      BackupStatus.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetBackupStatusResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetBackupStatusResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.items.push(BackupStatus.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetBackupStatusResponse>): GetBackupStatusResponse {
+    return GetBackupStatusResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetBackupStatusResponse>): GetBackupStatusResponse {
+    const message = createBaseGetBackupStatusResponse();
+    message.items = object.items?.map((e) => BackupStatus.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseBackupStatus(): BackupStatus {
+  return { kind: "", name: "", series: "", state: "", reason: "", isProblem: false, checkedAt: 0, stacks: [] };
+}
+
+export const BackupStatus: MessageFns<BackupStatus> = {
+  encode(message: BackupStatus, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.kind !== "") {
+      writer.uint32(10).string(message.kind);
+    }
+    if (message.name !== "") {
+      writer.uint32(18).string(message.name);
+    }
+    if (message.series !== "") {
+      writer.uint32(26).string(message.series);
+    }
+    if (message.state !== "") {
+      writer.uint32(34).string(message.state);
+    }
+    if (message.reason !== "") {
+      writer.uint32(42).string(message.reason);
+    }
+    if (message.isProblem !== false) {
+      writer.uint32(48).bool(message.isProblem);
+    }
+    if (message.snapshot !== undefined) {
+      BackupSnapshot.encode(message.snapshot, writer.uint32(58).fork()).join();
+    }
+    if (message.checkedAt !== 0) {
+      writer.uint32(64).uint64(message.checkedAt);
+    }
+    for (const v of message.stacks) {
+      writer.uint32(74).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BackupStatus {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBackupStatus();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.kind = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.series = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.state = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.reason = reader.string();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.isProblem = reader.bool();
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.snapshot = BackupSnapshot.decode(reader, reader.uint32());
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.checkedAt = longToNumber(reader.uint64());
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.stacks.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<BackupStatus>): BackupStatus {
+    return BackupStatus.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BackupStatus>): BackupStatus {
+    const message = createBaseBackupStatus();
+    message.kind = object.kind ?? "";
+    message.name = object.name ?? "";
+    message.series = object.series ?? "";
+    message.state = object.state ?? "";
+    message.reason = object.reason ?? "";
+    message.isProblem = object.isProblem ?? false;
+    message.snapshot = (object.snapshot !== undefined && object.snapshot !== null)
+      ? BackupSnapshot.fromPartial(object.snapshot)
+      : undefined;
+    message.checkedAt = object.checkedAt ?? 0;
+    message.stacks = object.stacks?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseVerifyBackupsRequest(): VerifyBackupsRequest {
+  return { volumes: [] };
+}
+
+export const VerifyBackupsRequest: MessageFns<VerifyBackupsRequest> = {
+  encode(message: VerifyBackupsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.volumes) {
+      writer.uint32(10).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): VerifyBackupsRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseVerifyBackupsRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.volumes.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<VerifyBackupsRequest>): VerifyBackupsRequest {
+    return VerifyBackupsRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<VerifyBackupsRequest>): VerifyBackupsRequest {
+    const message = createBaseVerifyBackupsRequest();
+    message.volumes = object.volumes?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseVerifyBackupsResponse(): VerifyBackupsResponse {
+  return { series: "", hasEnded: false, problem: "" };
+}
+
+export const VerifyBackupsResponse: MessageFns<VerifyBackupsResponse> = {
+  encode(message: VerifyBackupsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.series !== "") {
+      writer.uint32(10).string(message.series);
+    }
+    if (message.snapshot !== undefined) {
+      BackupSnapshot.encode(message.snapshot, writer.uint32(18).fork()).join();
+    }
+    if (message.hasEnded !== false) {
+      writer.uint32(24).bool(message.hasEnded);
+    }
+    if (message.problem !== "") {
+      writer.uint32(34).string(message.problem);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): VerifyBackupsResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseVerifyBackupsResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.series = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.snapshot = BackupSnapshot.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.hasEnded = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.problem = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<VerifyBackupsResponse>): VerifyBackupsResponse {
+    return VerifyBackupsResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<VerifyBackupsResponse>): VerifyBackupsResponse {
+    const message = createBaseVerifyBackupsResponse();
+    message.series = object.series ?? "";
+    message.snapshot = (object.snapshot !== undefined && object.snapshot !== null)
+      ? BackupSnapshot.fromPartial(object.snapshot)
+      : undefined;
+    message.hasEnded = object.hasEnded ?? false;
+    message.problem = object.problem ?? "";
+    return message;
+  },
+};
+
 function createBaseListSnapshotsRequest(): ListSnapshotsRequest {
   return {};
 }
@@ -12558,6 +13111,9 @@ export const RestoreVolumeRequest: MessageFns<RestoreVolumeRequest> = {
     if (message.snapshot !== "") {
       writer.uint32(18).string(message.snapshot);
     }
+    if (message.at !== undefined) {
+      writer.uint32(160).uint64(message.at);
+    }
     if (message.node !== "") {
       writer.uint32(26).string(message.node);
     }
@@ -12605,6 +13161,14 @@ export const RestoreVolumeRequest: MessageFns<RestoreVolumeRequest> = {
             }
 
             message.snapshot = reader.string();
+            continue;
+          }
+          case 20: {
+            if (tag !== 160) {
+              break;
+            }
+
+            message.at = longToNumber(reader.uint64());
             continue;
           }
           case 3: {
@@ -12662,6 +13226,7 @@ export const RestoreVolumeRequest: MessageFns<RestoreVolumeRequest> = {
     const message = createBaseRestoreVolumeRequest();
     message.name = object.name ?? "";
     message.snapshot = object.snapshot ?? "";
+    message.at = object.at ?? undefined;
     message.node = object.node ?? "";
     message.cancel = object.cancel ?? false;
     message.force = object.force ?? false;
@@ -26210,6 +26775,22 @@ export const ControlDefinition = {
       requestStream: false,
       responseType: ListBackupsResponse as typeof ListBackupsResponse,
       responseStream: false,
+      options: {},
+    },
+    getBackupStatus: {
+      name: "GetBackupStatus",
+      requestType: GetBackupStatusRequest as typeof GetBackupStatusRequest,
+      requestStream: false,
+      responseType: GetBackupStatusResponse as typeof GetBackupStatusResponse,
+      responseStream: false,
+      options: {},
+    },
+    verifyBackups: {
+      name: "VerifyBackups",
+      requestType: VerifyBackupsRequest as typeof VerifyBackupsRequest,
+      requestStream: false,
+      responseType: VerifyBackupsResponse as typeof VerifyBackupsResponse,
+      responseStream: true,
       options: {},
     },
     listSnapshots: {

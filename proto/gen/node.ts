@@ -26,6 +26,7 @@ import {
   PlatformList,
   RegistryAuth,
   RegistryAuthList,
+  SavedImage,
   Task,
   Ulimit,
 } from "./types.ts";
@@ -177,8 +178,26 @@ export interface RestoreRepository {
   url: string;
   /** lines with restic's variables */
   secret: string;
-  /** of the state; empty: the latest */
+  /** of the state; empty: the latest; "by-time": the latest until `at` */
   snapshot: string;
+  /** ms; later snapshots of volumes don't count */
+  at?:
+    | number
+    | undefined;
+  /** the flags that chose the snapshots, as the user wrote them */
+  choice?: string | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Loads those of the images that the node lacks. */
+export interface RestoreImagesRequest {
+  repository: RestoreRepository | undefined;
+  images: SavedImage[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RestoreImagesResponse {
+  failed: SavedImage[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2232,6 +2251,12 @@ export const RestoreRepository: MessageFns<RestoreRepository> = {
     if (message.snapshot !== "") {
       writer.uint32(26).string(message.snapshot);
     }
+    if (message.at !== undefined) {
+      writer.uint32(32).uint64(message.at);
+    }
+    if (message.choice !== undefined) {
+      writer.uint32(42).string(message.choice);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -2280,6 +2305,22 @@ export const RestoreRepository: MessageFns<RestoreRepository> = {
             message.snapshot = reader.string();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.at = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.choice = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2312,6 +2353,172 @@ export const RestoreRepository: MessageFns<RestoreRepository> = {
     message.url = object.url ?? "";
     message.secret = object.secret ?? "";
     message.snapshot = object.snapshot ?? "";
+    message.at = object.at ?? undefined;
+    message.choice = object.choice ?? undefined;
+    return message;
+  },
+};
+
+function createBaseRestoreImagesRequest(): RestoreImagesRequest {
+  return { repository: undefined, images: [] };
+}
+
+export const RestoreImagesRequest: MessageFns<RestoreImagesRequest> = {
+  encode(message: RestoreImagesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.repository !== undefined) {
+      RestoreRepository.encode(message.repository, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.images) {
+      SavedImage.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RestoreImagesRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRestoreImagesRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.repository = RestoreRepository.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.images.push(SavedImage.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RestoreImagesRequest>): RestoreImagesRequest {
+    return RestoreImagesRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RestoreImagesRequest>): RestoreImagesRequest {
+    const message = createBaseRestoreImagesRequest();
+    message.repository = (object.repository !== undefined && object.repository !== null)
+      ? RestoreRepository.fromPartial(object.repository)
+      : undefined;
+    message.images = object.images?.map((e) => SavedImage.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseRestoreImagesResponse(): RestoreImagesResponse {
+  return { failed: [] };
+}
+
+export const RestoreImagesResponse: MessageFns<RestoreImagesResponse> = {
+  encode(message: RestoreImagesResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.failed) {
+      SavedImage.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RestoreImagesResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRestoreImagesResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.failed.push(SavedImage.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RestoreImagesResponse>): RestoreImagesResponse {
+    return RestoreImagesResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RestoreImagesResponse>): RestoreImagesResponse {
+    const message = createBaseRestoreImagesResponse();
+    message.failed = object.failed?.map((e) => SavedImage.fromPartial(e)) || [];
     return message;
   },
 };
@@ -8139,6 +8346,14 @@ export const NodeLocalDefinition = {
       requestType: RestorePiece as typeof RestorePiece,
       requestStream: true,
       responseType: RestoreResponse as typeof RestoreResponse,
+      responseStream: false,
+      options: {},
+    },
+    restoreImages: {
+      name: "RestoreImages",
+      requestType: RestoreImagesRequest as typeof RestoreImagesRequest,
+      requestStream: false,
+      responseType: RestoreImagesResponse as typeof RestoreImagesResponse,
       responseStream: false,
       options: {},
     },

@@ -2318,10 +2318,20 @@ export interface Lease {
 /** Backups in a restic repository, see docs/design/backups.md. */
 export interface BackupSettings {
   repository: string;
+  /** the backups of the state leave them out */
+  withoutImages?:
+    | boolean
+    | undefined;
   /** name; it has restic's variables */
   secret: string;
   /** cron, in UTC, for the state of the cluster; empty: only on request */
   schedule: string;
+  /** cron, in UTC, for checks of the repository; empty: none; absent: weekly */
+  checkSchedule?:
+    | string
+    | undefined;
+  /** no snapshot is removed, whatever the policies say */
+  keepsAll?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2358,8 +2368,14 @@ export interface BackupSnapshot {
   id: string;
   /** see BackupSeries.id */
   series: string;
-  /** empty for the state of a cluster */
+  /** empty for the state of a cluster, and for an image */
   volume: string;
+  /** the digest, if this is the snapshot of an image */
+  image?:
+    | string
+    | undefined;
+  /** of a state: the images that it needs, as IDs of 12 digits with spaces between them */
+  imageIds?: string | undefined;
   owners: VolumeOwner[];
   /** name */
   node: string;
@@ -2394,6 +2410,12 @@ export interface BackupSeries {
   last?:
     | BackupSnapshot
     | undefined;
+  /** of the state: those that `last` needs */
+  images: SavedImage[];
+  /** of the state, if it was restored from a repository */
+  recovery?:
+    | Recovery
+    | undefined;
   /** of the last backup */
   durationMs: number;
   /** of the last attempt */
@@ -2407,7 +2429,38 @@ export interface BackupSeries {
   cleanupError: string;
   /** that has `last` */
   repository: string;
+  /** the last one of this series, and of each that is saved with it */
+  verified: VerifiedSnapshot[];
+  /** only in the series of the state */
+  check?: RepositoryCheck | undefined;
   budgetWait?: BudgetWait | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** A snapshot that was read completely. `damage` is empty if it can be restored. */
+export interface VerifiedSnapshot {
+  series: string;
+  snapshot: string;
+  at: number;
+  damage: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RepositoryCheck {
+  /** ms; when the last check came to a result */
+  at: number;
+  /** of these checks. It selects the part that the next one reads */
+  count: number;
+  /** stays until all data was read without an error */
+  damage: string;
+  /** ms */
+  damagedSince: number;
+  /** ms */
+  triedAt: number;
+  /** why that attempt came to no result */
+  error: string;
+  /** the next check does not wait for its time */
+  isWanted: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2421,6 +2474,37 @@ export interface BackupFailure {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** An image that no registry has. One for several architectures has an entry for each. */
+export interface SavedImage {
+  /** as a service writes it */
+  name: string;
+  /** empty if the service is not pinned, and no node has the name */
+  digest: string;
+  /** that it gets when it is restored */
+  names: string[];
+  /** false: only a rollback needs it */
+  isInUse: boolean;
+  snapshot?:
+    | BackupSnapshot
+    | undefined;
+  /** why it has no snapshot */
+  error: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** What the last restore of the cluster has chosen. A command that is repeated continues from it. */
+export interface Recovery {
+  state: BackupSnapshot | undefined;
+  images: SavedImage[];
+  /** see RestoreRepository */
+  choice: string;
+  /** of the former cluster */
+  managers: number;
+  /** why the listing of the repository may have lacked snapshots */
+  incomplete: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 /** Replaces a volume by a snapshot. */
 export interface VolumeRestore {
   id: string;
@@ -2431,6 +2515,8 @@ export interface VolumeRestore {
   owners: VolumeOwner[];
   /** empty if `cluster restore` has found none. The tasks then wait for the user */
   snapshot: string;
+  /** ms */
+  snapshotAt?: number | undefined;
   phase: RestorePhase;
   /** empty while it waits */
   nodeId: string;
@@ -20673,11 +20759,20 @@ export const BackupSettings: MessageFns<BackupSettings> = {
     if (message.repository !== "") {
       writer.uint32(10).string(message.repository);
     }
+    if (message.withoutImages !== undefined) {
+      writer.uint32(160).bool(message.withoutImages);
+    }
     if (message.secret !== "") {
       writer.uint32(18).string(message.secret);
     }
     if (message.schedule !== "") {
       writer.uint32(26).string(message.schedule);
+    }
+    if (message.checkSchedule !== undefined) {
+      writer.uint32(82).string(message.checkSchedule);
+    }
+    if (message.keepsAll !== undefined) {
+      writer.uint32(88).bool(message.keepsAll);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -20711,6 +20806,14 @@ export const BackupSettings: MessageFns<BackupSettings> = {
             message.repository = reader.string();
             continue;
           }
+          case 20: {
+            if (tag !== 160) {
+              break;
+            }
+
+            message.withoutImages = reader.bool();
+            continue;
+          }
           case 2: {
             if (tag !== 18) {
               break;
@@ -20725,6 +20828,22 @@ export const BackupSettings: MessageFns<BackupSettings> = {
             }
 
             message.schedule = reader.string();
+            continue;
+          }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.checkSchedule = reader.string();
+            continue;
+          }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.keepsAll = reader.bool();
             continue;
           }
         }
@@ -20757,8 +20876,11 @@ export const BackupSettings: MessageFns<BackupSettings> = {
   fromPartial(object: DeepPartial<BackupSettings>): BackupSettings {
     const message = createBaseBackupSettings();
     message.repository = object.repository ?? "";
+    message.withoutImages = object.withoutImages ?? undefined;
     message.secret = object.secret ?? "";
     message.schedule = object.schedule ?? "";
+    message.checkSchedule = object.checkSchedule ?? undefined;
+    message.keepsAll = object.keepsAll ?? undefined;
     return message;
   },
 };
@@ -21036,6 +21158,12 @@ export const BackupSnapshot: MessageFns<BackupSnapshot> = {
     if (message.volume !== "") {
       writer.uint32(26).string(message.volume);
     }
+    if (message.image !== undefined) {
+      writer.uint32(162).string(message.image);
+    }
+    if (message.imageIds !== undefined) {
+      writer.uint32(170).string(message.imageIds);
+    }
     for (const v of message.owners) {
       VolumeOwner.encode(v!, writer.uint32(34).fork()).join();
     }
@@ -21103,6 +21231,22 @@ export const BackupSnapshot: MessageFns<BackupSnapshot> = {
             }
 
             message.volume = reader.string();
+            continue;
+          }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.image = reader.string();
+            continue;
+          }
+          case 21: {
+            if (tag !== 170) {
+              break;
+            }
+
+            message.imageIds = reader.string();
             continue;
           }
           case 4: {
@@ -21193,6 +21337,8 @@ export const BackupSnapshot: MessageFns<BackupSnapshot> = {
     message.id = object.id ?? "";
     message.series = object.series ?? "";
     message.volume = object.volume ?? "";
+    message.image = object.image ?? undefined;
+    message.imageIds = object.imageIds ?? undefined;
     message.owners = object.owners?.map((e) => VolumeOwner.fromPartial(e)) || [];
     message.node = object.node ?? "";
     message.at = object.at ?? 0;
@@ -21214,11 +21360,13 @@ function createBaseBackupSeries(): BackupSeries {
     dueAt: 0,
     requested: 0,
     answered: 0,
+    images: [],
     durationMs: 0,
     holdsTasks: false,
     needsCleanup: false,
     cleanupError: "",
     repository: "",
+    verified: [],
   };
 }
 
@@ -21251,6 +21399,12 @@ export const BackupSeries: MessageFns<BackupSeries> = {
     if (message.last !== undefined) {
       BackupSnapshot.encode(message.last, writer.uint32(74).fork()).join();
     }
+    for (const v of message.images) {
+      SavedImage.encode(v!, writer.uint32(322).fork()).join();
+    }
+    if (message.recovery !== undefined) {
+      Recovery.encode(message.recovery, writer.uint32(330).fork()).join();
+    }
     if (message.durationMs !== 0) {
       writer.uint32(80).uint64(message.durationMs);
     }
@@ -21268,6 +21422,12 @@ export const BackupSeries: MessageFns<BackupSeries> = {
     }
     if (message.repository !== "") {
       writer.uint32(122).string(message.repository);
+    }
+    for (const v of message.verified) {
+      VerifiedSnapshot.encode(v!, writer.uint32(242).fork()).join();
+    }
+    if (message.check !== undefined) {
+      RepositoryCheck.encode(message.check, writer.uint32(250).fork()).join();
     }
     if (message.budgetWait !== undefined) {
       BudgetWait.encode(message.budgetWait, writer.uint32(130).fork()).join();
@@ -21368,6 +21528,22 @@ export const BackupSeries: MessageFns<BackupSeries> = {
             message.last = BackupSnapshot.decode(reader, reader.uint32());
             continue;
           }
+          case 40: {
+            if (tag !== 322) {
+              break;
+            }
+
+            message.images.push(SavedImage.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 41: {
+            if (tag !== 330) {
+              break;
+            }
+
+            message.recovery = Recovery.decode(reader, reader.uint32());
+            continue;
+          }
           case 10: {
             if (tag !== 80) {
               break;
@@ -21414,6 +21590,22 @@ export const BackupSeries: MessageFns<BackupSeries> = {
             }
 
             message.repository = reader.string();
+            continue;
+          }
+          case 30: {
+            if (tag !== 242) {
+              break;
+            }
+
+            message.verified.push(VerifiedSnapshot.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 31: {
+            if (tag !== 250) {
+              break;
+            }
+
+            message.check = RepositoryCheck.decode(reader, reader.uint32());
             continue;
           }
           case 16: {
@@ -21464,6 +21656,10 @@ export const BackupSeries: MessageFns<BackupSeries> = {
     message.last = (object.last !== undefined && object.last !== null)
       ? BackupSnapshot.fromPartial(object.last)
       : undefined;
+    message.images = object.images?.map((e) => SavedImage.fromPartial(e)) || [];
+    message.recovery = (object.recovery !== undefined && object.recovery !== null)
+      ? Recovery.fromPartial(object.recovery)
+      : undefined;
     message.durationMs = object.durationMs ?? 0;
     message.failure = (object.failure !== undefined && object.failure !== null)
       ? BackupFailure.fromPartial(object.failure)
@@ -21472,9 +21668,271 @@ export const BackupSeries: MessageFns<BackupSeries> = {
     message.needsCleanup = object.needsCleanup ?? false;
     message.cleanupError = object.cleanupError ?? "";
     message.repository = object.repository ?? "";
+    message.verified = object.verified?.map((e) => VerifiedSnapshot.fromPartial(e)) || [];
+    message.check = (object.check !== undefined && object.check !== null)
+      ? RepositoryCheck.fromPartial(object.check)
+      : undefined;
     message.budgetWait = (object.budgetWait !== undefined && object.budgetWait !== null)
       ? BudgetWait.fromPartial(object.budgetWait)
       : undefined;
+    return message;
+  },
+};
+
+function createBaseVerifiedSnapshot(): VerifiedSnapshot {
+  return { series: "", snapshot: "", at: 0, damage: "" };
+}
+
+export const VerifiedSnapshot: MessageFns<VerifiedSnapshot> = {
+  encode(message: VerifiedSnapshot, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.series !== "") {
+      writer.uint32(10).string(message.series);
+    }
+    if (message.snapshot !== "") {
+      writer.uint32(18).string(message.snapshot);
+    }
+    if (message.at !== 0) {
+      writer.uint32(24).uint64(message.at);
+    }
+    if (message.damage !== "") {
+      writer.uint32(34).string(message.damage);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): VerifiedSnapshot {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseVerifiedSnapshot();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.series = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.snapshot = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.at = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.damage = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<VerifiedSnapshot>): VerifiedSnapshot {
+    return VerifiedSnapshot.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<VerifiedSnapshot>): VerifiedSnapshot {
+    const message = createBaseVerifiedSnapshot();
+    message.series = object.series ?? "";
+    message.snapshot = object.snapshot ?? "";
+    message.at = object.at ?? 0;
+    message.damage = object.damage ?? "";
+    return message;
+  },
+};
+
+function createBaseRepositoryCheck(): RepositoryCheck {
+  return { at: 0, count: 0, damage: "", damagedSince: 0, triedAt: 0, error: "", isWanted: false };
+}
+
+export const RepositoryCheck: MessageFns<RepositoryCheck> = {
+  encode(message: RepositoryCheck, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.at !== 0) {
+      writer.uint32(8).uint64(message.at);
+    }
+    if (message.count !== 0) {
+      writer.uint32(16).uint32(message.count);
+    }
+    if (message.damage !== "") {
+      writer.uint32(26).string(message.damage);
+    }
+    if (message.damagedSince !== 0) {
+      writer.uint32(32).uint64(message.damagedSince);
+    }
+    if (message.triedAt !== 0) {
+      writer.uint32(40).uint64(message.triedAt);
+    }
+    if (message.error !== "") {
+      writer.uint32(50).string(message.error);
+    }
+    if (message.isWanted !== false) {
+      writer.uint32(56).bool(message.isWanted);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RepositoryCheck {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRepositoryCheck();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.at = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.count = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.damage = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.damagedSince = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.triedAt = longToNumber(reader.uint64());
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.error = reader.string();
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.isWanted = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RepositoryCheck>): RepositoryCheck {
+    return RepositoryCheck.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RepositoryCheck>): RepositoryCheck {
+    const message = createBaseRepositoryCheck();
+    message.at = object.at ?? 0;
+    message.count = object.count ?? 0;
+    message.damage = object.damage ?? "";
+    message.damagedSince = object.damagedSince ?? 0;
+    message.triedAt = object.triedAt ?? 0;
+    message.error = object.error ?? "";
+    message.isWanted = object.isWanted ?? false;
     return message;
   },
 };
@@ -21590,6 +22048,268 @@ export const BackupFailure: MessageFns<BackupFailure> = {
   },
 };
 
+function createBaseSavedImage(): SavedImage {
+  return { name: "", digest: "", names: [], isInUse: false, error: "" };
+}
+
+export const SavedImage: MessageFns<SavedImage> = {
+  encode(message: SavedImage, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.digest !== "") {
+      writer.uint32(18).string(message.digest);
+    }
+    for (const v of message.names) {
+      writer.uint32(26).string(v!);
+    }
+    if (message.isInUse !== false) {
+      writer.uint32(32).bool(message.isInUse);
+    }
+    if (message.snapshot !== undefined) {
+      BackupSnapshot.encode(message.snapshot, writer.uint32(42).fork()).join();
+    }
+    if (message.error !== "") {
+      writer.uint32(50).string(message.error);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SavedImage {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSavedImage();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.digest = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.names.push(reader.string());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.isInUse = reader.bool();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.snapshot = BackupSnapshot.decode(reader, reader.uint32());
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.error = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SavedImage>): SavedImage {
+    return SavedImage.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SavedImage>): SavedImage {
+    const message = createBaseSavedImage();
+    message.name = object.name ?? "";
+    message.digest = object.digest ?? "";
+    message.names = object.names?.map((e) => e) || [];
+    message.isInUse = object.isInUse ?? false;
+    message.snapshot = (object.snapshot !== undefined && object.snapshot !== null)
+      ? BackupSnapshot.fromPartial(object.snapshot)
+      : undefined;
+    message.error = object.error ?? "";
+    return message;
+  },
+};
+
+function createBaseRecovery(): Recovery {
+  return { state: undefined, images: [], choice: "", managers: 0, incomplete: "" };
+}
+
+export const Recovery: MessageFns<Recovery> = {
+  encode(message: Recovery, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.state !== undefined) {
+      BackupSnapshot.encode(message.state, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.images) {
+      SavedImage.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.choice !== "") {
+      writer.uint32(26).string(message.choice);
+    }
+    if (message.managers !== 0) {
+      writer.uint32(32).uint32(message.managers);
+    }
+    if (message.incomplete !== "") {
+      writer.uint32(42).string(message.incomplete);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Recovery {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRecovery();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.state = BackupSnapshot.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.images.push(SavedImage.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.choice = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.managers = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.incomplete = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Recovery>): Recovery {
+    return Recovery.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Recovery>): Recovery {
+    const message = createBaseRecovery();
+    message.state = (object.state !== undefined && object.state !== null)
+      ? BackupSnapshot.fromPartial(object.state)
+      : undefined;
+    message.images = object.images?.map((e) => SavedImage.fromPartial(e)) || [];
+    message.choice = object.choice ?? "";
+    message.managers = object.managers ?? 0;
+    message.incomplete = object.incomplete ?? "";
+    return message;
+  },
+};
+
 function createBaseVolumeRestore(): VolumeRestore {
   return {
     id: "",
@@ -21630,6 +22350,9 @@ export const VolumeRestore: MessageFns<VolumeRestore> = {
     }
     if (message.snapshot !== "") {
       writer.uint32(50).string(message.snapshot);
+    }
+    if (message.snapshotAt !== undefined) {
+      writer.uint32(320).uint64(message.snapshotAt);
     }
     if (message.phase !== 0) {
       writer.uint32(56).int32(message.phase);
@@ -21737,6 +22460,14 @@ export const VolumeRestore: MessageFns<VolumeRestore> = {
             }
 
             message.snapshot = reader.string();
+            continue;
+          }
+          case 40: {
+            if (tag !== 320) {
+              break;
+            }
+
+            message.snapshotAt = longToNumber(reader.uint64());
             continue;
           }
           case 7: {
@@ -21870,6 +22601,7 @@ export const VolumeRestore: MessageFns<VolumeRestore> = {
     message.series = object.series ?? "";
     message.owners = object.owners?.map((e) => VolumeOwner.fromPartial(e)) || [];
     message.snapshot = object.snapshot ?? "";
+    message.snapshotAt = object.snapshotAt ?? undefined;
     message.phase = object.phase ?? 0;
     message.nodeId = object.nodeId ?? "";
     message.replacedNodeIds = object.replacedNodeIds?.map((e) => e) || [];

@@ -14,6 +14,17 @@ export const STATE_SERIES = "cluster";
 /** The only file in its snapshots. */
 export const STATE_FILE = "cluster.backup";
 
+/** In the place of a snapshot's id, if a time chooses it. Earlier versions refuse this, whereas they would ignore the time. */
+export const BY_TIME = "by-time";
+
+/** As `tsctl image ls` prints it. */
+export const imageId = (digest: string): string => digest.replace("sha256:", "").slice(0, 12);
+
+const IMAGE_SERIES = "image:";
+
+export const imageSeries = (digest: string, architecture: string): string =>
+  `${IMAGE_SERIES}${imageId(digest)}:${architecture.replace(/\W/g, "")}`;
+
 /** Of the tags and the files of snapshots. */
 const FORMAT = 1;
 
@@ -27,6 +38,7 @@ export const seriesOf = (volume: string, [first]: readonly Owner[], nodeName: st
 
 /** Such as "volume data of db.1". */
 export const seriesText = (series: string): string => {
+  if (series.startsWith(IMAGE_SERIES)) return `image ${series.split(":")[1]}`;
   const [volume, owner] = series.split("/");
   if (owner === undefined) return "the cluster's state";
   return owner.startsWith("@") ? `volume ${volume} on ${owner.slice(1)}` : `volume ${volume} of ${owner}`;
@@ -58,16 +70,18 @@ export const seriesTags = ({ clusterId, series, createdAt }: BackupSnapshot): st
 
 /** The flags of `restic backup` that describe a snapshot. */
 export const snapshotFlags = (snapshot: BackupSnapshot): string[] => {
-  const { volume, owners, node, bytes } = snapshot;
+  const { volume, owners, node, bytes, image, imageIds } = snapshot;
   const tags = [
-    seriesTags(snapshot),
+    // Earlier versions would list an image as a state, so it lacks the tag by which they know their snapshots.
+    image ? `tswarm-images=${snapshot.clusterId},series=${snapshot.series},image=${image}` : seriesTags(snapshot),
     ...(volume === "" ? [] : [`volume=${volume}`]),
     ...owners.map((owner) => `owner=${ownerName(owner)}`),
     ...(snapshot.followsLoss ? ["follows-loss=true"] : []),
     `bytes=${bytes}`,
     `format=${FORMAT}`,
   ];
-  return [`--host=${node}`, `--tag=${tags.join(",")}`];
+  const needs = imageIds ? imageIds.split(" ").map((id) => `--tag=needs=${id}`) : [];
+  return [`--host=${node}`, `--tag=${tags.join(",")}`, ...needs];
 };
 
 /** An entry of `restic snapshots --json`. */
@@ -77,7 +91,10 @@ export type ListedSnapshot = { id: string; time: string; hostname?: string; tags
 export const snapshotOf = ({ id, time, hostname = "", tags }: ListedSnapshot): BackupSnapshot | undefined => {
   const values = (name: string): string[] =>
     (tags ?? []).flatMap((tag) => (tag.startsWith(`${name}=`) ? tag.slice(name.length + 1) : []));
-  const [[clusterId], [series], [volume = ""]] = [values("tswarm-cluster"), values("series"), values("volume")];
+  const [[image], [series], [volume = ""]] = [values("image"), values("series"), values("volume")];
+  const [clusterId] = values(image ? "tswarm-images" : "tswarm-cluster");
+  // `restic repair snapshots` has cut files out of it. The next backup saves the image again.
+  if (image && tags?.includes("repaired")) return undefined;
   const [bytes, createdAt] = [Number(values("bytes")[0]) || 0, Number(values("created")[0]) || 0];
   if (clusterId === undefined || series === undefined) return undefined;
   if (Number(values("format")[0]) > FORMAT)
@@ -93,7 +110,9 @@ export const snapshotOf = ({ id, time, hostname = "", tags }: ListedSnapshot): B
   });
   const at = Date.parse(time) || 0;
   const loss = values("follows-loss").length > 0 && { followsLoss: true };
-  return { id: id.slice(0, 8), series, volume, owners, node: hostname, at, bytes, clusterId, createdAt, ...loss };
+  const imageIds = values("needs").join(" ");
+  const optional = { ...loss, ...(image && { image }), ...(imageIds && { imageIds }) };
+  return { id: id.slice(0, 8), series, volume, owners, node: hostname, at, bytes, clusterId, createdAt, ...optional };
 };
 
 const MAX_VOLUME_NAME = 255;

@@ -17,14 +17,17 @@ export type Storage = {
   restic(...args: string[]): string;
 };
 
-/** Debian 12 has a version without `serve s3`. */
-const installRclone = (): string => {
-  const prefix = join(ROOT, "build/rclone");
+/** Returns the folder with its programs. @param wanted such as "restic=0.18" */
+export const installFromCondaForge = (wanted: string): string => {
+  const prefix = join(ROOT, "build", wanted.replace("=", "-"));
   const channel = ["--override-channels", "--channel", "conda-forge"];
-  if (!existsSync(join(prefix, "bin/rclone")))
-    run("micromamba", ["create", "--yes", "--quiet", "--prefix", prefix, ...channel, "rclone"], { timeout: 300_000 });
-  return join(prefix, "bin/rclone");
+  if (!existsSync(join(prefix, "bin", wanted.split("=", 1)[0]!)))
+    run("micromamba", ["create", "--yes", "--quiet", "--prefix", prefix, ...channel, wanted], { timeout: 300_000 });
+  return join(prefix, "bin");
 };
+
+/** Debian 12 has a version without `serve s3`. */
+const installRclone = (): string => join(installFromCondaForge("rclone"), "rclone");
 
 const storageIn = (dir: string, url: string, variables: readonly string[]): Storage => {
   const secretFile = join(dir, "restic.env");

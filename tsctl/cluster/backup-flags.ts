@@ -4,18 +4,31 @@ import type { Command } from "commander";
 import { fieldError } from "#base/errors.ts";
 import { isFolder } from "#base/restic-repository.ts";
 import type { BackupSettings } from "#proto/gen/types.ts";
+import { DEFAULT_CHECK_SCHEDULE } from "#proto/model/backup-checks.ts";
+import { readFlags } from "#specs/flags/amounts.ts";
+import { readSwitch } from "#tsctl/cluster/route-flags.ts";
 
 export type BackupFlags = {
   readonly backupRepository?: string;
   readonly backupSecret?: string;
   readonly backupSchedule?: string;
+  readonly backupCheckSchedule?: string;
+  readonly backupRetention?: string | true;
 };
 
 export const backupOptions = (command: Command): Command =>
   command
     .option(
+      "--backup-check-schedule <cron>",
+      `when to read a part of the repository to find damage, in UTC (default "${DEFAULT_CHECK_SCHEDULE}"). "none" ends it`,
+    )
+    .option(
       "--backup-repository <url>",
       'restic repository for backups: a folder on all nodes, sftp:user@host:/path or s3:URL/bucket. "none" ends backups',
+    )
+    .option(
+      "--backup-retention [true|false]",
+      "remove old snapshots (default true). Use false for storage that forbids deletion",
     )
     .option(
       "--backup-schedule <cron>",
@@ -23,16 +36,32 @@ export const backupOptions = (command: Command): Command =>
     )
     .option("--backup-secret <secret>", "secret with the variables of restic, such as a line RESTIC_PASSWORD=…");
 
+const checkScheduleOf = (given: string | undefined): string | undefined => {
+  if (given === "")
+    throw fieldError("invalid", "--backup-check-schedule", "it is empty", "To end the checks, write none");
+  return given === "none" ? "" : given;
+};
+
 /** Flags that are not given keep their part of the setting. */
 export const changedBackup = (before: BackupSettings | undefined, flags: BackupFlags): BackupSettings | undefined => {
   const { backupRepository: repository = before?.repository, backupSecret, backupSchedule } = flags;
   if (repository === "none") return undefined;
   if (repository === undefined) {
-    if (backupSecret === undefined && backupSchedule === undefined) return undefined;
+    if (!Object.keys(flags).some((name) => name.startsWith("backup"))) return undefined;
     throw fieldError("invalid", "--backup-repository", "the cluster has none", "Add --backup-repository URL");
   }
   const schedule = backupSchedule === "none" ? "" : (backupSchedule ?? before?.schedule ?? "");
-  return { repository, secret: backupSecret ?? before?.secret ?? "", schedule };
+  const checkSchedule = checkScheduleOf(flags.backupCheckSchedule) ?? before?.checkSchedule;
+  const removes =
+    readFlags((read) => readSwitch(read, "--backup-retention", flags.backupRetention)) ?? !before?.keepsAll;
+  return {
+    ...before,
+    repository,
+    secret: backupSecret ?? before?.secret ?? "",
+    schedule,
+    checkSchedule,
+    keepsAll: removes ? undefined : true,
+  };
 };
 
 export const backupWarnings = (

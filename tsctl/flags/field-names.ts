@@ -114,6 +114,8 @@ const COMMANDS: Readonly<Record<string, Names>> = {
     "backup.repository": "--backup-repository",
     "backup.secret": "--backup-secret",
     "backup.schedule": "--backup-schedule",
+    "backup.checkSchedule": "--backup-check-schedule",
+    "backup.keepsAll": "--backup-retention",
     "eventBus.servers": "--event-bus",
     "eventBus.ca": "--event-bus-ca",
   },

@@ -141,6 +141,10 @@ export const VOLUME_CHANGES = {
     for (const name of volumes) requireVolume(asking, name);
     return next({ volumes });
   },
+  async *verifyBackups(request, next, asking) {
+    for (const name of request.volumes) requireVolume(asking, name);
+    yield* next(request);
+  },
   async restoreVolume(request, next, asking) {
     requireVolume(asking, request.name);
     return next(request);

@@ -66,6 +66,7 @@ const requestsAbout = (stack, state) => {
     acceptVolumeLoss: { name: `${stack}_data` },
     removeVolume: { name: `${stack}_data` },
     startBackups: { volumes: [`${stack}_data`] },
+    verifyBackups: { volumes: [`${stack}_data`] },
     restoreVolume: { name: `${stack}_data`, snapshot: "latest" },
     exec: start({ ...ofTask, command: ["sh"] }),
     attach: start(ofTask, "attach"),

@@ -66,6 +66,8 @@ export const CONTROL_METHODS: Rows<ControlDefinition> = {
   acceptVolumeLoss: ["deployer", VOLUME_CHANGES.acceptVolumeLoss],
   startBackups: ["deployer", VOLUME_CHANGES.startBackups],
   listSnapshots: ["deployer", asItIs],
+  getBackupStatus: ["deployer", VOLUMES.getBackupStatus],
+  verifyBackups: ["deployer", VOLUME_CHANGES.verifyBackups],
   restoreVolume: ["deployer", VOLUME_CHANGES.restoreVolume],
   exec: ["deployer", IN_TASKS.exec],
   attach: ["deployer", IN_TASKS.attach],
@@ -157,4 +159,5 @@ export const NODE_METHODS: Rows<NodeLocalDefinition> = {
   unlock: "manager",
   recover: "manager",
   restore: "manager",
+  restoreImages: "manager",
 };

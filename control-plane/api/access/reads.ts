@@ -127,6 +127,18 @@ export const VOLUMES = {
   listVolumeMoves: async (request, next, { view }) => ({
     moves: seenOf((await next(request)).moves, view.tables.move),
   }),
+  async getBackupStatus(request, next, { scope }) {
+    const { items } = await next(request);
+    if (scope.seesAll) return { items };
+    const seen = items.flatMap((item) => {
+      if (item.kind === "volume") return scope.ownsVolume(item.name) ? item : [];
+      const stacks = item.stacks.filter((stack) => scope.hasStack(stack));
+      if (item.kind === "image" && stacks.length === 0) return [];
+      // All stacks share these snapshots, so a reason may name the files or images of others.
+      return { ...item, stacks, reason: item.reason && "An admin can see the reason" };
+    });
+    return { items: seen };
+  },
   async listBackups(request, next, { view }) {
     const { backups, restores } = await next(request);
     return { backups: seenOf(backups, view.tables.backup), restores: seenOf(restores, view.tables.restore) };

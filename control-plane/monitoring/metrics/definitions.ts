@@ -101,6 +101,19 @@ export const LEADER_METRICS = {
     label: "backup",
     help: "1 if a scheduled backup should have ended by now. Only on the leader.",
   },
+  tswarm_cluster_backup_damaged: {
+    type: "gauge",
+    label: "backup",
+    help: "1 if the latest snapshot could not be read. Only on the leader.",
+  },
+  tswarm_cluster_backup_repository_damaged: {
+    type: "gauge",
+    help: "1 if a check has found damage in the repository for backups. Only on the leader.",
+  },
+  tswarm_cluster_backup_check_timestamp_seconds: {
+    type: "gauge",
+    help: "When the last check of that repository came to a result, or 0. Only on the leader.",
+  },
 } as const satisfies MetricDefinitions;
 
 export const MANAGER_METRICS = { ...OWN_METRICS, ...LEADER_METRICS };

@@ -1,7 +1,7 @@
 // The job that removes old snapshots. It runs alone, because restic locks the whole repository for it.
 
 import { TswarmError } from "#base/errors.ts";
-import { restic } from "#base/linux/restic.ts";
+import { requireRemovableLocks, restic } from "#base/linux/restic.ts";
 import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import { policiesIn, policyOf } from "#control-plane/volumes/copies.ts";
@@ -10,16 +10,24 @@ import { changeSeries } from "#control-plane/volumes/series.ts";
 import { type BackupSeries, Retention } from "#proto/gen/types.ts";
 import { isUnfinished, STATE_SERIES, seriesTags } from "#proto/model/backup.ts";
 import { retentionRules } from "#specs/backup-policy.ts";
+import { nextCheck } from "./check-job.ts";
+import { changeCheck, isDamaged } from "./damage.ts";
 
 const STATE_RETENTION = Retention.fromPartial({ last: 10, daily: 7, weekly: 4, monthly: 12 });
 /** Pruning reads the whole index, and keeps backups waiting. */
 const DAY_MS = 86_400_000;
 
-const forgetOld = async (tx: ReadTx, series: BackupSeries, signal: AbortSignal): Promise<boolean> => {
+/** The arguments of restic. Undefined if all snapshots stay. */
+const forgetCommand = (tx: ReadTx, series: BackupSeries): string[] | undefined => {
+  if (tx.cluster()?.spec?.backup?.keepsAll) return undefined;
   const keep = series.id === STATE_SERIES ? STATE_RETENTION : policyOf(tx, policiesIn(tx), series)?.policy.keep;
   const rules = retentionRules(keep).map(([key, count]) => `--keep-${key}=${count}`);
-  if (rules.length === 0 || series.last === undefined) return false;
-  const args = ["forget", "--json", "--group-by=", `--tag=${seriesTags(series.last)}`, ...rules];
+  if (rules.length === 0 || series.last === undefined) return undefined;
+  return ["forget", "--json", "--group-by=", `--tag=${seriesTags(series.last)}`, ...rules];
+};
+
+/** Returns whether it has removed a snapshot. */
+const forget = async (tx: ReadTx, args: readonly string[], signal: AbortSignal): Promise<boolean> => {
   const groups: { remove?: unknown[] | null }[] | null = JSON.parse(
     (await restic(repositoryOf(tx), args, { signal })) || "[]",
   );
@@ -36,6 +44,8 @@ export const createCleanup = (): ((state: ReadTx, now: number) => Job[]) => {
     // A restore aborts the job, which could remove what is being read.
     const isRestoring = [...state.all("restore")].some((restore) => isUnfinished(restore) && restore.nodeId !== "");
     if (dueSince === undefined || isRestoring) return [];
+    // Old snapshots may be the only sound ones.
+    if (isDamaged(state)) return [];
     const errors = new Map<string, string>();
     const end = (tx: Tx, common = ""): void => {
       for (const { id } of due)
@@ -43,22 +53,32 @@ export const createCleanup = (): ((state: ReadTx, now: number) => Job[]) => {
     };
     const run = async (context: JobContext): Promise<void> => {
       const { signal, clock } = context;
-      for (const series of due)
+      const commands = due.flatMap((series) => {
+        const args = forgetCommand(state, series);
+        return args ? { id: series.id, args } : [];
+      });
+      if (commands.length === 0) return write(context, (tx) => end(tx));
+      await requireRemovableLocks(repositoryOf(state), { signal });
+      for (const { id, args } of commands)
         try {
-          if (await forgetOld(state, series, signal)) pruning.isNeeded = true;
+          if (await forget(state, args, signal)) pruning.isNeeded = true;
         } catch (error) {
-          errors.set(series.id, TswarmError.from(error).message);
+          errors.set(id, TswarmError.from(error).message);
         }
       if (pruning.isNeeded && clock.monotonic() - pruning.lastAt >= DAY_MS) {
         pruning.lastAt = clock.monotonic();
-        await restic(repositoryOf(state), ["prune", "--quiet"], { signal });
+        await restic(repositoryOf(state), ["prune", "--quiet"], { signal }).catch(async (error) => {
+          // It fails if data is missing.
+          await write(context, (tx) => changeCheck(tx, { isWanted: true }));
+          throw error;
+        });
         pruning.isNeeded = false;
       }
       await write(context, (tx) => end(tx));
     };
     const fail: Job["fail"] = (tx, _, error) => end(tx, error.message);
-    // Backups that always overlap would never leave it a turn.
-    const isUrgent = now - dueSince > DAY_MS;
+    // Backups that always overlap would never leave it a turn. But they must not wait for a check with it.
+    const isUrgent = now - dueSince > DAY_MS && nextCheck(state) > now;
     return [{ key: `clean up ${due[0]!.repository}`, at: 0, locks: "all", isUrgent, run, fail }];
   };
 };

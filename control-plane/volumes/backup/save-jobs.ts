@@ -26,9 +26,11 @@ import { lossRemedy } from "#proto/model/lost-data.ts";
 import { isLost, isReady } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { hasEnded, isLive, isRunning } from "#proto/model/task.ts";
+import { verifyingIn } from "./check-job.ts";
 import { saveState } from "./save-state.ts";
 import { stopWriters } from "./stop-writers.ts";
 import { awaitBackupTurn, backupDelay, type Waited } from "./turn.ts";
+import { requireRestorable } from "./verify.ts";
 
 /** For tasks to stop, and to run again. */
 const TASKS_MS = 600_000;
@@ -122,6 +124,7 @@ export const saveJobs = (tx: ReadTx, now: number, waited: Waited): Job[] => {
       async run(context) {
         const snapshot = await (id === STATE_SERIES ? saveState(context) : saveVolume(context, series));
         if (snapshot === undefined) return;
+        await requireRestorable(verifyingIn(context), snapshot);
         waited.delete(id);
         await write(context, (tx, ctx) =>
           changeSeries(tx, id, (known) => afterSuccess(known, attempt(ctx.now), snapshot)),

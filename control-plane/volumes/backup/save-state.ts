@@ -1,17 +1,24 @@
-// Saves the cluster's state.
+// Saves the cluster's state, and then the images that it needs.
 
+import { TswarmError } from "#base/errors.ts";
 import { openRepository, saveSnapshot } from "#base/linux/restic.ts";
 import { sleepWith } from "#base/sleep.ts";
 import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
+import { listSome } from "#control-plane/operations/list-some.ts";
 import { encodeState } from "#control-plane/store/backup-file/encode-state.ts";
-import type { JobContext } from "#control-plane/volumes/job.ts";
-import { BackupSnapshot } from "#proto/gen/types.ts";
-import { STATE_FILE, STATE_SERIES, snapshotFlags } from "#proto/model/backup.ts";
+import { type JobContext, write } from "#control-plane/volumes/job.ts";
+import { neededImages } from "#control-plane/volumes/needed-images.ts";
+import { changeSeries } from "#control-plane/volumes/series.ts";
+import { BackupSnapshot, type SavedImage } from "#proto/gen/types.ts";
+import { imageId, STATE_FILE, STATE_SERIES, snapshotFlags } from "#proto/model/backup.ts";
 import { nodeNameOr } from "#proto/model/object-names.ts";
+import { saveImages } from "./save-images.ts";
 
-export const saveState = async ({ replicated: { state }, log, clock, signal }: JobContext): Promise<BackupSnapshot> => {
+const saveStateFile = async (
+  { replicated: { state }, log, clock, signal }: JobContext,
+  images: readonly SavedImage[],
+): Promise<BackupSnapshot> => {
   const repository = repositoryOf(state);
-  await openRepository(repository);
   const pieces = [];
   for (const piece of encodeState(state, log.health().raftIds, clock.now(), state.cluster()!.unlockKey)) {
     pieces.push(piece);
@@ -22,7 +29,27 @@ export const saveState = async ({ replicated: { state }, log, clock, signal }: J
   const node = nodeNameOr(state.get("node", nodeId), nodeId);
   const bytes = pieces.reduce((sum, { length }) => sum + length, 0);
   const about = { series: STATE_SERIES, node, bytes, at: clock.now(), clusterId: state.cluster()!.id };
-  const snapshot = BackupSnapshot.fromPartial(about);
+  const imageIds = images.flatMap(({ digest }) => imageId(digest) || []).join(" ");
+  const snapshot = BackupSnapshot.fromPartial({ ...about, imageIds });
   const args = [...snapshotFlags(snapshot), "--stdin", `--stdin-filename=${STATE_FILE}`];
   return { ...snapshot, id: await saveSnapshot(repository, args, { signal, input: pieces }) };
+};
+
+/** Also throws if the image of a service can't be saved. The snapshot of the state is recorded nevertheless. */
+export const saveState = async (context: JobContext): Promise<BackupSnapshot> => {
+  const { state } = context.replicated;
+  await openRepository(repositoryOf(state));
+  const needed = state.cluster()!.spec!.backup?.withoutImages ? [] : neededImages(state);
+  const last = await saveStateFile(context, needed);
+  const images = await saveImages(context, needed);
+  await write(context, (tx) =>
+    changeSeries(tx, STATE_SERIES, (series) => ({ ...series, last, images, needsCleanup: true })),
+  );
+  const unsaved = images.filter(({ isInUse, snapshot }) => isInUse && snapshot === undefined);
+  if (unsaved.length === 0) return last;
+  const reasons = listSome(unsaved.map(({ name, error }) => `${name} (${error})`));
+  throw new TswarmError(
+    "conflict",
+    `snapshot ${last.id} has the state, but a recovery would lack the image ${reasons}`,
+  );
 };

@@ -10,7 +10,7 @@ import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { allCopies, type Copy, currentCopies, servicesWith, taskFor } from "#control-plane/volumes/copies.ts";
 import type { RestoreVolumeRequest } from "#proto/gen/control.ts";
 import { type BackupSnapshot, type Node, RestorePhase, VolumeRestore } from "#proto/gen/types.ts";
-import { isUnfinished, keptName, seriesOf, seriesText } from "#proto/model/backup.ts";
+import { BY_TIME, isUnfinished, keptName, seriesOf, seriesText } from "#proto/model/backup.ts";
 import { withLoss } from "#proto/model/lost-data.ts";
 import { isReady } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
@@ -30,13 +30,9 @@ export const snapshotById = (snapshots: readonly BackupSnapshot[], ref: string, 
   throw fieldError("not_found", "snapshot", `the repository has no such snapshot: ${JSON.stringify(ref)}`, remedy);
 };
 
-/** Those of other clusters only count if this one has none. @param here the copy on the node that the user has named */
+/** @param here the copy on the node that the user has named */
 const latestOf = (tx: ReadTx, name: string, all: readonly BackupSnapshot[], here: Copy | undefined): BackupSnapshot => {
-  const named = all.filter(({ volume }) => volume === name);
-  const own = named.filter(({ clusterId }) => clusterId === tx.cluster()!.id);
-  const latest = [
-    ...new Map((own.length > 0 ? own : named).map((each) => [each.clusterId + each.series, each])).values(),
-  ];
+  const latest = [...new Map(all.map((each) => [each.clusterId + each.series, each])).values()];
   const ofNode = latest.filter(({ series }) => series === here?.series);
   const isOfService = (snapshot: BackupSnapshot): boolean =>
     servicesWith(tx, { volume: name, owners: snapshot.owners }).some((service) =>
@@ -48,6 +44,30 @@ const latestOf = (tx: ReadTx, name: string, all: readonly BackupSnapshot[], here
   if (other === undefined) return found;
   const choices = latest.map(({ id, series }) => `${id} (${seriesText(series)})`);
   throw fieldError("conflict", "snapshot", `several are the latest: ${listSome(choices, MOST_NAMED)}`, "Give one id");
+};
+
+/** Those that were made until `at`. Throws `not_found` if there are only later ones. */
+export const snapshotsUntil = (snapshots: readonly BackupSnapshot[], at: number): BackupSnapshot[] => {
+  const [oldest] = snapshots;
+  if (oldest === undefined || oldest.at <= at) return snapshots.filter((snapshot) => snapshot.at <= at);
+  const reason = `the oldest snapshot of ${seriesText(oldest.series)} is of ${new Date(oldest.at).toISOString()}`;
+  throw fieldError("not_found", "--at", reason, "Give a later time");
+};
+
+const requestedSnapshot = (
+  tx: ReadTx,
+  { name, snapshot: ref, at = 0 }: RestoreVolumeRequest,
+  all: readonly BackupSnapshot[],
+  here: Copy | undefined,
+): BackupSnapshot => {
+  if (ref !== "latest" && ref !== BY_TIME) return snapshotById(all, ref, "See `tsctl backup ls`");
+  const named = all.filter(({ volume }) => volume === name);
+  const own = named.filter(({ clusterId }) => clusterId === tx.cluster()!.id);
+  // Those of other clusters only count if this one has none.
+  const candidates = own.length > 0 ? own : named;
+  const snapshot = latestOf(tx, name, ref === BY_TIME ? snapshotsUntil(candidates, at) : candidates, here);
+  refuseSuccessor(tx, snapshot, all);
+  return snapshot;
 };
 
 /** The fields of a restore that replaces these copies. */
@@ -100,16 +120,8 @@ export const beginRestore = (
     throw fieldError("conflict", "volume", `${name} is being moved`, "Wait until that has ended, or cancel it");
   const named = request.node === "" ? undefined : resolveNode(tx, request.node);
   const copies = currentCopies(tx, (each) => each === name);
-  const snapshot =
-    request.snapshot === "latest"
-      ? latestOf(
-          tx,
-          name,
-          snapshots,
-          copies.find((copy) => copy.node.id === named?.id),
-        )
-      : snapshotById(snapshots, request.snapshot, "See `tsctl backup ls`");
-  if (request.snapshot === "latest") refuseSuccessor(tx, snapshot, snapshots);
+  const here = copies.find((copy) => copy.node.id === named?.id);
+  const snapshot = requestedSnapshot(tx, request, snapshots, here);
   if (snapshot.volume === "")
     throw fieldError(
       "invalid",
@@ -141,6 +153,7 @@ export const beginRestore = (
   const id = ctx.newId();
   const restore = VolumeRestore.fromPartial({
     ...{ id, volume: name, series, owners, snapshot: snapshot.id, bytes: snapshot.bytes, ...replacing(id, replaced) },
+    snapshotAt: snapshot.at,
     phase: RestorePhase.RESTORE_FETCHING,
     holdsTasks: !isReady(target?.node),
     // If this one fails, the tasks must go on waiting.

@@ -1,5 +1,6 @@
 import type { Cluster } from "#diagnosis/records/cluster.ts";
 import type { ClusterRecord } from "#diagnosis/records/records.ts";
+import { seriesText } from "#proto/model/backup.ts";
 import { commandLine } from "../command-line.ts";
 import { declareKind, type Fault, type Kind } from "../kind.ts";
 
@@ -49,7 +50,7 @@ const notCleaned = declareKind({
   example: { reason: "restic: repository is already locked" },
   title: () => "Old snapshots could not be removed",
   text: ({ reason }) =>
-    `${reason.replace(/\.$/, "")}. The repository grows meanwhile. It is tried again after the next backup`,
+    `${reason.replace(/\.$/, "")}. The repository grows meanwhile. It is tried again after the next backup. If the storage forbids deletion, set --backup-retention=false`,
   remedy: () => "tsctl backup now",
   find: (cluster) =>
     [...new Set(backupsOf(cluster).flatMap(({ cleanupError }) => cleanupError || []))].map((reason) => ({
@@ -57,6 +58,52 @@ const notCleaned = declareKind({
       since: 0,
       about: ["events"],
     })),
+});
+
+const damaged = declareKind({
+  code: "backup_damaged",
+  severity: "wrong",
+  example: { ...EXAMPLE, snapshot: "3f2a91c0", reason: "restic: ciphertext verification failed" },
+  title: ({ subject }) => `The backup of ${subject} can't be restored`,
+  text: ({ snapshot, reason }) => `Snapshot ${snapshot} can't be read: ${reason.replace(/\.$/, "")}`,
+  remedy: () => "tsctl backup verify --help",
+  find: (cluster) =>
+    backupsOf(cluster).flatMap(({ volume, verified = [] }) =>
+      verified
+        .filter(({ damage }) => damage !== "")
+        .map(({ series, snapshot, at, damage }) => ({
+          args: { volume, subject: seriesText(series), snapshot, reason: damage },
+          since: at,
+          about: ["events"],
+        })),
+    ),
+});
+
+const repositoryDamaged = declareKind({
+  code: "backup_repository_damaged",
+  severity: "wrong",
+  example: { reason: "restic: pack 3f2a91c0: does not exist" },
+  title: () => "The repository for backups is damaged",
+  text: ({ reason }) =>
+    `${reason.replace(/\.$/, "")}. Until it is repaired or replaced, each new snapshot is read back, and no old one is removed`,
+  remedy: () => "tsctl backup verify --help",
+  find: (cluster) =>
+    backupsOf(cluster).flatMap(({ check }) =>
+      check?.damage ? { args: { reason: check.damage }, since: check.damagedSince, about: ["events"] } : [],
+    ),
+});
+
+const notChecked = declareKind({
+  code: "backup_check_failed",
+  severity: "advice",
+  example: { reason: "restic: unable to open config file" },
+  title: () => "The repository for backups could not be checked",
+  text: ({ reason }) => `${reason.replace(/\.$/, "")}. It is tried again within an hour`,
+  remedy: () => "tsctl backup status",
+  find: (cluster) =>
+    backupsOf(cluster).flatMap(({ check }) =>
+      check?.error ? { args: { reason: check.error }, since: check.triedAt, about: ["events"] } : [],
+    ),
 });
 
 const restoreWaits = declareKind({
@@ -69,4 +116,12 @@ const restoreWaits = declareKind({
   find: ({ about }) => (about?.restores ?? []).map(({ since, ...args }) => ({ args, since, about: ["nodes"] })),
 });
 
-export const BACKUP_KINDS: readonly Kind[] = [failed, late, notCleaned, restoreWaits];
+export const BACKUP_KINDS: readonly Kind[] = [
+  failed,
+  late,
+  notCleaned,
+  damaged,
+  repositoryDamaged,
+  notChecked,
+  restoreWaits,
+];

@@ -71,6 +71,11 @@ const CONTROL_PLANE = [
     "e2e/{backups,disaster,held-tasks}.long",
   ),
   area(
+    `base/linux/restic*.ts base/restic-messages.ts control-plane/volumes/repository.ts tsctl/backup/{status,verify}.ts
+     control-plane/volumes/backup/{check-job,cleanup-job,damage,latest,status,verify}.ts`,
+    "e2e/{storage-faults,damaged-backups,newer-restic}.long",
+  ),
+  area(
     `control-plane/api/access/** control-plane/manager/own-agent.ts control-plane/operations/user*.ts specs/grants.ts tsctl/user/**
      tsctl/connection/{token-tls,with-token}.ts node-agent/build/{builders,base-images,build-network,sandbox}.ts`,
     "e2e/{users,dashboard}.long",

@@ -13,6 +13,7 @@ import {
   ensureRepository,
   type Listing,
   readListing,
+  SETTINGS,
   snapshotsFor,
 } from "#control-plane/volumes/repository.ts";
 import { beginRestore, cancelRestores } from "#control-plane/volumes/restore/begin.ts";
@@ -21,10 +22,9 @@ import type { RotateFileRequest } from "#proto/gen/control.ts";
 import type { BackupSettings } from "#proto/gen/types.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 import { Issues } from "#specs/issues.ts";
+import { backupCheckHandlers } from "./backup-checks.ts";
 import { limitsOf } from "./limits.ts";
 import type { ControlHandlers, StateAccess } from "./state-access.ts";
-
-const FIELDS = { repository: "backup.repository", secret: "backup.secret" };
 
 /** Throws `invalid` if new settings don't open a repository. Returns true if it had to be created. */
 export const prepareRepository = async (state: ReadTx, settings: BackupSettings | undefined): Promise<boolean> => {
@@ -34,7 +34,7 @@ export const prepareRepository = async (state: ReadTx, settings: BackupSettings 
   const issues = new Issues();
   checkBackupSettings(issues, state, settings);
   throwIfInvalid("The cluster", issues.list);
-  return ensureRepository(repositoryOf(state, settings), FIELDS);
+  return ensureRepository(repositoryOf(state, settings), SETTINGS);
 };
 
 /** Throws `invalid` if the secret is that of the backups, and its next version does not open the repository. */
@@ -44,12 +44,15 @@ export const checkBackupRotation = async (state: ReadTx, { secret, ref, data }: 
     await checkRepository(repositoryWith(url, data, "data"), { repository: "data", secret: "data" });
 };
 
-export const backupHandlers = ({ read, writeAlone }: StateAccess) => {
+export const backupHandlers = (access: StateAccess) => {
+  const { read, writeAlone } = access;
   const listing = async (call: RpcContext): Promise<Listing> => {
-    const { snapshots, incomplete } = await readListing(await read((tx) => repositoryOf(tx)), FIELDS, call.signal);
-    return { snapshots: snapshots.filter(({ volume }) => limitsOf(call)?.ownsVolume(volume) ?? true), incomplete };
+    const { snapshots, incomplete } = await readListing(await read((tx) => repositoryOf(tx)), SETTINGS, call.signal);
+    const ofData = snapshots.filter(({ image }) => image === undefined);
+    return { snapshots: ofData.filter(({ volume }) => limitsOf(call)?.ownsVolume(volume) ?? true), incomplete };
   };
   return {
+    ...backupCheckHandlers(access),
     startBackups: ({ volumes }, call) =>
       writeAlone(call, (tx, { now }) => ({ backups: requestBackups(tx, now, volumes) })),
     listBackups: () => read((tx) => ({ backups: [...tx.all("backup")], restores: [...tx.all("restore")] })),

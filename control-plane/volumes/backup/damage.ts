@@ -1,0 +1,45 @@
+// Records what checks have found. Snapshots share their blocks, so damage in one counts as damage of the whole repository,
+// until a check has read all of it without an error.
+
+import type { ReadTx, Tx } from "#control-plane/state/types.ts";
+import { changeSeries } from "#control-plane/volumes/series.ts";
+import { type BackupSnapshot, RepositoryCheck, type VerifiedSnapshot } from "#proto/gen/types.ts";
+import { STATE_SERIES } from "#proto/model/backup.ts";
+
+export const lastCheck = (tx: Pick<ReadTx, "get">): RepositoryCheck =>
+  tx.get("backup", STATE_SERIES)?.check ?? RepositoryCheck.fromPartial({});
+
+export const isDamaged = (tx: Pick<ReadTx, "get">): boolean => lastCheck(tx).damage !== "";
+
+export const changeCheck = (tx: Tx, changes: Partial<RepositoryCheck>): void =>
+  changeSeries(tx, STATE_SERIES, (series) => ({ ...series, check: { ...lastCheck(tx), ...changes } }));
+
+/** Images share the record of the state. */
+const recordOf = ({ volume, series }: BackupSnapshot): string => (volume === "" ? STATE_SERIES : series);
+
+/** The last result for the series of this snapshot. It may be that of an earlier snapshot. */
+export const lastVerified = (tx: ReadTx, snapshot: BackupSnapshot): VerifiedSnapshot | undefined =>
+  tx.get("backup", recordOf(snapshot))?.verified.find(({ series }) => series === snapshot.series);
+
+export const noteVerified = (tx: Tx, now: number, snapshot: BackupSnapshot, damage: string): void => {
+  const result = { series: snapshot.series, snapshot: snapshot.id, at: now, damage };
+  changeSeries(tx, recordOf(snapshot), (record) => {
+    const current = new Set([record.id, ...record.images.map((image) => image.snapshot?.series)]);
+    const others = record.verified.filter(({ series }) => series !== result.series && current.has(series));
+    return { ...record, verified: [...others, result] };
+  });
+  if (damage !== "" && !isDamaged(tx)) changeCheck(tx, { damage, damagedSince: now });
+};
+
+/** @param isWhole whether it has read all data */
+export const noteChecked = (tx: Tx, now: number, damage: string, isWhole: boolean): void => {
+  const { count, damagedSince } = lastCheck(tx);
+  changeCheck(tx, { at: now, triedAt: now, error: "", isWanted: false, count: count + 1 });
+  if (damage !== "") changeCheck(tx, { damage, damagedSince: damagedSince || now });
+  if (damage !== "" || !isWhole) return;
+  changeCheck(tx, { damage: "", damagedSince: 0 });
+  for (const series of [...tx.all("backup")]) {
+    const verified = series.verified.filter((result) => result.damage === "");
+    if (verified.length < series.verified.length) tx.put("backup", { ...series, verified });
+  }
+};

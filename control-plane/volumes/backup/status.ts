@@ -1,0 +1,138 @@
+// Answers "would a recovery work?" by comparing what services use with what the repository has.
+
+import type { ReadTx } from "#control-plane/state/types.ts";
+import { type Copy, currentCopies, hasLost, policiesIn, servicesWith } from "#control-plane/volumes/copies.ts";
+import { type NeededImage, neededImages } from "#control-plane/volumes/needed-images.ts";
+import type { Listing } from "#control-plane/volumes/repository.ts";
+import { BackupStatus } from "#proto/gen/control.ts";
+import type { BackupSnapshot } from "#proto/gen/types.ts";
+import { isFailing, lateAt, STATE_SERIES } from "#proto/model/backup.ts";
+import { stackOf } from "#proto/model/object-names.ts";
+import { usedImages, withoutDigest } from "#proto/model/used-images.ts";
+import { lastCheck, lastVerified } from "./damage.ts";
+import { latestSnapshots } from "./latest.ts";
+
+type Judged = Partial<BackupStatus>;
+
+type Known = {
+  readonly tx: ReadTx;
+  readonly now: number;
+  /** By series. */
+  readonly latest: ReadonlyMap<string, BackupSnapshot>;
+  readonly isComplete: boolean;
+};
+
+const SAVE = "Run `tsctl backup now`";
+
+const problem = (state: string, reason: string): Judged => ({ state, reason, isProblem: true });
+
+const judgeRepository = (tx: ReadTx, { incomplete }: Listing): Judged => {
+  const { damage, error } = lastCheck(tx);
+  if (tx.cluster()?.spec?.backup === undefined)
+    return problem("missing", "Set one with `tsctl cluster update --backup-repository`");
+  if (incomplete !== "") return problem("unreadable", incomplete);
+  if (damage !== "") return problem("damaged", damage);
+  return { state: "ok", reason: error && `Its last check has failed: ${error}` };
+};
+
+const judgeSeries = ({ tx, now, latest, isComplete }: Known, id: string): Judged => {
+  const series = tx.get("backup", id);
+  const snapshot = latest.get(id);
+  if (snapshot === undefined)
+    return isComplete ? problem("unsaved", series?.failure?.reason ?? SAVE) : problem("unknown", "");
+  const verified = lastVerified(tx, snapshot);
+  const saved = { state: "saved", snapshot, checkedAt: verified?.at ?? 0 };
+  if (verified?.damage) return { ...saved, ...problem("damaged", verified.damage) };
+  if (series && isFailing(series)) return { ...saved, ...problem("outdated", series.failure!.reason) };
+  if (series && lateAt(series) <= now) return { ...saved, ...problem("outdated", "Its backup is late") };
+  return saved;
+};
+
+const judgeVolume = (known: Known, copy: Copy, hasPolicy: boolean, isLost: boolean): Judged => {
+  const judged = judgeSeries(known, copy.series);
+  if (judged.state === "unsaved" && !hasPolicy) return { state: "excluded", reason: "It has no x-backup" };
+  if (judged.isProblem) return judged;
+  if (isLost) return { ...judged, ...problem("outdated", "It has lost its data. See `tsctl status`") };
+  if (copy.record.createdAt > judged.snapshot!.createdAt)
+    return {
+      ...judged,
+      ...problem(
+        "outdated",
+        `The snapshot is of a former volume with this name. Run \`tsctl backup now ${copy.volume}\``,
+      ),
+    };
+  const state = known.latest.get(STATE_SERIES);
+  if (state !== undefined && state.at < judged.snapshot!.createdAt)
+    return {
+      ...judged,
+      ...problem("outdated", `It is newer than the saved state, so a recovery would miss it. ${SAVE}`),
+    };
+  return judged;
+};
+
+const volumeRows = (known: Known): Judged[] => {
+  const policies = policiesIn(known.tx);
+  const rows = currentCopies(known.tx, () => true).flatMap((copy) => {
+    const services = servicesWith(known.tx, copy);
+    if (services.length === 0) return [];
+    const isLost = services.some((service) => hasLost(service, copy));
+    const judged = judgeVolume(known, copy, policies.of(copy).length > 0, isLost);
+    return { kind: "volume", name: copy.volume, series: copy.series, ...judged };
+  });
+  return rows.sort((a, b) => a.series.localeCompare(b.series));
+};
+
+/** @param snapshots one for each architecture */
+const judgeImage = (known: Known, { name, digest }: NeededImage, snapshots: readonly BackupSnapshot[]): Judged => {
+  const all = snapshots.map(({ series }) => judgeSeries(known, series));
+  const worst = all.find(({ isProblem }) => isProblem) ?? all[0];
+  if (worst !== undefined) return worst;
+  if (known.tx.cluster()?.spec?.backup?.withoutImages) return { state: "excluded", reason: "--backup-images is false" };
+  const attempt = known.tx
+    .get("backup", STATE_SERIES)
+    ?.images.find((each) => each.digest === digest && each.name === name);
+  return known.isComplete ? problem("unsaved", attempt?.error || SAVE) : problem("unknown", "");
+};
+
+/** The other images of services. A recovery depends on their registries. */
+const pulledImages = (tx: ReadTx, needed: readonly NeededImage[]): Judged[] => {
+  const local = new Set(needed.flatMap(({ name, digest }) => [name, digest]));
+  const uses = [...tx.all("service")].flatMap((service) => {
+    const container = service.pendingDelete ? undefined : service.spec?.task?.container;
+    return (container ? usedImages(container) : [])
+      .filter(({ image, imageDigest }) => !local.has(imageDigest || withoutDigest(image)))
+      .map(({ image }) => ({ name: withoutDigest(image), stack: stackOf(service) }));
+  });
+  return [...Map.groupBy(uses, ({ name }) => name)].map(([name, same]) => ({
+    name,
+    stacks: [...new Set(same.map(({ stack }) => stack))],
+    state: "registry",
+  }));
+};
+
+const imageRows = (known: Known): Judged[] => {
+  const byDigest = Map.groupBy(known.latest.values(), ({ image }) => image);
+  const needed = neededImages(known.tx);
+  const local = needed
+    .filter(({ isInUse }) => isInUse)
+    .map((image) => ({
+      name: image.name,
+      stacks: image.stacks,
+      ...judgeImage(known, image, byDigest.get(image.digest) ?? []),
+    }));
+  return [...local, ...pulledImages(known.tx, needed)]
+    .map((row) => ({ kind: "image", ...row }))
+    .sort((a, b) => a.name!.localeCompare(b.name!));
+};
+
+/** @param listing if the repository could not be listed, it is empty, and incomplete for that reason */
+export const backupStatus = (tx: ReadTx, now: number, listing: Listing): BackupStatus[] => {
+  const known = { tx, now, latest: latestSnapshots(tx, listing.snapshots), isComplete: listing.incomplete === "" };
+  const url = tx.cluster()?.spec?.backup?.repository ?? "";
+  return [
+    { kind: "repository", name: url, checkedAt: lastCheck(tx).at, ...judgeRepository(tx, listing) },
+    { kind: "state", name: STATE_SERIES, series: STATE_SERIES, ...judgeSeries(known, STATE_SERIES) },
+    ...volumeRows(known),
+    ...imageRows(known),
+  ].map((row) => BackupStatus.fromPartial(row));
+};
