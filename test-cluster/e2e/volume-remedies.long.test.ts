@@ -322,6 +322,26 @@ describe("the remedy", () => {
       await follow(await tsctl(RESTORE), "service update");
       await expectData("db", "w1");
     });
+
+    it("repeats a migration that the snapshot lacks", async () => {
+      const deploy = (version) => {
+        const db = { image: IMAGE, volumes: ["data:/data"] };
+        const depends_on = { db: { condition: "service_healthy" } };
+        const migrate = { image: IMAGE, restart: "no", environment: { version }, depends_on };
+        return tsctl("stack deploy -c - shop", JSON.stringify({ services: { db, migrate }, volumes: { data: {} } }));
+      };
+      const restore = () => tsctl("volume restore --snapshot latest shop_data");
+      await deploy(1);
+      await tsctl("backup now shop_data");
+      expect((await restore()) + (await deploy(1))).to.not.include("migration");
+      await deploy(2);
+      expect(await restore()).to.include("migration shop_migrate");
+      const started = [];
+      shop.onStart = ({ task }) => started.push(task.serviceName);
+      await follow(await deploy(2), "service update");
+      expect(await deploy(2)).to.not.include("migration");
+      expect(started).to.deep.equal(["shop_migrate"]);
+    });
   });
 
   describe("for a removal", () => {

@@ -5,10 +5,11 @@ import { RestartCondition, RestorePhase, type Service } from "#proto/gen/types.t
 import { isUnfinished, seriesText } from "#proto/model/backup.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { isInProgress, isJob } from "#proto/model/service.ts";
+import { undoneBy, undoneWarnings } from "#proto/model/undone-migration.ts";
 import { followRestores } from "#tsctl/backup/follow-restores.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { resolveSelf } from "#tsctl/node/self.ts";
-import { writeLine } from "#tsctl/output/control-characters.ts";
+import { warn, writeLine } from "#tsctl/output/control-characters.ts";
 import { followServices } from "#tsctl/service/follow.ts";
 import { startWaiting, type TimeoutOption } from "#tsctl/waiting.ts";
 
@@ -43,6 +44,8 @@ export const restoreSnapshot = async (cli: Cli, name: string, options: SnapshotO
     writeLine(cli.err, `To go back: tsctl backup now ${ended.keptAs}, and restore that snapshot with --force`);
   }
   const { services } = await control.listServices({ filters: [] });
+  for (const { service } of services)
+    if (service && ended.series in undoneBy(service)) warn(cli, ...undoneWarnings(service));
   const users = services.flatMap(({ service }) => (service && ended.serviceIds.includes(service.id) ? service : []));
   for (const service of users.filter(staysStopped).map(objectName))
     writeLine(

@@ -17,6 +17,7 @@ import { nodeName } from "#proto/model/object-names.ts";
 import { isJob } from "#proto/model/service.ts";
 import { isStandalone } from "#proto/model/task.ts";
 import { chooseNode, isPresent, priorityOf, requireNode } from "./placement.ts";
+import { noteUndoneMigrations } from "./undone-migrations.ts";
 
 /** So that a client that has lost its connection still learns the result. */
 const KEEP_MS = 3_600_000;
@@ -94,6 +95,7 @@ export const switchToRestored = (tx: Tx, restore: VolumeRestore): VolumeRestore 
   for (const service of services.filter((each) => hasLost(each, restore)))
     tx.put("service", { ...service, lostData: remainingLoss(service, restore) });
   endLosses(tx, restore);
+  noteUndoneMigrations(tx, restore, services);
   const done = { ...restore, message: "", failure: undefined, serviceIds: services.map(({ id }) => id) };
   return withoutReplaced(done, (id) => id === restore.nodeId);
 };

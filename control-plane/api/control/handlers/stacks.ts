@@ -35,6 +35,7 @@ import { type DeployStackRequest, type DeployStackResponse, ResolveImage } from 
 import type { Release, ServiceSpec } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { checkReleaseMessage } from "#proto/model/release.ts";
+import { undoneWarnings } from "#proto/model/undone-migration.ts";
 import { ROOT } from "#proto/model/user.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 import { limitsOf } from "./limits.ts";
@@ -87,6 +88,7 @@ export const stackHandlers = (
         ...volumeWarnings(tx, spec),
         ...avoidWarnings(tx, spec),
         ...backupWarnings(tx, spec),
+        ...undoneWarnings(written[i]!),
         ...canaryWarnings(tx, written[i]!),
         ...updateWarnings(tx, written[i]!, room),
       );
