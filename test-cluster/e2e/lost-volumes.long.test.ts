@@ -102,6 +102,7 @@ describe("a volume among 2,000 others", function () {
     for (const verb of ["plan", "deploy", "deploy"]) expect(deploy(verb)).to.include("lacks the data");
     at("backup now shop_data");
     await finding("has lost the data");
+    expect(said("backup status")).to.include("has lost its data");
     const latest = () => refused(cluster, "node1", "volume", "restore", "--snapshot", "latest", "shop_data");
     expect(latest()).to.include("had lost its data");
     follow(advice, "restore");

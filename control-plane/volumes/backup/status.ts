@@ -1,5 +1,6 @@
 // Answers "would a recovery work?" by comparing what services use with what the repository has.
 
+import { lossesOf } from "#control-plane/operations/volume-losses.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Copy, currentCopies, hasLost, policiesIn, servicesWith } from "#control-plane/volumes/copies.ts";
 import { type NeededImage, neededImages } from "#control-plane/volumes/needed-images.ts";
@@ -75,7 +76,8 @@ const volumeRows = (known: Known): Judged[] => {
   const rows = currentCopies(known.tx, () => true).flatMap((copy) => {
     const services = servicesWith(known.tx, copy);
     if (services.length === 0) return [];
-    const isLost = services.some((service) => hasLost(service, copy));
+    const hasLoss = lossesOf(known.tx, copy).length > 0 || services.some((service) => hasLost(service, copy));
+    const isLost = hasLoss || copy.record.isMissing;
     const judged = judgeVolume(known, copy, policies.of(copy).length > 0, isLost);
     return { kind: "volume", name: copy.volume, series: copy.series, ...judged };
   });
