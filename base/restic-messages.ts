@@ -3,6 +3,8 @@
 
 import { attempt } from "#base/attempt.ts";
 
+export const RESTIC_REASONS = { repository_damaged: "the repository for backups has lost data" } as const;
+
 /** Later errors mostly follow from the first ones. */
 const FIRST_LINES = 3;
 const MAX_LINE_LENGTH = 400;
@@ -24,6 +26,7 @@ const SKIPPED =
 const LASTING =
   /denied|forbidden|not permitted|read-only|quota|cap exceeded|no space|minimum free|insufficient storage/i;
 const MISSING = /does not exist|no such file|not found/i;
+const CORRUPT = /ciphertext verification failed|not found in repository|unknown blob/i;
 const CONFIG = /^Stat\(<config|unable to open config file|Is there a repository/;
 
 /** With --json, restic wraps its errors since version 0.17. */
@@ -39,6 +42,8 @@ export class ResticMessages {
   skipped = "";
   /** A file was not in the storage. */
   missesFile = false;
+  /** A block is corrupt or gone. */
+  showsDamage = false;
   /** There may be no repository. */
   missesConfig = false;
   /** `restic check` has come to this result. */
@@ -69,6 +74,7 @@ export class ResticMessages {
       .slice(0, MAX_LINE_LENGTH);
     if (line.trim() === "" || NOISE.some((noise) => noise.test(line))) return undefined;
     this.missesFile ||= MISSING.test(line);
+    this.showsDamage ||= CORRUPT.test(line) || (line.startsWith("Load(<data/") && MISSING.test(line));
     this.missesConfig ||= CONFIG.test(line);
     const [, request, answer] = RETRY.exec(line) ?? [];
     if (request !== undefined) return this.#isHopeless(request, answer!) ? request : undefined;

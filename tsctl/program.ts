@@ -63,6 +63,7 @@ import { acceptEqualsSigns } from "#tsctl/flags/equals-sign.ts";
 import { hostAdd } from "#tsctl/host/add.ts";
 import { hostInit } from "#tsctl/host/init.ts";
 import { hostRemove } from "#tsctl/host/remove.ts";
+import { hostRestore } from "#tsctl/host/restore.ts";
 import { imageHistory } from "#tsctl/image/history.ts";
 import { imageImport } from "#tsctl/image/import.ts";
 import { imageInspect } from "#tsctl/image/inspect.ts";
@@ -356,7 +357,7 @@ export const NOUNS: readonly Noun[] = [
     name: "host",
     text: "Install tswarm on this machine, or on other hosts over SSH",
     group: "Cluster:",
-    verbs: [hostInit, hostAdd, hostRemove],
+    verbs: [hostInit, hostAdd, hostRemove, hostRestore],
   },
   {
     name: "system",

@@ -3,14 +3,16 @@
 import { closeSync, fchmodSync, openSync, readFileSync, writeFileSync } from "node:fs";
 import { hostname } from "node:os";
 import { attempt } from "#base/attempt.ts";
+import { declareCodes } from "#base/coded-text.ts";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { sealableFile } from "#base/linux/files.ts";
 import { installCommand } from "#base/linux/installed-programs.ts";
 import { asBackgroundJob, followProgram } from "#base/linux/program.ts";
 import { temporaryCache } from "#base/linux/restic-cache.ts";
 import { isInstalled, PROGRAM_ENV } from "#base/linux/spawn.ts";
-import { ResticMessages } from "#base/restic-messages.ts";
+import { RESTIC_REASONS, ResticMessages } from "#base/restic-messages.ts";
 import { type Repository, sftpServerOf } from "#base/restic-repository.ts";
+import { sftpOptions } from "#base/restic-sftp.ts";
 
 /** After SIGINT, restic removes its lock from the repository. */
 const GRACE_MS = 10_000;
@@ -21,6 +23,8 @@ const GRACE_MS = 10_000;
 const STALL = { ms: 900_000, rchar: 64 << 10, wchar: 4 << 20 };
 /** The exit code if a snapshot was created without some files. */
 const INCOMPLETE = 3;
+
+const { coded } = declareCodes(RESTIC_REASONS);
 
 export type ResticOptions = {
   readonly signal?: AbortSignal | undefined;
@@ -45,7 +49,9 @@ export class ResticError extends TswarmError {
   readonly messages: ResticMessages;
 
   constructor(messages: ResticMessages, fallback = "it has failed") {
-    super(messages.hasWrongPassword ? "forbidden" : "internal", `restic: ${messages.reason || fallback}`);
+    const text = `restic: ${messages.reason || fallback}`;
+    const code = messages.hasWrongPassword ? "forbidden" : "internal";
+    super(code, messages.showsDamage ? coded("repository_damaged", {}, text) : text);
     this.messages = messages;
   }
 }
@@ -59,22 +65,10 @@ const fileInMemory = (files: AsyncDisposableStack, pieces: Iterable<Uint8Array |
 };
 
 /** Without keys in the secret, ssh uses the settings of root. */
-const sshOptions = ({ url, variables }: Repository, files: AsyncDisposableStack): string[] => {
-  const server = sftpServerOf(url);
-  if (server === undefined) return [];
-  if (!isInstalled("ssh"))
+const sshOptions = (repository: Repository, files: AsyncDisposableStack): string[] => {
+  if (sftpServerOf(repository.url) && !isInstalled("ssh"))
     throw fieldError("unsupported", "ssh", "it is not installed", `Install it: ${installCommand(["openssh-client"])}`);
-  const { TSWARM_SSH_KEY: key, TSWARM_SSH_HOST_KEY: hostKey } = variables;
-  const settings = Object.entries({
-    BatchMode: "yes",
-    ConnectTimeout: 20,
-    ServerAliveInterval: 30,
-    User: server.user,
-    Port: server.port,
-    ...(key && { IdentityFile: fileInMemory(files, [Buffer.from(key, "base64")]), IdentitiesOnly: "yes" }),
-    ...(hostKey && { UserKnownHostsFile: fileInMemory(files, [`* ${hostKey}\n`]), UpdateHostKeys: "no" }),
-  }).flatMap(([name, value]) => (value ? `-o${name}=${value}` : []));
-  return ["--option", `sftp.command=ssh ${settings.join(" ")} ${server.host.replace(/[[\]]/g, "")} -s sftp`];
+  return sftpOptions(repository, (data) => fileInMemory(files, [data]));
 };
 
 /** Compares two readings of /proc/PID/io. restic reads nothing while it writes the zeros of a large file. */

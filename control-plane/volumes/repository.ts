@@ -90,10 +90,3 @@ export const snapshotsFor = ({ snapshots, incomplete }: Listing, ref = "latest")
     "Make them readable, or give --snapshot an id from `tsctl backup ls`",
   );
 };
-
-/** Reads the listing, and applies `snapshotsFor`. */
-export const listSnapshots = async (
-  repository: Repository,
-  fields: Fields,
-  ref?: string,
-): Promise<readonly BackupSnapshot[]> => snapshotsFor(await readListing(repository, fields), ref);

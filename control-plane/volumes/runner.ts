@@ -13,6 +13,7 @@ import { updateSeries } from "#control-plane/volumes/series.ts";
 import type { Node } from "#proto/gen/types.ts";
 import { checkJobs } from "./backup/check-job.ts";
 import { createCleanup } from "./backup/cleanup-job.ts";
+import { notingDamage } from "./backup/damage.ts";
 import { saveJobs } from "./backup/save-jobs.ts";
 import type { Waited } from "./backup/turn.ts";
 
@@ -86,7 +87,7 @@ const runUntil = (options: RunnerOptions, stopped: AbortSignal): void => {
   const startJobs = (): void => {
     const now = clock.now();
     const jobs = [
-      ...restoreJobs(state),
+      ...restoreJobs(state).map(notingDamage),
       ...saveJobs(state, now, waited).sort((a, b) => a.at - b.at),
       ...cleanupJobs(state, now),
       ...checkJobs(state),

@@ -64,8 +64,9 @@ export const isTakenForDead = (node: Node | undefined, taskId: string): boolean 
   return silence === undefined ? isLost(node) : !silence.widespread && silence.silentTasks.includes(taskId);
 };
 
-/** Nothing shows that this task of a silent node still runs. */
+/** Nothing shows that this task of a silent node still runs. After a restore, any host may answer at a former address. */
 export const isUnanswered = (node: Node | undefined, taskId: string): boolean => {
+  if (node?.missingSince !== undefined) return true;
   const silence = node?.status?.silence;
   return silence !== undefined && (!silence.hostAnswers || silence.silentTasks.includes(taskId));
 };

@@ -1,9 +1,11 @@
 // The reasons of errors and issues that programs tell apart. Codes and their arguments are part of the API.
 import { type CodedText, declareCodes } from "#base/coded-text.ts";
 import { HEADINGS } from "#base/errors.ts";
+import { RESTIC_REASONS } from "#base/restic-messages.ts";
 
 export const REASONS = {
   ...HEADINGS,
+  ...RESTIC_REASONS,
   // Earlier versions recognise a lost connection by these words.
   connection_lost: "the connection was lost",
   rights_changed: "the rights of user {user} have changed. Try again",

@@ -106,8 +106,10 @@ describe("a damaged repository", function () {
     flipBit(snapshotFile(storage.url, newest));
   });
 
-  it("fails the verification, and the backups that reuse the damage", () => {
+  it("fails a restore, the verification, and the backups that reuse the damage", () => {
     flipBit(pack);
+    expect(refusal("volume restore --snapshot latest data")).to.include("ciphertext verification failed");
+    expect(states().repository).to.equal("damaged");
     expect(refusal("backup verify data")).to.include("ciphertext verification failed");
     expect(refusal("backup now data")).to.include("can't be restored");
     expect(states()).to.include({ repository: "damaged", state: "saved", data: "damaged" });

@@ -132,7 +132,9 @@ describe("faults of the storage", function () {
       await run(checkJobs(c.state));
       expect(lastCheck(c.state).damage).to.include(basename(pack));
       expect(series().verified[0].damage).to.include(reason);
-      expect(await errorOf(restore(ids[1]))).to.include(reason);
+      const { message, info } = await restore(ids[1]).catch((error) => error);
+      expect(message).to.include(reason);
+      expect(info.code).to.equal("repository_damaged");
       expect(s3.requests.join()).not.to.include("locks/");
     });
 

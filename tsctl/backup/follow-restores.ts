@@ -37,6 +37,10 @@ export const followRestores = async (
     return names.get(id) ?? "";
   };
   const shown = new Map<string, string>();
+  // The cause of earlier failures may be gone, so the next attempt counts.
+  const earlier = new Map<string, number | undefined>();
+  const failsAgain = (restore: VolumeRestore): boolean =>
+    isStuck(restore) && restore.failure?.attempts !== earlier.get(restore.id);
   const printWait = waitPrinter(cli);
   for await (const records of followRecords(cli, signal)) {
     const restores = records.restores.filter(({ id }) => ids.includes(id));
@@ -50,7 +54,9 @@ export const followRestores = async (
       shown.set(restore.id, text);
       printWait(seriesText(restore.series), restore.budgetWait);
     }
-    if (restores.every((restore) => !isUnfinished(restore) || restore.needsUser || isStuck(restore))) return restores;
+    for (const { id, failure } of restores) if (!earlier.has(id)) earlier.set(id, failure?.attempts);
+    if (restores.every((restore) => !isUnfinished(restore) || restore.needsUser || failsAgain(restore)))
+      return restores;
   }
   return undefined;
 };

@@ -28,6 +28,9 @@ const followBackups = async (cli: Cli, begun: readonly BackupSeries[], signal: A
         continue;
       }
       open.delete(id);
+      for (const { name, error, isInUse } of series?.images ?? [])
+        if (error !== "" && !isInUse)
+          warn(cli, `an earlier image ${name}, which a rollback needs, is not saved: ${error}`);
       if (series?.last && !series.failure)
         writeLine(cli.out, `Saved ${subject} as snapshot ${series.last.id} (${humanSize(series.last.bytes)})`);
       else {

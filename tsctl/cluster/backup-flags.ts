@@ -13,6 +13,7 @@ export type BackupFlags = {
   readonly backupSecret?: string;
   readonly backupSchedule?: string;
   readonly backupCheckSchedule?: string;
+  readonly backupImages?: string | true;
   readonly backupRetention?: string | true;
 };
 
@@ -22,6 +23,7 @@ export const backupOptions = (command: Command): Command =>
       "--backup-check-schedule <cron>",
       `when to read a part of the repository to find damage, in UTC (default "${DEFAULT_CHECK_SCHEDULE}"). "none" ends it`,
     )
+    .option("--backup-images [true|false]", "save the images that no registry has with the state (default true)")
     .option(
       "--backup-repository <url>",
       'restic repository for backups: a folder on all nodes, sftp:user@host:/path or s3:URL/bucket. "none" ends backups',
@@ -54,12 +56,15 @@ export const changedBackup = (before: BackupSettings | undefined, flags: BackupF
   const checkSchedule = checkScheduleOf(flags.backupCheckSchedule) ?? before?.checkSchedule;
   const removes =
     readFlags((read) => readSwitch(read, "--backup-retention", flags.backupRetention)) ?? !before?.keepsAll;
+  const savesImages =
+    readFlags((read) => readSwitch(read, "--backup-images", flags.backupImages)) ?? !before?.withoutImages;
   return {
     ...before,
     repository,
     secret: backupSecret ?? before?.secret ?? "",
     schedule,
     checkSchedule,
+    withoutImages: savesImages ? undefined : true,
     keepsAll: removes ? undefined : true,
   };
 };

@@ -1,18 +1,28 @@
 // The second part of `cluster restore --repository`: the new manager restores the volumes, and the command watches it.
 
 import { TswarmError } from "#base/errors.ts";
-import { RestorePhase } from "#proto/gen/types.ts";
+import { RestorePhase, type VolumeRestore } from "#proto/gen/types.ts";
 import { isUnfinished, seriesText } from "#proto/model/backup.ts";
 import { followRestores, isStuck } from "#tsctl/backup/follow-restores.ts";
+import { snapshotText } from "#tsctl/backup/snapshot-time.ts";
 import type { Cli } from "#tsctl/cli.ts";
-import { warn } from "#tsctl/output/control-characters.ts";
+import { warn, writeLine } from "#tsctl/output/control-characters.ts";
 import { startWaiting } from "#tsctl/waiting.ts";
+
+/** Prints those that have their data. */
+export const printVolumes = (cli: Cli, restores: readonly VolumeRestore[]): void => {
+  const done = restores.filter((restore) => !isUnfinished(restore) && restore.phase !== RestorePhase.RESTORE_FAILED);
+  for (const { series, nodeId, message, snapshot, snapshotAt } of done)
+    if (nodeId === "") writeLine(cli.out, `Kept ${seriesText(series)}: ${message}`);
+    else writeLine(cli.out, `Restored ${seriesText(series)} from ${snapshotText(snapshot, snapshotAt)}`);
+};
 
 export const awaitVolumes = async (cli: Cli): Promise<void> => {
   const ids = (await (await cli.control()).listBackups({})).restores.map(({ id }) => id);
   const waiting = startWaiting(cli, {});
   const restores = await followRestores(cli, ids, waiting.signal).finally(waiting.stop);
   if (restores === undefined) return void waiting.reportEarlyEnd("the volumes", "tsctl status");
+  printVolumes(cli, restores);
   const waits = restores.filter((restore) => isUnfinished(restore) && restore.needsUser);
   warn(
     cli,

@@ -10,8 +10,9 @@ import { TswarmError } from "#base/errors.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { NodeLocalDefinition } from "#proto/gen/node.ts";
 import type { RemoteHost, ScriptOptions } from "#tsctl/cli.ts";
-import { type Connection, connectOver } from "#tsctl/connection/client.ts";
+import { type Connection, connect, connectOver } from "#tsctl/connection/client.ts";
 import { asRoot, dialSsh, sshReason, startSsh } from "#tsctl/connection/ssh.ts";
+import { DEFAULT_HOST } from "#tsctl/context.ts";
 
 const MAX_ERROR_LINES = 20;
 
@@ -50,13 +51,39 @@ const connectionError = (name: string, code: number | null, printed: string): Ts
   return new TswarmError("unsupported", `can't run commands as root on ${name}: ${reason}. ${remedy}.`);
 };
 
+const thisMachine = (): RemoteHost => {
+  if (process.platform !== "linux" || process.getuid?.() !== 0)
+    throw new TswarmError("unsupported", "a node needs Linux and root. Use sudo, or name another host.");
+  const { spawn } = process.getBuiltinModule("node:child_process");
+  const connections: Connection[] = [];
+  const connectToAgent = async (): Promise<Connection> => {
+    const connection = await connect({ host: DEFAULT_HOST }).catch((cause: Error) => {
+      const message = `can't connect to the agent: ${cause.message}. See \`systemctl status tswarm-agent\`.`;
+      throw new TswarmError("unavailable", message, { cause });
+    });
+    connections.push(connection);
+    return connection;
+  };
+  return {
+    name: "this machine",
+    // Ctrl-C must not reach dpkg.
+    run: (script, options = {}) => finish(spawn("sh", ["-c", script], { detached: true }), options),
+    local: async () => (await connectToAgent()).client(NodeLocalDefinition),
+    control: async () => (await connectToAgent()).client(ControlDefinition),
+    async close() {
+      for (const connection of connections) connection.close();
+    },
+  };
+};
+
 /**
  * Opens one SSH connection that all scripts share, so that the user enters a password only once. Rejects with
  * `unavailable` if that fails, and with `unsupported` if the user can't run commands as root. The connection also ends with
  * this process.
- * @param host ssh://[user@]host[:port]
+ * @param host ssh://[user@]host[:port], or `DEFAULT_HOST` for this machine
  */
 export const openRemoteHost = async (host: string): Promise<RemoteHost> => {
+  if (host === DEFAULT_HOST) return thisMachine();
   const name = host.replace("ssh://", "");
   const folder = await mkdtemp(join(tmpdir(), "tsctl-"));
   // The ssh of Windows can't share a connection.

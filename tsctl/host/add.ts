@@ -1,31 +1,30 @@
 import { Option } from "commander";
 import { fieldError, TswarmError } from "#base/errors.ts";
-import { compareVersions } from "#base/version.ts";
 import type { ClusterSpec } from "#proto/gen/types.ts";
-import { specName } from "#proto/model/object-names.ts";
 import type { Cli, NodeLocal, RemoteHost, Verb } from "#tsctl/cli.ts";
 import { clusterSpec } from "#tsctl/cluster/spec.ts";
-import { type ContextChoice, DEFAULT_HOST, isSshHost, type Resolved, resolveContext } from "#tsctl/context.ts";
-import { checkClock, checkedAddress, checkOverlayPort, unreachableManagers } from "#tsctl/host/checks.ts";
-import { closeFirewalls, openFirewalls, type Progress } from "#tsctl/host/firewalls.ts";
-import { install, installationOf, type Unlock, unlockOf } from "#tsctl/host/install.ts";
+import { type ContextChoice, DEFAULT_HOST, type Resolved, resolveContext } from "#tsctl/context.ts";
+import { checkClock } from "#tsctl/host/checks.ts";
+import { closeFirewalls, openFirewalls } from "#tsctl/host/firewalls.ts";
 import { untilInterrupted } from "#tsctl/host/interrupt.ts";
 import { membershipOf, requireSameCluster } from "#tsctl/host/membership.ts";
-import { packageOfHost, readPackage, readPackageData } from "#tsctl/host/package-file.ts";
+import { readPackageData } from "#tsctl/host/package-file.ts";
 import { SSH_LABEL, sshHost } from "#tsctl/host/ssh-host.ts";
-import { changeNode } from "#tsctl/node/change.ts";
+import {
+  type InstallOptions,
+  installIfNeeded,
+  joinCluster,
+  ownAddress,
+  progressOf,
+  rememberHost,
+  useHost,
+} from "#tsctl/host/steps.ts";
 
-type Options = {
+type Options = InstallOptions & {
   role: "worker" | "manager";
   advertiseAddr?: string;
-  package?: string;
-  allowDowngrade?: true;
   dataPathPort?: string;
-  firewall: boolean;
 };
-
-/** The name of the new context: the host without user and port. */
-const contextName = (host: string): string => new URL(host).hostname.replace(/^\[|\]$/g, "").replaceAll(":", "-");
 
 /**
  * Whether tsctl connects to a cluster that new hosts should join. The test cluster of `make up` only counts if the user has
@@ -42,120 +41,6 @@ const hasCluster = async (cli: Cli, context: Resolved): Promise<boolean> => {
   }
 };
 
-/** The address of the host at which this machine has reached it. Another one may be better, but this one works. */
-const ownAddress = async (remote: RemoteHost): Promise<string> => {
-  const address = (await remote.run("echo $SSH_CONNECTION")).split(" ")[2] ?? "";
-  return /^(127\.|::1$)/.test(address) ? "" : address;
-};
-
-/** Saves a context for the host, and makes it the current one. */
-const useHost = (cli: Cli, host: string): void => {
-  const name = contextName(host);
-  const { contexts } = cli.contexts.config();
-  cli.contexts.saveConfig({ current: name, contexts: { ...contexts, [name]: { host } } });
-  cli.out.write(`tsctl now uses the context "${name}".\n`);
-};
-
-/** Checks overlay traffic between the new node and the one to which tsctl connects. */
-const checkOverlays = async (cli: Cli, context: Resolved, remote: RemoteHost, own: string): Promise<string[]> => {
-  if (!isSshHost(context.host)) return [];
-  const { view } = await (await cli.control()).getCluster({});
-  const { advertiseAddr } = await (await cli.local()).info({});
-  const other = await cli.remote(context.host);
-  try {
-    const port = view!.cluster!.spec!.dataPathPort;
-    return await checkOverlayPort(
-      { remote: other, address: checkedAddress(advertiseAddr).host },
-      { remote, address: own },
-      port,
-    );
-  } finally {
-    await other.close();
-  }
-};
-
-/** Stores in a label how the host was reached, for `tsctl cluster upgrade`. */
-const rememberHost = (cluster: Cli | RemoteHost, nodeId: string, remote: RemoteHost): Promise<boolean> =>
-  changeNode(cluster, nodeId, (spec) => ({
-    ...spec,
-    annotations: {
-      ...spec.annotations,
-      name: specName(spec),
-      labels: { ...spec.annotations?.labels, [SSH_LABEL]: remote.name },
-    },
-  }));
-
-/**
- * Installs or upgrades tswarm. Without --package, a host keeps the version of tsctl and newer ones.
- * @param isRunning whether an agent answers on the host
- */
-const installIfNeeded = async (
-  cli: Cli,
-  remote: RemoteHost,
-  options: Options,
-  isRunning: boolean,
-  { step, warn }: Progress,
-): Promise<void> => {
-  const { architecture, version: installed, isComplete } = await installationOf(remote);
-  const isDowngrade = (version: string): boolean =>
-    installed !== undefined && compareVersions(version, installed) < 0 && !options.allowDowngrade;
-  if (options.package === undefined && isComplete) {
-    if (installed === cli.version()) return step(`tswarm ${installed} is already installed`);
-    if (isDowngrade(cli.version()))
-      return warn(`the host keeps tswarm ${installed}, which is newer than this tsctl (${cli.version()})`);
-  }
-  const given = await readPackage(cli, remote, options.package ?? (await cli.packageFor(architecture)));
-  const file = packageOfHost([given], remote.name, architecture);
-  if (isDowngrade(file.version))
-    throw fieldError(
-      "conflict",
-      "--package",
-      `${remote.name} has tswarm ${installed}, which is newer than ${file.version}`,
-      "Specify a newer package, or add --allow-downgrade. An older version may be unable to read the data of a newer one",
-    );
-  const tryUnlock = async (): Promise<Unlock | undefined> => {
-    try {
-      return isRunning ? await unlockOf(remote) : undefined;
-    } catch (error) {
-      if (!(error instanceof TswarmError)) throw error;
-      // The installation may be meant to repair the cluster.
-      warn("the managers don't answer. If autolock is on, run `tsctl cluster unlock` on the host afterwards");
-      return undefined;
-    }
-  };
-  await install(cli, remote, file, step, tryUnlock, options.firewall ? [] : ["--no-firewall"]);
-};
-
-/** @return the id of the new node */
-const joinCluster = async (
-  cli: Cli,
-  context: Resolved,
-  remote: RemoteHost,
-  options: Options,
-  advertiseAddr: string,
-  { step, warn }: Progress,
-): Promise<string> => {
-  const tokens = await (await cli.control()).getJoinTokens({ rotateWorker: false, rotateManager: false });
-  const blocked = await unreachableManagers(remote, tokens.managerAddrs);
-  const problem = `it can't connect to the managers at ${blocked.join(", ")}`;
-  const remedy = "Open TCP port 2377 in the firewalls";
-  if (blocked.length === tokens.managerAddrs.length) throw new TswarmError("unavailable", `${problem}. ${remedy}.`);
-  if (blocked.length > 0) warn(`${problem}. ${remedy}`);
-  step("Joining the cluster");
-  const local = await remote.local();
-  const joined = await local.join({
-    token: tokens[options.role],
-    remoteAddrs: tokens.managerAddrs,
-    advertiseAddr,
-    listenAddr: "",
-  });
-  const info = await local.info({});
-  for (const warning of await checkOverlays(cli, context, remote, checkedAddress(info.advertiseAddr).host))
-    warn(warning);
-  cli.out.write(`Node ${joined.nodeId} joined the cluster as a ${options.role}.\n`);
-  return joined.nodeId;
-};
-
 /**
  * Installs tswarm on a host and adds it to a cluster. Continues what an interrupted call has begun.
  * @param context of the cluster to join. Undefined: create one
@@ -169,10 +54,7 @@ const addHost = async (
   options: Options,
   spec: ClusterSpec,
 ): Promise<void> => {
-  const progress: Progress = {
-    step: (line) => cli.out.write(`${line}\n`),
-    warn: (line) => cli.err.write(`Warning: ${line}.\n`),
-  };
+  const progress = progressOf(cli);
   /** Returns the host's membership, after checking that it is in the cluster of the context. */
   const checkMembership = async (local: NodeLocal): ReturnType<typeof membershipOf> => {
     const membership = await membershipOf(local);

@@ -132,6 +132,27 @@ describe("tsctl host", () => {
     return { ...result, config: config && JSON.parse(Buffer.from(config).toString()) };
   };
 
+  it("restore installs tswarm and restic on a blank host first, and nothing on a host of another cluster", async () => {
+    const restore = async (host: FakeHost): Promise<CommandResult> => {
+      const agent = {
+        ...(await host.local()),
+        restoreImages: async () => ({ failed: [] }),
+        restore: () => Promise.reject(new TswarmError("invalid", "wrong password")),
+      };
+      host.local = async () =>
+        host.installations > 0 || host.clusterId ? agent : Promise.reject(new Error("no agent"));
+      host.control = async () => fakeControl({ listBackups: async () => ({ backups: [] }) });
+      const line = ["host", "restore", "--repository", "/backups", "--secret-file", "/restic.env", HOST];
+      return tsctl(undefined, line, { files: { ...FILES, "/restic.env": "RESTIC_PASSWORD=x" }, remote: host });
+    };
+    const blank = new FakeHost("deinstall ok config-files");
+    expect((await restore(blank)).err).to.contain("wrong password");
+    expect(blank.scripts.join()).to.match(/sh -s.*apt-get .* restic/s);
+    const member = Object.assign(new FakeHost(INSTALLED, "0.1.0"), { clusterId: "other" });
+    expect((await restore(member)).err).to.contain("not restored from this repository");
+    expect(member.scripts).to.deep.equal([]);
+  });
+
   it("add installs the package again after its removal, which keeps the configuration files", async () => {
     const removed = new FakeHost("deinstall ok config-files");
     expect((await add(removed)).out).to.contain("Created a cluster");

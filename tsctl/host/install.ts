@@ -2,6 +2,7 @@
 
 import { Readable } from "node:stream";
 import { TswarmError } from "#base/errors.ts";
+import { sftpServerOf } from "#base/restic-repository.ts";
 import { shellWord } from "#base/text/shell-word.ts";
 import { NodeRole } from "#proto/gen/types.ts";
 import type { Cli, RemoteHost } from "#tsctl/cli.ts";
@@ -114,4 +115,25 @@ export const install = async (
   });
   const input = Readable.from([Buffer.from(`${unlock?.key ?? ""}\n`), installer]);
   await remote.run(installScript(copy, unlock, flags), { input, onLine });
+};
+
+/** Installs the programs that the repository at `url` needs, unless the host has them. */
+export const installRestic = async (remote: RemoteHost, url: string, onLine: (line: string) => void): Promise<void> => {
+  const packages = {
+    restic: "restic",
+    ...(sftpServerOf(url) && { ssh: "openssh-client" }),
+    ...(url.startsWith("rclone:") && { rclone: "rclone" }),
+  };
+  const apt = "DEBIAN_FRONTEND=noninteractive apt-get -y -q -o DPkg::Lock::Timeout=300";
+  for (const [program, name] of Object.entries(packages)) {
+    if ((await remote.run(`command -v ${program} || true`)) !== "") continue;
+    onLine(`Installing ${name}`);
+    const install = `${apt} install --no-install-recommends ${name} ca-certificates`;
+    await remote
+      .run(`${LOCK_INSTALLATION}\n{ ${install} || { ${apt} update; ${install}; }; } >/dev/null 9>&-`)
+      .catch((cause: Error) => {
+        const message = `failed to install ${name} on ${remote.name}: ${cause.message}. Install it, and repeat the command.`;
+        throw new TswarmError("unsupported", message, { cause });
+      });
+  }
 };

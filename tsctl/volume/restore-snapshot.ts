@@ -2,12 +2,14 @@
 
 import { TswarmError } from "#base/errors.ts";
 import { RestartCondition, RestorePhase, type Service } from "#proto/gen/types.ts";
-import { isUnfinished, seriesText } from "#proto/model/backup.ts";
+import { BY_TIME, isUnfinished, seriesText } from "#proto/model/backup.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { isInProgress, isJob } from "#proto/model/service.ts";
 import { undoneBy, undoneWarnings } from "#proto/model/undone-migration.ts";
 import { followRestores } from "#tsctl/backup/follow-restores.ts";
+import { snapshotText } from "#tsctl/backup/snapshot-time.ts";
 import type { Cli } from "#tsctl/cli.ts";
+import { askTime, parseTime } from "#tsctl/flags/time.ts";
 import { resolveSelf } from "#tsctl/node/self.ts";
 import { warn, writeLine } from "#tsctl/output/control-characters.ts";
 import { followServices } from "#tsctl/service/follow.ts";
@@ -15,6 +17,7 @@ import { startWaiting, type TimeoutOption } from "#tsctl/waiting.ts";
 
 export type SnapshotOptions = TimeoutOption & {
   snapshot?: string;
+  at?: string;
   node?: string;
   cancel?: true;
   force?: true;
@@ -27,11 +30,14 @@ const staysStopped = ({ spec }: Service): boolean =>
 /** Resolves when the services with the volume run again, if their restart condition allows that. */
 export const restoreSnapshot = async (cli: Cli, name: string, options: SnapshotOptions): Promise<void> => {
   const { snapshot = "", cancel = false, force = false, detach, timeout } = options;
+  const timeOf = options.at === undefined ? undefined : parseTime(options.at, "--at");
+  const byTime = timeOf && { snapshot: BY_TIME, at: timeOf(await askTime(cli)) };
   const control = await cli.control();
   const node = await resolveSelf(cli, options.node ?? "");
-  const { restores } = await control.restoreVolume({ name, snapshot, node, cancel, force });
+  const { restores } = await control.restoreVolume({ name, snapshot, node, cancel, force, ...byTime });
   if (cancel)
     for (const { series, message } of restores) writeLine(cli.err, `the restore of ${seriesText(series)}: ${message}`);
+  else writeLine(cli.err, `Restoring ${name} from ${snapshotText(restores[0]!.snapshot, restores[0]!.snapshotAt)}`);
   if (cancel || detach) return writeLine(cli.out, name);
   const waiting = startWaiting(cli, { timeout });
   const [ended] = (await followRestores(cli, [restores[0]!.id], waiting.signal).finally(waiting.stop)) ?? [];

@@ -1,5 +1,6 @@
 import { Option } from "commander";
 import { fieldError } from "#base/errors.ts";
+import { AT_HELP } from "#tsctl/backup/snapshot-time.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
 import { restoreSnapshot, type SnapshotOptions } from "#tsctl/volume/restore-snapshot.ts";
@@ -20,6 +21,7 @@ export const volumeRestore: Verb = (noun, cli) =>
       "add the files to a volume that is not empty, and overwrite those with equal names. With --snapshot: accept that of another volume. With --cancel: let tasks begin empty",
     )
     .addOption(new Option("--snapshot <id|latest>", "snapshot in the cluster's repository").conflicts("input"))
+    .addOption(new Option("--at <time>", AT_HELP).conflicts(["input", "snapshot", "cancel"]))
     .addOption(
       new Option("--cancel", "end the restore of a snapshot. With --snapshot, only of that one").conflicts([
         "input",
@@ -34,10 +36,11 @@ With --snapshot, the tasks that use the volume are restarted with the restored f
 
 Examples:
   tsctl volume restore --input data.tar shop_data
-  tsctl volume restore --snapshot latest shop_data`,
+  tsctl volume restore --snapshot latest shop_data
+  tsctl volume restore --at 2h shop_data`,
     )
     .action(async (name: string, options: SnapshotOptions & { input: string; force?: true }) => {
-      if (options.snapshot !== undefined || options.cancel) return restoreSnapshot(cli, name, options);
+      if ((options.snapshot ?? options.at) !== undefined || options.cancel) return restoreSnapshot(cli, name, options);
       if (options.detach || options.timeout !== undefined)
         throw fieldError("invalid", "--snapshot", "--detach and --timeout need it", "Leave them out for an archive");
       if (options.input === "-" && cli.in.isTTY)

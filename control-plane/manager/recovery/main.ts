@@ -67,12 +67,12 @@ const run = async (request: Request): Promise<unknown> => {
     const nodeId = context.newId();
     // With autolock, the manager itself wraps the keys with the unlock key after it has started.
     const options = { ...request, nodeId, keysOf: openMemberKeys, context, logger };
-    const { identity, contents } = await restoreBackup(options);
+    const { identity, contents, images } = await restoreBackup(options);
     // The backup is not needed any more, and it contains keys.
     rmSync(request.backup);
     // Saved last, because it makes the node a member of the cluster.
     saveIdentity(identityDir, identity);
-    return { nodeId, ...contents };
+    return { nodeId, ...contents, ...(request.repository && { images }) };
   }
   const identity = loadIdentity(identityDir, unlockKey);
   if (identity === undefined) throw new TswarmError("invalid", "this node is not part of a cluster");

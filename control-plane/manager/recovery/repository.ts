@@ -8,10 +8,13 @@ import { urlProblem } from "#base/restic-repository.ts";
 import { repositoryWith } from "#control-plane/operations/backup-settings.ts";
 import { replaceFile } from "#control-plane/operations/files.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
-import { listSnapshots } from "#control-plane/volumes/repository.ts";
+import { readListing, snapshotsFor } from "#control-plane/volumes/repository.ts";
+import { recoveryPoint } from "#control-plane/volumes/restore/choose-snapshot.ts";
+import { recordRecovery } from "#control-plane/volumes/restore/record-recovery.ts";
 import { planRecovery, stateSnapshot } from "#control-plane/volumes/restore/recovery.ts";
 import type { RestoreRepository } from "#proto/gen/node.ts";
-import { STATE_FILE } from "#proto/model/backup.ts";
+import type { Recovery } from "#proto/gen/types.ts";
+import { BY_TIME, STATE_FILE } from "#proto/model/backup.ts";
 
 const FIELDS = { repository: "--repository", secret: "--secret-file" };
 const DOWNLOAD_MS = 600_000;
@@ -30,26 +33,25 @@ const useRepository = (tx: Tx, ctx: WriteContext, { url, secret }: RestoreReposi
 export const fetchState = async (
   given: RestoreRepository,
   path: string,
-): Promise<(tx: Tx, ctx: WriteContext) => void> => {
+): Promise<(tx: Tx, ctx: WriteContext) => Recovery> => {
   const problem = urlProblem(given.url);
   if (problem) throw fieldError("invalid", FIELDS.repository, problem.reason, problem.remedy);
   const repository = repositoryWith(given.url, Buffer.from(given.secret), FIELDS.secret);
-  const snapshots = await listSnapshots(repository, FIELDS);
+  const listing = await readListing(repository, FIELDS);
+  const { incomplete } = listing;
+  const snapshots = snapshotsFor(listing, given.at === undefined ? given.snapshot : BY_TIME);
+  const state = stateSnapshot(snapshots, given.snapshot, given.at);
   const folder = `${path}.download`;
   mkdirSync(folder, { recursive: true, mode: 0o700 });
   try {
-    await restoreSnapshot(
-      repository,
-      stateSnapshot(snapshots, given.snapshot).id,
-      folder,
-      AbortSignal.timeout(DOWNLOAD_MS),
-    );
+    await restoreSnapshot(repository, state.id, folder, AbortSignal.timeout(DOWNLOAD_MS));
     renameSync(join(folder, STATE_FILE), path);
   } finally {
     rmSync(folder, { recursive: true });
   }
   return (tx, ctx) => {
     useRepository(tx, ctx, given);
-    planRecovery(tx, ctx, snapshots);
+    planRecovery(tx, ctx, snapshots, recoveryPoint(snapshots, state, given.at, incomplete === ""));
+    return recordRecovery(tx, ctx, snapshots, { state, incomplete, choice: given.choice ?? "" });
   };
 };

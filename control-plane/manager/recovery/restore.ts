@@ -30,7 +30,7 @@ import type { DataKeys } from "#control-plane/store/log/raft/keys.ts";
 import { nodeDisk } from "#control-plane/store/log/raft/node-disk.ts";
 import type { Datastore } from "#proto/gen/datastore.ts";
 import type { RestoreRepository } from "#proto/gen/node.ts";
-import { NodeRole } from "#proto/gen/types.ts";
+import { NodeRole, type SavedImage } from "#proto/gen/types.ts";
 import { recoverySecretOf } from "#proto/model/datastore.ts";
 
 export type RestoreOptions = {
@@ -57,7 +57,11 @@ export type RestoreOptions = {
   readonly logger: Logger;
 };
 
-export type Restored = { readonly identity: NodeIdentity; readonly contents: StateContents };
+export type Restored = {
+  readonly identity: NodeIdentity;
+  readonly contents: StateContents;
+  readonly images: SavedImage[];
+};
 
 /**
  * Registers this node as the only manager. Deletes nodes with the same address, because they are former nodes of this
@@ -122,12 +126,13 @@ export const restoreBackup = async (options: RestoreOptions): Promise<Restored> 
   const { keyPem, csrPem } = await createKeyAndRequest();
   const subject = { nodeId, role: "manager" } as const;
   const identity = { keyPem, ...(await issueNodeCertificate(source.state.cluster()!, csrPem, subject, context.now)) };
+  const images: SavedImage[] = [];
   await createLog(options, source, identity, (tx) => {
-    prepare?.(tx, context);
+    if (prepare) images.push(...prepare(tx, context).images);
     registerManager(tx, context, options);
   });
   installFolder(dataDir, "raft.before-restore");
-  return { identity, contents };
+  return { identity, contents, images };
 };
 
 /** Why the state would not accept this certificate. */

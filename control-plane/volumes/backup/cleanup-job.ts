@@ -12,6 +12,7 @@ import { isUnfinished, STATE_SERIES, seriesTags } from "#proto/model/backup.ts";
 import { retentionRules } from "#specs/backup-policy.ts";
 import { nextCheck } from "./check-job.ts";
 import { changeCheck, isDamaged } from "./damage.ts";
+import { forgetUnusedImages } from "./save-images.ts";
 
 const STATE_RETENTION = Retention.fromPartial({ last: 10, daily: 7, weekly: 4, monthly: 12 });
 /** Pruning reads the whole index, and keeps backups waiting. */
@@ -62,6 +63,7 @@ export const createCleanup = (): ((state: ReadTx, now: number) => Job[]) => {
       for (const { id, args } of commands)
         try {
           if (await forget(state, args, signal)) pruning.isNeeded = true;
+          if (id === STATE_SERIES && pruning.isNeeded) await forgetUnusedImages(state, signal);
         } catch (error) {
           errors.set(id, TswarmError.from(error).message);
         }

@@ -2,9 +2,11 @@
 // until a check has read all of it without an error.
 
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
+import type { Job } from "#control-plane/volumes/job.ts";
 import { changeSeries } from "#control-plane/volumes/series.ts";
 import { type BackupSnapshot, RepositoryCheck, type VerifiedSnapshot } from "#proto/gen/types.ts";
 import { STATE_SERIES } from "#proto/model/backup.ts";
+import { argsOf } from "#proto/model/reasons.ts";
 
 export const lastCheck = (tx: Pick<ReadTx, "get">): RepositoryCheck =>
   tx.get("backup", STATE_SERIES)?.check ?? RepositoryCheck.fromPartial({});
@@ -13,6 +15,21 @@ export const isDamaged = (tx: Pick<ReadTx, "get">): boolean => lastCheck(tx).dam
 
 export const changeCheck = (tx: Tx, changes: Partial<RepositoryCheck>): void =>
   changeSeries(tx, STATE_SERIES, (series) => ({ ...series, check: { ...lastCheck(tx), ...changes } }));
+
+const MAX_REASON_LENGTH = 2_000;
+
+const noteDamage = (tx: Tx, now: number, reason: string): void => {
+  if (!isDamaged(tx)) changeCheck(tx, { damage: reason.slice(0, MAX_REASON_LENGTH), damagedSince: now });
+};
+
+/** Lets a job that reads snapshots record the damage at which it fails. */
+export const notingDamage = (job: Job): Job => ({
+  ...job,
+  fail(tx, now, error) {
+    job.fail(tx, now, error);
+    if (argsOf(error.info, "repository_damaged")) noteDamage(tx, now, error.message);
+  },
+});
 
 /** Images share the record of the state. */
 const recordOf = ({ volume, series }: BackupSnapshot): string => (volume === "" ? STATE_SERIES : series);
@@ -28,7 +45,7 @@ export const noteVerified = (tx: Tx, now: number, snapshot: BackupSnapshot, dama
     const others = record.verified.filter(({ series }) => series !== result.series && current.has(series));
     return { ...record, verified: [...others, result] };
   });
-  if (damage !== "" && !isDamaged(tx)) changeCheck(tx, { damage, damagedSince: now });
+  if (damage !== "") noteDamage(tx, now, damage);
 };
 
 /** @param isWhole whether it has read all data */

@@ -1,21 +1,20 @@
 // Each image has one snapshot, which all states share. Its layers are files, so restic stores each of them once.
 
 import { TswarmError } from "#base/errors.ts";
-import { saveSnapshot } from "#base/linux/restic.ts";
+import { restic, saveSnapshot } from "#base/linux/restic.ts";
 import { temporaryCache } from "#base/linux/restic-cache.ts";
 import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
 import { hasCopy } from "#control-plane/state/node-images.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { JobContext } from "#control-plane/volumes/job.ts";
-import { type Listing, readListing } from "#control-plane/volumes/repository.ts";
+import { type Listing, readListing, SETTINGS } from "#control-plane/volumes/repository.ts";
 import { BackupSnapshot, type Node, SavedImage } from "#proto/gen/types.ts";
-import { imageSeries, snapshotFlags } from "#proto/model/backup.ts";
+import { imageId, imageSeries, snapshotFlags } from "#proto/model/backup.ts";
 import { isManager, isReady } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { isDamaged } from "./damage.ts";
 import { fetchLayout } from "./fetch-layout.ts";
 
-const FIELDS = { repository: "backup.repository", secret: "backup.secret" };
 /** Of the nodes with an image, this many are tried. */
 const MOST_SENDERS = 3;
 const MAX_ERROR_LENGTH = 500;
@@ -27,7 +26,7 @@ const reasonOf = (error: unknown): string => TswarmError.from(error).message.sli
 const seriesOn = ({ description }: Node, digest: string): string => imageSeries(digest, description?.arch ?? "");
 
 const ownListing = async (state: ReadTx, signal: AbortSignal): Promise<Listing> => {
-  const { snapshots, incomplete } = await readListing(repositoryOf(state), FIELDS, signal);
+  const { snapshots, incomplete } = await readListing(repositoryOf(state), SETTINGS, signal);
   return { snapshots: snapshots.filter(({ clusterId }) => clusterId === state.cluster()!.id), incomplete };
 };
 
@@ -87,4 +86,14 @@ export const saveImages = async (context: JobContext, needed: readonly SavedImag
     for (const outcome of await saveImage(context, image.digest, saved.get(image.digest) ?? []))
       images.push(SavedImage.fromPartial({ ...image, ...outcome }));
   return images;
+};
+
+/** Removes the snapshots of images that no snapshot of the state needs. Must run alone. Returns whether there were any. */
+export const forgetUnusedImages = async (state: ReadTx, signal: AbortSignal): Promise<boolean> => {
+  const { snapshots, incomplete } = await ownListing(state, signal);
+  if (incomplete !== "") throw new TswarmError("conflict", `an unreadable snapshot may need old images: ${incomplete}`);
+  const needed = new Set(snapshots.flatMap(({ imageIds }) => imageIds?.split(" ") ?? []));
+  const unused = snapshots.filter(({ image }) => image !== undefined && !needed.has(imageId(image)));
+  if (unused.length > 0) await restic(repositoryOf(state), ["forget", ...unused.map(({ id }) => id)], { signal });
+  return unused.length > 0;
 };

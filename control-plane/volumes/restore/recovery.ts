@@ -6,19 +6,21 @@ import { removeNode } from "#control-plane/operations/nodes.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { allCopies, currentCopies, servicesWith } from "#control-plane/volumes/copies.ts";
 import { type BackupSnapshot, RestorePhase, VolumeRestore } from "#proto/gen/types.ts";
-import { isUnfinished, STATE_SERIES } from "#proto/model/backup.ts";
+import { BY_TIME, isUnfinished, STATE_SERIES } from "#proto/model/backup.ts";
 import { isLost, isManager } from "#proto/model/node.ts";
 import { isGlobal } from "#proto/model/service.ts";
-import { replacing, snapshotById } from "./begin.ts";
+import { replacing, snapshotById, snapshotsUntil } from "./begin.ts";
+import { type RecoveryPoint, volumeSnapshot } from "./choose-snapshot.ts";
 import { waitingAgain } from "./phases.ts";
+import { isPresent } from "./placement.ts";
 import { isOfOtherSuccessor } from "./successors.ts";
 
 const MOST_NAMED = 8;
 /** Also for a node that was down at the time of the backup. */
 const RETURN_MS = 30_000;
 
-/** The snapshot with the state to restore. @param ref an id, or empty for the latest */
-export const stateSnapshot = (all: readonly BackupSnapshot[], ref: string): BackupSnapshot => {
+/** The snapshot with the state to restore. @param ref an id, `BY_TIME` for the latest until `until`, or empty for the latest */
+export const stateSnapshot = (all: readonly BackupSnapshot[], ref: string, until = 0): BackupSnapshot => {
   const states = all.filter(({ series }) => series === STATE_SERIES);
   if (states.length === 0)
     throw fieldError(
@@ -28,10 +30,11 @@ export const stateSnapshot = (all: readonly BackupSnapshot[], ref: string): Back
       "Create a new cluster with this repository, and use `tsctl volume restore --snapshot` for each volume",
     );
   const text = ({ id, at, node }: BackupSnapshot): string => `${id} (${node}, ${new Date(at).toISOString()})`;
-  if (ref !== "" && ref !== "latest")
+  if (ref !== "" && ref !== "latest" && ref !== BY_TIME)
     return snapshotById(states, ref, `Choose one of these: ${listSome(states.toReversed().map(text), MOST_NAMED)}`);
-  const latest = [...new Map(states.map((snapshot) => [snapshot.clusterId, snapshot])).values()];
-  if (latest.length === 1) return latest[0]!;
+  const candidates = ref === BY_TIME ? snapshotsUntil(states, until) : states;
+  const latest = [...new Map(candidates.map((snapshot) => [snapshot.clusterId, snapshot])).values()];
+  if (new Set(states.map(({ clusterId }) => clusterId)).size === 1) return latest[0]!;
   const reason = `it has the states of several clusters: ${listSome(latest.map(text), MOST_NAMED)}`;
   throw fieldError("conflict", "repository", reason, "Choose one with --snapshot");
 };
@@ -47,16 +50,21 @@ export const restartRestores = (tx: Tx): void => {
  * Plans a restore for each volume that has a snapshot. Volumes of services that have none get one too, so that their tasks don't
  * begin empty unasked. Must be called before the new manager is registered.
  */
-export const planRecovery = (tx: Tx, ctx: WriteContext, snapshots: readonly BackupSnapshot[]): void => {
+export const planRecovery = (
+  tx: Tx,
+  ctx: WriteContext,
+  snapshots: readonly BackupSnapshot[],
+  point: RecoveryPoint = { kind: "latest" },
+): void => {
   const own = snapshots.filter(
     (snapshot) => snapshot.clusterId === tx.cluster()!.id && !isOfOtherSuccessor(tx, snapshot),
   );
-  const latest = new Map(own.map((snapshot) => [snapshot.series, snapshot]));
+  const bySeries = Map.groupBy(own, ({ series }) => series);
   const earlier = [...tx.all("restore")].filter(isUnfinished);
   const needed = new Map([...earlier, ...currentCopies(tx, () => true)].map((each) => [each.series, each]));
   for (const { id } of earlier) tx.delete("restore", id);
   for (const [series, each] of needed) {
-    const snapshot = latest.get(series);
+    const snapshot = volumeSnapshot(bySeries.get(series) ?? [], point, tx.get("backup", series));
     if (snapshot === undefined && servicesWith(tx, each).every(({ spec }) => isGlobal(spec))) continue;
     const id = ctx.newId();
     const currentId = "node" in each ? each.node.id : "";
@@ -66,6 +74,7 @@ export const planRecovery = (tx: Tx, ctx: WriteContext, snapshots: readonly Back
     const restore = VolumeRestore.fromPartial({
       ...{ id, volume: each.volume, series, owners: [...each.owners], ...replacing(id, old) },
       ...{ snapshot: snapshot?.id ?? "", bytes: snapshot?.bytes ?? 0, holdsTasks: true, isRecovery: true },
+      snapshotAt: snapshot?.at,
       phase: RestorePhase.RESTORE_WAITING,
     });
     tx.put("restore", restore);
@@ -79,9 +88,12 @@ export const planRecovery = (tx: Tx, ctx: WriteContext, snapshots: readonly Back
  */
 export const removeLostNodes = (tx: Tx, ctx: WriteContext): number => {
   let next = Number.POSITIVE_INFINITY;
-  for (const node of [...tx.all("node")]) {
-    if (node.missingSince === undefined || !isLost(node) || node.status?.silence?.hostAnswers || isManager(node))
-      continue;
+  const nodes = [...tx.all("node")];
+  const taken = new Set(nodes.filter(isPresent).map(({ status }) => status?.addr));
+  for (const node of nodes) {
+    // If a new node has its address, that one answers.
+    const answers = node.status?.silence?.hostAnswers && !taken.has(node.status.addr);
+    if (node.missingSince === undefined || !isLost(node) || answers || isManager(node)) continue;
     const at = node.missingSince + RETURN_MS;
     if (at <= ctx.now) removeNode(tx, ctx, { ref: node.id, force: true, members: [] });
     else next = Math.min(next, at);

@@ -4,6 +4,7 @@ import { applyNodeSession, removeNode } from "#control-plane/operations/nodes.ts
 import { savedCluster, using } from "#control-plane/volumes/testing/saved-cluster.ts";
 import { RestoreVolumeRequest } from "#proto/gen/control.ts";
 import { BackupSnapshot, NodeState, RestorePhase, ServiceMode } from "#proto/gen/types.ts";
+import { isUnanswered } from "#proto/model/node.ts";
 import { beginRestore, cancelRestores } from "./begin.ts";
 import { afterFailure, stopUsers, switchToRestored, updateRestores } from "./phases.ts";
 import { planRecovery, removeLostNodes, restartRestores, stateSnapshot } from "./recovery.ts";
@@ -54,6 +55,12 @@ describe("the restore of a volume", () => {
     c.report("n1", { data: "db.1" });
     c.create("db", using(["data"]));
     c.settle();
+  });
+
+  it("takes the latest snapshot until a time", () => {
+    const snapshots = [10, 20, 30].map((at) => ({ ...snapshot(`aaaa00${at}`, "data", "db"), at }));
+    expect(() => begin({ snapshot: "by-time", at: 9 }, snapshots)).to.throw("--at: the oldest");
+    expect(begin({ snapshot: "by-time", at: 29 }, snapshots)).to.include({ snapshot: "aaaa0020", snapshotAt: 20 });
   });
 
   it("leaves the task alone during the download, and gives the next one only the restored files", () => {
@@ -234,6 +241,20 @@ describe("the volumes of a restored cluster", () => {
     c.run((tx) => cancelRestores(tx, c.ctx, { name: "cache", snapshot: "" }));
     c.settle();
     expect(c.nodesOf("web")).to.have.length(1);
+  });
+
+  it("don't count as running on a blank host with the former address, and are restored when it joins", () => {
+    c.report("n1", { data: "db.1" });
+    c.create("db", using(["data"]));
+    recover([snapshot("1", "data", "db")]);
+    setStatus("n1", NodeState.NODE_DOWN, silent(true));
+    pass();
+    const former = c.state.get("node", "n1");
+    expect(isUnanswered(former, c.running("db")[0].id)).to.equal(true);
+    expect(restoreOf("data/db.1").needsUser).to.equal(true);
+    c.changeNode("n4", (node) => ({ ...node, status: { ...node.status, addr: former.status.addr } }));
+    pass();
+    expect(restoreOf("data/db.1").nodeId).to.equal("n4");
   });
 
   it("stay on a node that returns, wait for a host that answers, and are not shared by replicas", () => {

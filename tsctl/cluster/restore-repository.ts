@@ -1,0 +1,110 @@
+// What `cluster restore` and `host restore` share: the flags that name a repository, and the restore of the state and the images.
+
+import type { Command } from "commander";
+import { TswarmError } from "#base/errors.ts";
+import type { RestorePiece, RestoreRepository, RestoreResponse, RestoreStart } from "#proto/gen/node.ts";
+import type { Recovery, SavedImage } from "#proto/gen/types.ts";
+import { BY_TIME, imageId, STATE_SERIES } from "#proto/model/backup.ts";
+import { readRepository, SECRET_FILE_HELP } from "#tsctl/backup/given-repository.ts";
+import { AT_HELP, snapshotText } from "#tsctl/backup/snapshot-time.ts";
+import type { Cli } from "#tsctl/cli.ts";
+import { keyOfBackup } from "#tsctl/cluster/backup-file.ts";
+import { parseTime } from "#tsctl/flags/time.ts";
+import { warn, writeLine } from "#tsctl/output/control-characters.ts";
+
+export type RepositoryFlags = {
+  repository?: string;
+  secretFile?: string;
+  snapshot?: string;
+  at?: string;
+  keyFile?: string;
+};
+
+export const repositoryOptions = (command: Command): Command =>
+  command
+    .option("--repository <url>", "restic repository with the state, the images and the volumes, see `tsctl backup`")
+    .option("--secret-file <file>", SECRET_FILE_HELP)
+    .option(
+      "--snapshot <id>",
+      "snapshot of the state. An earlier state gets the volumes of its time (default: the latest)",
+    )
+    .option("--at <time>", AT_HELP);
+
+/** Checks the flags without a host. */
+export const chosenRepository = async (cli: Cli, flags: RepositoryFlags): Promise<RestoreRepository> => {
+  const { url, secret } = await readRepository(cli, flags);
+  const id = flags.snapshot === "latest" ? "" : (flags.snapshot ?? "");
+  const choice = [id && `--snapshot ${id}`, flags.at && `--at ${flags.at}`].filter(Boolean).join(" ");
+  if (flags.at === undefined) return { url, secret, snapshot: id, choice };
+  return { url, secret, snapshot: flags.snapshot || BY_TIME, choice, at: parseTime(flags.at, "--at")(cli.now()) };
+};
+
+/** @param path of a backup */
+export const sendRestore = async (cli: Cli, start: RestoreStart, path?: string): Promise<RestoreResponse> => {
+  const pieces = async function* (): AsyncGenerator<RestorePiece> {
+    yield { piece: { $case: "start", value: start } };
+    if (path === undefined) return;
+    for await (const data of cli.pieces(path)) yield { piece: { $case: "data", value: Buffer.from(data) } };
+  };
+  return (await cli.local()).restore(pieces());
+};
+
+export const restoreState = (cli: Cli, start: RestoreStart, keyFile: string | undefined): Promise<RestoreResponse> => {
+  const withKey = async (): Promise<RestoreResponse> =>
+    sendRestore(cli, { ...start, unlockKey: await keyOfBackup(cli, keyFile) });
+  // The state of a cluster with autolock is sealed with its unlock key.
+  const askForKey = (error: unknown): Promise<RestoreResponse> => {
+    if (TswarmError.from(error).code !== "forbidden") throw error;
+    cli.err.write("The cluster had autolock. Give its unlock key here, or in a file with --key-file.\n");
+    return withKey();
+  };
+  return keyFile ? withKey() : sendRestore(cli, start).catch(askForKey);
+};
+
+/** Undefined unless this version or a later one has restored the cluster from that repository. */
+export const readRecovery = async (cli: Cli, { url }: RestoreRepository): Promise<Recovery | undefined> => {
+  const { backups } = await (await cli.control()).listBackups({});
+  return backups.find(({ id, repository }) => id === STATE_SERIES && repository === url)?.recovery;
+};
+
+const keyOf = ({ digest, name }: SavedImage): string => digest || name;
+
+/** Returns the images that no host has afterwards. A further host may have the architecture that the first one lacks. */
+export const completeImages = async (
+  hosts: readonly Pick<Cli, "local">[],
+  repository: RestoreRepository,
+  { images }: Recovery,
+): Promise<SavedImage[]> => {
+  // Only the snapshots of one image for several architectures can be needed on several hosts.
+  const snapshots = Map.groupBy(images, keyOf);
+  const missing = new Map(images.map((image) => [keyOf(image), image]));
+  for (const host of hosts) {
+    const asked = images.filter((image) => missing.has(keyOf(image)) || snapshots.get(keyOf(image))!.length > 1);
+    if (asked.length === 0) break;
+    const failed = Map.groupBy((await (await host.local()).restoreImages({ repository, images: asked })).failed, keyOf);
+    for (const key of missing.keys())
+      if (failed.get(key)?.length === snapshots.get(key)!.length) missing.set(key, failed.get(key)![0]!);
+      else missing.delete(key);
+  }
+  return [...missing.values()];
+};
+
+const imageText = ({ name, digest }: SavedImage): string => `image ${name}${digest && ` (${imageId(digest)})`}`;
+
+export const missingImageText = (image: SavedImage): string => {
+  const reason = `${imageText(image)} is not restored: ${image.error.replace(/\.$/, "")}`;
+  return `${reason}. ${image.isInUse ? "Load it with tsctl image load, or deploy another build" : "Only a rollback needs it"}`;
+};
+
+export const printRecovery = (
+  cli: Cli,
+  { state, images, incomplete }: Recovery,
+  missing: readonly SavedImage[],
+): void => {
+  writeLine(cli.out, `Restored the cluster's state from ${snapshotText(state!.id, state!.at)}`);
+  const lacking = new Set(missing.map(keyOf));
+  for (const [key, [image]] of Map.groupBy(images, keyOf))
+    if (image?.snapshot && !lacking.has(key))
+      writeLine(cli.out, `Restored ${imageText(image)} from ${snapshotText(image.snapshot.id, image.snapshot.at)}`);
+  if (incomplete !== "") warn(cli, `volumes may have later snapshots that can't be read: ${incomplete}`);
+};
