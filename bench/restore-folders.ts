@@ -10,6 +10,7 @@ import { syncFilesystem } from "#base/linux/files.ts";
 import { restic, saveSnapshot } from "#base/linux/restic.ts";
 import { S3_KEYS, startMockS3 } from "#base/testing/mock-s3.ts";
 import { restoreVolume } from "#node-agent/volumes/backup/restore.ts";
+import { createDiskRoom, freeBytesIn } from "#node-agent/volumes/room.ts";
 import { DATA, SPEC, writeSpec } from "#node-agent/volumes/volume-folder.ts";
 import { AgentRestoreRequest } from "#proto/gen/dispatcher.ts";
 import { printFigures, spread } from "./measure/figures.ts";
@@ -43,7 +44,12 @@ const RESTORES = {
   },
   async tswarm(target: string): Promise<void> {
     const request = AgentRestoreRequest.fromPartial({ repository, snapshot, volume: "data", restoreId: "bench" });
-    const node = { dir: target, untilUnused: async () => {}, onChange() {} };
+    const node = {
+      dir: target,
+      claimRoom: createDiskRoom(() => freeBytesIn(target)),
+      untilUnused: async () => {},
+      onChange() {},
+    };
     await restoreVolume(node, request, { signal, untilAllowed: async () => {} });
   },
 };

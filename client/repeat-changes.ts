@@ -14,7 +14,16 @@ const REPEATABLE = [
   ...["connectNetwork", "disconnectNetwork", "runInService", "debug", "addFault", "removeFault", "renewCertificates"],
   ...["createFile", "updateFile", "removeFile", "rotateFile", "updateNode", "removeNode", "moveVolume"],
   "acceptVolumeLoss",
-  ...["startBackups", "restoreVolume", "createUser", "updateUser", "removeUser", "promoteService", "restoreRelease"],
+  ...[
+    "startBackups",
+    "cancelBackups",
+    "restoreVolume",
+    "createUser",
+    "updateUser",
+    "removeUser",
+    "promoteService",
+    "restoreRelease",
+  ],
   ...["updateCluster", "rebalanceCluster", "getJoinTokens", "getUnlockKey", "getCa", "createViewer", "removeViewer"],
 ] as const satisfies readonly (keyof Control)[];
 

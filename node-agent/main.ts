@@ -361,8 +361,8 @@ const acceptSessions = (
 /** Returns the handler of the leader's requests for streams. */
 const serveStreams =
   (context: StreamContext, logger: Logger): SessionOptions["onStream"] =>
-  (request, channel) =>
-    void serveStream(request, channel, context).catch((error) =>
+  (request, channel, sessionEnded) =>
+    void serveStream(request, channel, context, sessionEnded).catch((error) =>
       logger.warn("stream failed", { stream: request.streamId, error }),
     );
 

@@ -1,6 +1,7 @@
 // Defines all commands of tsctl and their groups in the help.
 
 import type { Command } from "commander";
+import { backupCancel } from "#tsctl/backup/cancel.ts";
 import { backupLs } from "#tsctl/backup/ls.ts";
 import { backupNow } from "#tsctl/backup/now.ts";
 import { backupStatus } from "#tsctl/backup/status.ts";
@@ -252,7 +253,7 @@ export const NOUNS: readonly Noun[] = [
     name: "backup",
     text: "Save volumes and the state of the cluster in a restic repository",
     group: "Workloads:",
-    verbs: [backupNow, backupLs, backupStatus, backupVerify],
+    verbs: [backupNow, backupCancel, backupLs, backupStatus, backupVerify],
   },
   {
     name: "container",

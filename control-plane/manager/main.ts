@@ -58,8 +58,7 @@ import { createState } from "#control-plane/state/state.ts";
 import { followLeadership, type Leadership } from "#control-plane/store/leadership.ts";
 import { openMemberKeys } from "#control-plane/store/member-keys.ts";
 import { createReplicatedState } from "#control-plane/store/replicated-state.ts";
-import { followVolumeMoves } from "#control-plane/volumes/move/jobs.ts";
-import { followBackups } from "#control-plane/volumes/runner.ts";
+import { followVolumes } from "#control-plane/volumes/runner.ts";
 import { readCluster } from "#diagnosis/sources/read-cluster.ts";
 import type { Cluster } from "#diagnosis/sources/sources.ts";
 import { CaDefinition } from "#proto/gen/ca.ts";
@@ -217,8 +216,14 @@ const main = async (): Promise<void> => {
       followCertificates({ replicated, dispatcher, clock: realClock, logger }),
       followReleases({ replicated, clock: realClock, logger }),
       followTraffic({ replicated, broker: dispatcher.broker, clock: realClock, logger }),
-      followVolumeMoves({ replicated, dispatcher, clock: realClock, logger }),
-      followBackups({ replicated, broker: dispatcher.broker, log, clock: realClock, logger }),
+      followVolumes({
+        replicated,
+        prefetch: dispatcher.prefetch,
+        broker: dispatcher.broker,
+        log,
+        clock: realClock,
+        logger,
+      }),
       eventBus,
     ],
     realClock,

@@ -2,7 +2,7 @@
 
 import { type Service, type Task, TaskState } from "#proto/gen/types.ts";
 import { isInProgress, isJob } from "#proto/model/service.ts";
-import { changedAt, createdAt, isAssigned, observed } from "#proto/model/task.ts";
+import { changedAt, createdAt, isAssigned, isStoppedForBackup, observed } from "#proto/model/task.ts";
 import { type ClassifiedSlot, findsNoNode } from "./classify.ts";
 import type { View } from "./pass.ts";
 import { updateConfigOf, updateStateOf } from "./rollout/status.ts";
@@ -42,7 +42,9 @@ const patienceFor = ({ spec }: Task): number => BROKEN_AFTER_MS + (spec?.contain
 
 /** The task for which a planned change has stopped the replica, until it runs. Earlier releases only set `replacesRunning`. */
 export const plannedReplacement = ({ starting }: ClassifiedSlot): Task | undefined =>
-  starting.find((task) => (task.holdsBudget || task.replacesRunning) && !hasRun(task));
+  starting.find(
+    (task) => isStoppedForBackup(task.status) || ((task.holdsBudget || task.replacesRunning) && !hasRun(task)),
+  );
 
 const hasRun = (task: Task): boolean =>
   observed(task) >= TaskState.TASK_RUNNING || Boolean(task.status?.nodeRestarted || task.status?.restarts);
@@ -85,11 +87,12 @@ const probationOf = ({ service, ctx }: Moment, slot: ClassifiedSlot): Absence | 
 const plannedAbsence = (moment: Moment, slot: ClassifiedSlot, task: Task): Absence => {
   // Updates and work on volumes have made sure of a node. Other replacements may need what the old task still has.
   const isStranded = findsNoNode(task) && !task.replacesRunning && slot.leaving.length === 0;
+  const isAtRest = isStoppedForBackup(task.status) && observed(task) === TaskState.TASK_ACCEPTED;
   return {
     slot,
     kind: isStranded ? "stranded" : "replaced",
     brokenAt: dueSince(moment, task) + patienceFor(task),
-    isHeldBack: !isAssigned(task) || task.desiredState < TaskState.TASK_RUNNING,
+    isHeldBack: !isAssigned(task) || task.desiredState < TaskState.TASK_RUNNING || isAtRest,
   };
 };
 

@@ -2,7 +2,7 @@
 
 import { hasVolume } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { MovePhase, type VolumeMove } from "#proto/gen/types.ts";
+import type { VolumeMove } from "#proto/gen/types.ts";
 import { hasSwitched, isOver } from "#proto/model/volume-move.ts";
 
 /** The moves in progress of any of these volumes. */
@@ -15,7 +15,3 @@ export const hasAllVolumes = (tx: Pick<ReadTx, "get">, nodeId: string, { volumes
 /** The id of the node whose copy does not count. If the new copy is lost, the original is better than none. */
 export const staleNodeOf = (tx: Pick<ReadTx, "get">, move: VolumeMove): string =>
   hasSwitched(move) && hasAllVolumes(tx, move.toNodeId, move) ? move.fromNodeId : move.toNodeId;
-
-/** Whether the move keeps new tasks with its volumes off this node. */
-export const closesNode = (tx: Pick<ReadTx, "get">, move: VolumeMove, nodeId: string): boolean =>
-  nodeId === staleNodeOf(tx, move) || (nodeId === move.fromNodeId && move.phase === MovePhase.MOVE_STOPPING);

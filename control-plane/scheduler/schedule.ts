@@ -6,15 +6,14 @@ import { homeOf } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { FileReference, Network, Node, PortConfig, Task, TaskSpec } from "#proto/gen/types.ts";
 import { TaskState, TaskStatus } from "#proto/gen/types.ts";
-import { nodeNameOr } from "#proto/model/object-names.ts";
 import { avoidedBy, isStandalone, isWanted, observed } from "#proto/model/task.ts";
 import { errorFields, taskError } from "#proto/model/task-error.ts";
-import { volumesText } from "#proto/model/volume-move.ts";
 import { withLiveSettings } from "#specs/policy/live-settings.ts";
 import { expandTemplates, templateObjects } from "#specs/templates.ts";
 import { nodesWithSameBridge } from "./bridge-names.ts";
 import { type Candidate, countForService, countLive, hash, reserve } from "./candidate.ts";
 import { Candidates } from "./candidates.ts";
+import { fencesIn } from "./fences.ts";
 import {
   allFilters,
   available,
@@ -24,13 +23,11 @@ import {
   missingImages,
   type Wanted,
 } from "./filters.ts";
-import { closesNode, movesOf } from "./moving-volumes.ts";
 import { obstacleOf } from "./obstacle.ts";
 import { removedSecretOf, withPresentSecrets } from "./present-secrets.ts";
 import { waitForReturns } from "./returning-nodes.ts";
 import { rivalsOf, spareRivals } from "./rivals.ts";
 import { type NodeGroup, nodeGroupOf, nodesOfGroup } from "./same-node.ts";
-import { backupFences, type Fence } from "./saved-volumes.ts";
 import { spread } from "./spread.ts";
 import { getsUserNamespace } from "./user-namespaces.ts";
 import { nodesForSharing } from "./volume-sharing.ts";
@@ -148,14 +145,9 @@ const withFences = (tx: Tx, task: Task, allowed: Allowed): Allowed => {
   const dependsOnNode = task.spec!.container!.mounts.some(({ source }) => source.includes(".Node."));
   const volumesAt = (node: Node): ReadonlySet<string> =>
     dependsOnNode ? new Set(volumesOn({ ...task, expanded: expandedOn(tx, task, node) })) : names;
-  const ofMoves = movesOf(tx, names).map(
-    (move): Fence => ({
-      text: `${volumesText(move)} is being moved to ${nodeNameOr(tx.get("node", move.toNodeId), move.toNodeId)}`,
-      closes: ({ id }) => closesNode(tx, move, id),
-    }),
-  );
-  return [...ofMoves, ...backupFences(tx, task, volumesAt)].reduce((before, { text, closes }): Allowed => {
-    const nodes = before.nodes.filter(({ node }) => !closes(node));
+  return fencesIn(tx).reduce((before, { volumes, text, closes }): Allowed => {
+    const isClosed = (node: Node): boolean => volumes.some((name) => volumesAt(node).has(name)) && closes(node, task);
+    const nodes = before.nodes.filter(({ node }) => !isClosed(node));
     return nodes.length === before.nodes.length ? before : { nodes, because: [...before.because, text] };
   }, allowed);
 };

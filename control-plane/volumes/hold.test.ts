@@ -14,6 +14,7 @@ import { beginRestore, cancelRestores } from "./restore/begin.ts";
 import { requestBackups } from "./series.ts";
 import { savedCluster, using } from "./testing/saved-cluster.ts";
 import { workingLeader } from "./testing/working-leader.ts";
+import { volumeTroubles } from "./troubles.ts";
 
 let c: ReturnType<typeof savedCluster>;
 let leader: ReturnType<typeof workingLeader>;
@@ -118,6 +119,38 @@ describe("a move while another replica is down", () => {
   });
 });
 
+describe("a move that can't go on", () => {
+  const troubles = () => volumeTroubles(c.state, c.ctx.now).map(({ reason, hasFailed }) => [reason, hasFailed]);
+  beforeEach(() => {
+    setUp();
+    leader.agents.fullNodes = ["n4", "n2"];
+  });
+
+  it("takes the next node with room, if no user has chosen one", async () => {
+    move({ to: "" });
+    await leader.pass(30);
+    expect(record("move")).to.include({ phase: MovePhase.MOVE_DONE, toNodeId: "n3", stops: 1 });
+    expect(troubles()).to.deep.equal([]);
+  });
+
+  it("is reported as failed until it is repeated, unless it was cancelled", async () => {
+    move();
+    await leader.pass(5);
+    expect([troubles(), record("move").stops]).to.deep.equal([[["n4: no room", true]], 0]);
+    move({ to: "" });
+    move({ cancel: true });
+    await leader.pass(60);
+    expect([troubles(), c.nodesOf("db")[0]]).to.deep.equal([[], "n1"]);
+  });
+
+  it("is reported while its task does not start", async () => {
+    stall(1);
+    move({ to: "n3" });
+    await leader.pass(60);
+    expect(troubles()).to.deep.equal([["db.1 does not run there yet", false]]);
+  });
+});
+
 describe("a move during an update", () => {
   it("waits for its end, even if the budget has room", async () => {
     setUp();
@@ -143,6 +176,54 @@ describe("a backup that stops its tasks", () => {
   };
 
   beforeEach(() => setUp());
+
+  for (const restartsTasks of [true, false])
+    it(restartsTasks ? "keeps the task" : "replaces the task of an earlier agent", async () => {
+      leader.agents.restartsTasks = restartsTasks;
+      stall(1);
+      backUp("data-1");
+      await leader.pass(5);
+      restore(2);
+      await leader.pass(5);
+      expect([...c.state.all("restore")][0].budgetWait.replicas).to.deep.equal(["db.1"]);
+      await recover();
+      expectSaved();
+      expect(c.tasks("db").filter(({ slot }) => slot === 1)).to.have.length(restartsTasks ? 1 : 2);
+    });
+
+  for (const [order, steps] of Object.entries({
+    before: [() => backUp("data-1"), move],
+    after: [move, () => backUp("data-1")],
+  }))
+    it(`shares the stop of a move if it is requested ${order} it`, async () => {
+      const [uploaded, sources] = [Promise.withResolvers(), []];
+      leader.agents.restartsTasks = false;
+      leader.agents.upload = (_, nodeId) => sources.push(nodeId) && uploaded.promise;
+      setState("n2", NodeState.NODE_DOWN);
+      for (const step of steps) {
+        step();
+        await leader.pass(5);
+      }
+      await recover();
+      expect(record("move").activity?.text).to.equal("waits for the backup of the original");
+      uploaded.resolve();
+      await leader.pass(5);
+      expectSaved();
+      expect([sources, record("move").phase]).to.deep.equal([["n1"], MovePhase.MOVE_DONE]);
+      expect(c.tasks("db").filter(({ slot }) => slot === 1)).to.have.length(2);
+    });
+
+  it("saves the new copy for a request after the switch of a move", async () => {
+    const [uploaded, sources] = [Promise.withResolvers(), []];
+    leader.agents.upload = (_, nodeId) => sources.push(nodeId) && uploaded.promise;
+    move();
+    backUp("data-1");
+    await leader.pass(10);
+    backUp("data-1");
+    uploaded.resolve();
+    await leader.pass(30);
+    expect(sources).to.deep.equal(["n1", "n4"]);
+  });
 
   it("waits for an update, while its node saves other volumes", async () => {
     await updateUpTo(2);

@@ -1,5 +1,5 @@
 // The one way in which moves, backups and restores stop the tasks of a volume. They ask the service's budget, and wait while
-// it refuses. The caller's record fences the scheduler, so the replacements only start when the work is done.
+// it refuses. The caller's record fences the scheduler, so new tasks only start when the work is done.
 
 import { continuedWait } from "#control-plane/orchestrator/budget.ts";
 import {

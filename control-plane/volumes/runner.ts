@@ -1,21 +1,22 @@
-// The leader component for backups and restores (docs/design/backups.md). After each change that concerns them, it updates their
-// records, and derives the jobs from these. So a new leader continues where the last one has ended.
+// The leader component for backups, restores and moves (docs/design/backups.md). After each change that concerns them, it
+// updates their records, and derives the jobs from these. So a new leader continues where the last one has ended.
 
-import { TswarmError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
-import { sleepWith } from "#base/sleep.ts";
-import type { ReadTx, StateEvent } from "#control-plane/state/types.ts";
-import type { Job, RunnerOptions } from "#control-plane/volumes/job.ts";
+import type { ReadTx, StateEvent, Tx, WriteContext } from "#control-plane/state/types.ts";
+import type { RunnerOptions } from "#control-plane/volumes/job.ts";
 import { forgetWaits, restoreJobs } from "#control-plane/volumes/restore/jobs.ts";
 import { updateRestores } from "#control-plane/volumes/restore/phases.ts";
 import { removeLostNodes } from "#control-plane/volumes/restore/recovery.ts";
 import { updateSeries } from "#control-plane/volumes/series.ts";
 import type { Node } from "#proto/gen/types.ts";
+import { recordActivities } from "./activity.ts";
 import { checkJobs } from "./backup/check-job.ts";
 import { createCleanup } from "./backup/cleanup-job.ts";
 import { notingDamage } from "./backup/damage.ts";
 import { saveJobs } from "./backup/save-jobs.ts";
 import type { Waited } from "./backup/turn.ts";
+import { forgetOldMoves, moveJobs } from "./move/jobs.ts";
+import { RunningJobs } from "./running-jobs.ts";
 
 /** Changes within this time share one pass. */
 const GATHER_MS = 100;
@@ -39,15 +40,24 @@ const matters = (state: ReadTx, { table, action, object, previous }: StateEvent)
 
 const isUsed = (state: ReadTx): boolean =>
   state.cluster()?.spec?.backup !== undefined ||
-  state.count("backup") + state.count("restore") + state.servicesWithBackups().length > 0;
+  state.count("move") + state.count("backup") + state.count("restore") + state.servicesWithBackups().length > 0;
 
-const collide = (a: Job, b: Job): boolean =>
-  a.locks === "all" || b.locks === "all" || a.locks.some((lock) => b.locks.includes(lock));
+/** Must run alone. Returns when time alone makes it necessary again (ms). */
+const updateRecords = (tx: Tx, ctx: WriteContext, running: RunningJobs): number => {
+  const jobs = running.jobs();
+  const saving = new Set(jobs.flatMap(({ subject }) => (subject?.table === "backup" ? subject.id : [])));
+  const nextAt = removeLostNodes(tx, ctx);
+  forgetOldMoves(tx, ctx.now);
+  updateRestores(tx, ctx.now);
+  forgetWaits(tx, new Set(jobs.map(({ key }) => key)));
+  updateSeries(tx, ctx.now, (id) => saving.has(id));
+  recordActivities(tx, ctx.now, running.activities());
+  return nextAt;
+};
 
 const runUntil = (options: RunnerOptions, stopped: AbortSignal): void => {
   const { replicated, clock, logger } = options;
   const { state } = replicated;
-  const running = new Map<Job, AbortController>();
   const cleanupJobs = createCleanup();
   const waited: Waited = new Map();
   let timer = { at: Number.POSITIVE_INFINITY, cancel: (): void => {} };
@@ -61,66 +71,31 @@ const runUntil = (options: RunnerOptions, stopped: AbortSignal): void => {
     timer = { at, cancel: clock.after(ms, () => void pass()) };
   };
 
-  const run = async (job: Job): Promise<void> => {
-    const controller = new AbortController();
-    const signal = AbortSignal.any([stopped, controller.signal]);
-    running.set(job, controller);
-    try {
-      await job.run({ ...options, signal });
-    } catch (thrown) {
-      if (signal.aborted) return;
-      const error = TswarmError.from(thrown);
-      logger.warn("a backup or restore has failed", { job: job.key, error });
-      await replicated
-        .write((tx, { now }) => signal.aborted || job.fail(tx, now, error), { alone: true })
-        .catch((failure) => {
-          logger.warn("failed to record the failure of a backup or restore", { error: failure });
-          return sleepWith(clock)(RETRY_MS, signal);
-        });
-    } finally {
-      controller.abort();
-      running.delete(job);
-      passAfter(0);
-    }
-  };
+  const running = new RunningJobs(options, stopped, passAfter);
 
   const startJobs = (): void => {
     const now = clock.now();
     const jobs = [
+      ...moveJobs(state),
       ...restoreJobs(state).map(notingDamage),
       ...saveJobs(state, now, waited).sort((a, b) => a.at - b.at),
       ...cleanupJobs(state, now),
       ...checkJobs(state),
     ];
-    const keys = new Set(jobs.map(({ key }) => key));
-    for (const [{ key }, controller] of running) if (!keys.has(key)) controller.abort();
-    const yields = jobs.some(({ isUrgent }) => isUrgent);
-    for (const job of jobs) {
-      const isBlocked = running.keys().some((other) => other.key === job.key || (!other.isIdle && collide(job, other)));
-      if (job.at > now) passAfter(job.at - now);
-      else if (!isBlocked && !(job.series && yields)) void run(job);
-    }
+    running.follow(jobs);
   };
 
   const pass = async (): Promise<void> => {
     timer.at = Number.POSITIVE_INFINITY;
     if (isPassing) return passAfter(GATHER_MS);
-    if (!isUsed(state) && running.size === 0) return;
+    if (!isUsed(state) && running.jobs().length === 0) return;
     isPassing = true;
     try {
-      await replicated.write(
-        (tx, ctx) => {
-          passAfter(removeLostNodes(tx, ctx) - ctx.now);
-          updateRestores(tx, ctx.now);
-          forgetWaits(tx, new Set(running.keys().map(({ key }) => key)));
-          updateSeries(tx, ctx.now, (id) => running.keys().some(({ series }) => series === id));
-        },
-        { alone: true },
-      );
+      await replicated.write((tx, ctx) => passAfter(updateRecords(tx, ctx, running) - ctx.now), { alone: true });
       if (!stopped.aborted) startJobs();
       passAfter(LONGEST_WAIT_MS);
     } catch (error) {
-      if (!stopped.aborted) logger.warn("failed to plan backups, retrying", { error });
+      if (!stopped.aborted) logger.warn("failed to plan the jobs for volumes, retrying", { error });
       passAfter(RETRY_MS);
     } finally {
       isPassing = false;
@@ -128,6 +103,7 @@ const runUntil = (options: RunnerOptions, stopped: AbortSignal): void => {
   };
 
   const unwatch = state.watch(({ events }) => {
+    if (events.some(({ table }) => table === "move" || table === "backup")) running.abortOutdated();
     const isOfInterest = (event: StateEvent): boolean =>
       event.table !== "task" && isUsed(state) && matters(state, event);
     if (events.some((event) => event.table === "backup" || isOfInterest(event))) passAfter(GATHER_MS);
@@ -140,7 +116,7 @@ const runUntil = (options: RunnerOptions, stopped: AbortSignal): void => {
 };
 
 /** `start` and `stop` must be called when this manager gains and loses the leadership. */
-export const followBackups = (options: RunnerOptions): { start(): void; stop(): void } => {
+export const followVolumes = (options: RunnerOptions): { start(): void; stop(): void } => {
   let leading = new AbortController();
   return {
     start() {

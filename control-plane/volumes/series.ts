@@ -9,6 +9,7 @@ import { isFailing, isRequested, lateAt, STATE_SERIES } from "#proto/model/backu
 import { hasFailedCheck } from "#proto/model/backup-checks.ts";
 import { nextRun } from "#specs/schedule.ts";
 import { type Copy, currentCopies, policiesIn } from "./copies.ts";
+import { isOutstanding, restingOriginal } from "./shared-stop.ts";
 
 /** After the last one, only the next scheduled time counts: each attempt may pause or stop a database. */
 const RETRY_MS = [5_000, 30_000, 300_000, 3_600_000, 14_400_000];
@@ -57,6 +58,7 @@ export const updateSeries = (tx: Tx, now: number, isRunning: (id: string) => boo
   const names = new Set([...left.values()].map(({ volume }) => volume));
   for (const source of sourcesOf(tx, names, ({ series }) => left.has(series))) {
     const next = updated(tx, source, now);
+    next.original = restingOriginal(tx, next);
     next.holdsTasks &&= isRunning(next.id);
     if (next.budgetWait !== undefined && !isRunning(next.id)) next.budgetWait = undefined;
     if (!sameData(next, left.get(next.id))) tx.put("backup", next);
@@ -79,6 +81,31 @@ export const requestBackups = (tx: Tx, now: number, volumes: readonly string[]):
     const before = updated(tx, source, now);
     const failure = before.failure && { ...before.failure, attempts: 0, retryAt: 0 };
     const next = { ...before, requested: before.requested + 1, failure };
+    tx.put("backup", next);
+    return next;
+  });
+};
+
+/** Must run alone. Throws `not_found` if no backup of the volume is outstanding. */
+export const cancelBackups = (tx: Tx, now: number, volume: string): BackupSeries[] => {
+  const found = [...tx.all("backup")].filter(
+    (series) => series.id !== STATE_SERIES && series.volume === volume && isOutstanding(series, now),
+  );
+  if (found.length === 0)
+    throw fieldError("not_found", "volume", `no backup of ${volume} runs or waits`, "See `tsctl backup status`");
+  return found.map((series) => {
+    // It counts as a request that is answered at once. That ends the job, also a scheduled one.
+    const requested = series.requested + 1;
+    const failure = { reason: "it was cancelled", since: series.failure?.since ?? now, attempts: 0, retryAt: 0 };
+    const next = {
+      ...series,
+      requested,
+      answered: requested,
+      failure,
+      dueAt: nextTime(series.schedule, now),
+      budgetWait: undefined,
+      original: undefined,
+    };
     tx.put("backup", next);
     return next;
   });
@@ -112,6 +139,7 @@ export const afterSuccess = (series: BackupSeries, attempt: Attempt, last: Backu
   durationMs: Math.max(attempt.now - attempt.beganAt, 0),
   failure: undefined,
   budgetWait: undefined,
+  original: undefined,
   // An old copy has the identity of the lost volume, so its snapshots would push out the newer data.
   needsCleanup: !last.followsLoss,
 });
@@ -126,7 +154,7 @@ export const afterFailure = (
   const scheduled = nextTime(series.schedule, attempt.now) || failure.retryAt;
   const retryAt = failure.attempts > RETRY_MS.length ? scheduled : Math.min(failure.retryAt, scheduled);
   const answered = isPassing && failure.attempts < MOST_ATTEMPTS ? series.answered : attempt.requested;
-  return { ...series, answered, failure: { ...failure, retryAt }, budgetWait: undefined };
+  return { ...series, answered, failure: { ...failure, retryAt }, budgetWait: undefined, original: undefined };
 };
 
 export const troubledSeries = (tx: Pick<ReadTx, "all">, now: number): BackupSeries[] =>

@@ -86,6 +86,11 @@ const backup = (more: object) => {
   return { cluster: { cluster: sampleAbout({ backups }) } };
 };
 
+const troubledMove = (hasFailed) => ({
+  cluster: {
+    cluster: sampleAbout({ volumeTroubles: [{ volumes: ["data"], work: "move", reason: "x", since: 1, hasFailed }] }),
+  },
+});
 const budgetWait = { change: "drain", service: "service-2", replicas: ["service-2.1"], since: 1, until: 0 };
 
 /** One fault of each kind. Programs rely on these codes. */
@@ -147,6 +152,8 @@ const FAULTS: Readonly<Record<string, Changes>> = {
   process_killed: task({ error: "", oomKills: { count: 1, lastAt: NOW, memoryLimit: 0 } }),
   process_killed_earlier: task({ error: "", oomKills: { count: 1, lastAt: 1, memoryLimit: 0 } }),
   files_not_replaced: task({ error: "", staleFiles: { error: "ENOSPC", since: 1 } }),
+  volume_work_waiting: troubledMove(false),
+  move_failed: troubledMove(true),
   change_waiting: task({ error: "", budgetWait }),
   change_blocked: {
     ...task({ error: "", node: "node-3" }),

@@ -22,6 +22,7 @@ import { nodeDuplicated } from "./kinds/second-host.ts";
 import { SECRET_KINDS } from "./kinds/secrets.ts";
 import { SERVICE_KINDS } from "./kinds/services.ts";
 import { TRAFFIC_KINDS } from "./kinds/traffic.ts";
+import { VOLUME_WORK_KINDS } from "./kinds/volume-work.ts";
 import { WAIT_KINDS } from "./kinds/waits.ts";
 
 /** The kinds that are about networks, and what passes over them. */
@@ -49,6 +50,7 @@ export const KINDS: readonly Kind[] = [
   TRAFFIC_KINDS,
   SECRET_KINDS,
   BACKUP_KINDS,
+  VOLUME_WORK_KINDS,
   [volumesUnknown],
   ROUTE_KINDS,
   POLICY_KINDS,

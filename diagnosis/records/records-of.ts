@@ -452,6 +452,7 @@ export const clusterRecord = (status: QuorumStatusResponse) => ({
   ...(status.floating.length > 0 && { floating: status.floating }),
   ...(status.troubledBackups.length > 0 && { backups: status.troubledBackups.map(backupRecord) }),
   ...(status.waitingRestores.length > 0 && { restores: status.waitingRestores.map(restoreRecord) }),
+  ...(status.volumeTroubles.length > 0 && { volumeTroubles: status.volumeTroubles }),
   ...(status.volumeWaits.length > 0 && { volumeWaits: status.volumeWaits.map(volumeWaitRecord) }),
   /** Why the leader can't publish events on the event bus. Empty if it can, or if there is none. */
   busError: busStatus(status)?.error ?? "",

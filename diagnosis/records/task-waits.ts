@@ -1,7 +1,16 @@
 // What a task waits for, and what goes wrong in it while it has not ended.
 
 import { HealthState, type Task, TaskState } from "#proto/gen/types.ts";
-import { changedAt, hasEnded, isAssigned, isLive, isRevocable, observed, statusTime } from "#proto/model/task.ts";
+import {
+  changedAt,
+  hasEnded,
+  isAssigned,
+  isLive,
+  isRevocable,
+  isStoppedForBackup,
+  observed,
+  statusTime,
+} from "#proto/model/task.ts";
 import { withoutTaskPrefix } from "#proto/model/task-error.ts";
 import { filesErrorOf } from "#proto/model/task-files.ts";
 import { checkText, failedCheck, isUnpacking, progressOf } from "#proto/model/task-progress.ts";
@@ -11,9 +20,12 @@ const DEFAULT_STOP_MS = 10_000;
 
 const isChecked = ({ status }: Task): boolean => status?.health?.state === HealthState.HEALTH_STARTING;
 
+const isAtRest = (task: Task): boolean => isStoppedForBackup(task.status) && observed(task) === TaskState.TASK_ACCEPTED;
+
 const stepText = (task: Task): string => {
   const state = observed(task);
   if (!isAssigned(task)) return state === TaskState.TASK_NEW ? "it has no addresses yet" : "no node was chosen yet";
+  if (isAtRest(task)) return "its volume is being saved";
   if (state === TaskState.TASK_ASSIGNED) return "its node has not accepted it yet";
   if (state === TaskState.TASK_READY && task.desiredState === state)
     return "it waits for its restart delay, or for the previous task to stop";
@@ -27,7 +39,7 @@ const stepText = (task: Task): string => {
 const isBounded = (task: Task): boolean => {
   const { status, desiredState } = task;
   const isHeldBack = status?.state === TaskState.TASK_READY && desiredState === TaskState.TASK_READY;
-  return !status?.error && (isHeldBack || isChecked(task) || isUnpacking(status?.transfer));
+  return !status?.error && (isHeldBack || isAtRest(task) || isChecked(task) || isUnpacking(status?.transfer));
 };
 
 const waitOf = (task: Task) => {

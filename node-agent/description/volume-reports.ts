@@ -35,6 +35,7 @@ export class VolumeReports {
   #recorded: Map<string, VolumeRecord | undefined> | undefined;
   /** The volumes from before this agent, which may be those of an upgrade. */
   readonly #inherited: ReadonlySet<string>;
+  /** Whether the managers keep records of this node. */
   #isWanted = false;
   #cancelRetry = (): void => {};
 
@@ -77,6 +78,15 @@ export class VolumeReports {
   /** Like `reported`, but does not wait for a description, which can take seconds. */
   async recorded(): Promise<void> {
     if (this.#recorded !== undefined || this.#isWanted) await this.#inTime(this.#sync());
+  }
+
+  /** Like `reported`, but throws `unavailable` if the managers may still have outdated records. */
+  async confirmed(): Promise<void> {
+    await this.reported();
+    await this.#mutex.run(() => {
+      if (this.#isWanted && this.#recorded === undefined)
+        throw new TswarmError("unavailable", "the node has failed to report its volumes");
+    });
   }
 
   #inTime(work: Promise<void>): Promise<void> {
@@ -123,13 +133,14 @@ export class VolumeReports {
     if (volumes().size === 0 && !this.#isWanted) return;
     const isNeeded = this.#areTooMany() || [...used()].some((name) => !this.#inherited.has(name));
     const { isRecorded, names } = await this.#call({ list: true, isNeeded });
+    this.#isWanted = isRecorded;
     if (!isRecorded) return;
-    this.#isWanted = true;
     const recorded = new Map<string, VolumeRecord | undefined>(names.map((name) => [name, undefined]));
     await this.#send(recorded, [...new Set([...used(), ...names, ...volumes().keys()])]);
     // The managers no longer read the description afterwards, which may be newer than what was sent.
     await this.#send(recorded, [...this.#changed]);
-    if ((await this.#call({ isComplete: true })).isRecorded) this.#recorded = recorded;
+    this.#isWanted = (await this.#call({ isComplete: true })).isRecorded;
+    if (this.#isWanted) this.#recorded = recorded;
   }
 
   async #send(recorded: Map<string, VolumeRecord | undefined>, names: readonly string[]): Promise<void> {

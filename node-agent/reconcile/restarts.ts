@@ -1,5 +1,6 @@
 import { type Entry, endOf, withOwnStatus } from "#node-agent/reconcile/entry.ts";
 import type { Preparation } from "#node-agent/reconcile/preparation.ts";
+import { stopsForBackup } from "#node-agent/reconcile/resting-volumes.ts";
 import type { StatusContext } from "#node-agent/reconcile/statuses.ts";
 import { localRestart } from "#node-agent/task/local-restart.ts";
 import { restartDelay } from "#node-agent/task/restart.ts";
@@ -22,8 +23,11 @@ export const createRestarts = ({ preparation, statuses, managers, clock, logger 
   const resetTask = async (entry: Entry): Promise<void> => {
     const { task, exit } = entry;
     await preparation.removeFiles(entry);
-    const { delayMs, attempts } = localRestart(withOwnStatus(entry), endOf(entry), exit?.at ?? 0, clock.now());
-    logger.warn("no manager answers, restarting task", { task: task.id, name: task.name, delayMs });
+    const isPlanned = stopsForBackup(entry);
+    // Like the restart of the node, a backup uses up no attempt and needs no delay.
+    const end = isPlanned ? "node restart" : endOf(entry);
+    const { delayMs, attempts } = localRestart(withOwnStatus(entry), end, exit?.at ?? 0, clock.now());
+    if (!isPlanned) logger.warn("no manager answers, restarting task", { task: task.id, name: task.name, delayMs });
     entry.restartDelayMs = delayMs;
     entry.status = { ...entry.status, attempts };
     entry.haveManagersAnswered = undefined;

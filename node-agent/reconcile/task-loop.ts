@@ -3,6 +3,7 @@ import { TswarmError } from "#base/errors.ts";
 import type { Actions } from "#node-agent/reconcile/actions.ts";
 import type { Attachments } from "#node-agent/reconcile/attachments.ts";
 import { type Entry, endOf, isOutdated, withOwnStatus } from "#node-agent/reconcile/entry.ts";
+import { type RestingVolumes, stopsForBackup } from "#node-agent/reconcile/resting-volumes.ts";
 import type { StatusContext } from "#node-agent/reconcile/statuses.ts";
 import { UNKNOWN_EXIT_CODE } from "#node-agent/runtime/runtime.ts";
 import { shouldDrain } from "#node-agent/task/drain.ts";
@@ -27,6 +28,7 @@ const RECORDED_FIRST: ReadonlySet<Action> = new Set(["prepare", "start"]);
 
 export type TaskLoopOptions = StatusContext & {
   readonly actions: Actions;
+  readonly resting: RestingVolumes;
   readonly attachments: Pick<Attachments, "isAwaited">;
 };
 
@@ -111,7 +113,8 @@ export const createTaskLoop = (options: TaskLoopOptions) => {
     assigned: entry.assigned,
     isOutdated: isOutdated(entry),
     isRestarted: isRestartedByPolicy(entry),
-    mustWait: mustWait(entry),
+    mustWait: mustWait(entry) || options.resting.keepsStopped(entry),
+    stopsForBackup: stopsForBackup(entry),
     afterExit: afterExit(entry),
     shutdown: shutdownOf(entry),
   });
@@ -143,7 +146,7 @@ export const createTaskLoop = (options: TaskLoopOptions) => {
     // The next step waits for the first successful health check and the hooks, or stops the container.
     if (todo.action === "start" && (isStarting(entry) || faultOf(entry) !== undefined)) return;
     if (todo.action === "begin" || todo.action === "withdraw") return;
-    if (todo.action === "restart")
+    if (todo.action === "restart" && !stopsForBackup(entry))
       entry.status = { ...entry.status, restartReason: todo.error?.text ?? "", restartInfo: todo.error?.info };
     if (todo.action !== "forget" && todo.next !== entry.status.state)
       statuses.set(entry, todo.next, todo.message, todo.error ?? hookError("pre_stop", entry.status.preStop));

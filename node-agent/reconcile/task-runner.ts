@@ -24,6 +24,11 @@ import {
 import { createNamespaceOwners } from "#node-agent/reconcile/namespace-owners.ts";
 import { createOpenFiles, type OpenFiles } from "#node-agent/reconcile/open-files.ts";
 import { createPreparation, resolveImage } from "#node-agent/reconcile/preparation.ts";
+import {
+  createRestingVolumes,
+  isWithdrawnForBackup,
+  type RestingVolumes,
+} from "#node-agent/reconcile/resting-volumes.ts";
 import { createRunningChanges } from "#node-agent/reconcile/running-changes.ts";
 import { createStatuses, type Statuses } from "#node-agent/reconcile/statuses.ts";
 import { stopContainers } from "#node-agent/reconcile/stop-containers.ts";
@@ -37,7 +42,7 @@ import { hookError } from "#node-agent/task/hooks.ts";
 import type { Counters } from "#node-agent/usage/counters.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import type { HealthLog } from "#proto/gen/node.ts";
-import { type Task, TaskState } from "#proto/gen/types.ts";
+import { type Task, TaskState, type TaskStatus } from "#proto/gen/types.ts";
 import { isDebugContainer } from "#proto/model/container.ts";
 import { hasEnded, isEnded } from "#proto/model/task.ts";
 import { errorFields, taskError } from "#proto/model/task-error.ts";
@@ -76,6 +81,7 @@ export type TaskRunner = Pick<Adoption, "withRecords" | "recover"> & {
   /** Opens the files of a container, which need not run. Throws `not_found` if the task or its image is not on this node. */
   openFiles(taskId: string): Promise<OpenFiles>;
   readonly requests: ContainerRequests;
+  readonly restVolume: RestingVolumes["begin"];
   /** The number of connections that were still open when their task was stopped, since the agent's start. */
   readonly interruptedConnections: () => number;
   /** The number of running containers. */
@@ -128,6 +134,15 @@ const catchUpRestarts = (entry: Entry): boolean => {
   return true;
 };
 
+/** The status with which the leader has withdrawn a running task for a backup, if the node has not taken it over yet. */
+const backupRequestOf = ({ task, status, container }: Entry): Partial<TaskStatus> | undefined => {
+  const known = task.status;
+  if (container !== "running" || !known || known.restarts <= status.restarts || !isWithdrawnForBackup(known))
+    return undefined;
+  const { state, at, message, nodeRestarted, restarts, restartReason, restartInfo } = known;
+  return { state, at, message, nodeRestarted, restarts, restartReason, restartInfo };
+};
+
 /** Whether the next step of a task depends on no other part of the view. */
 const isSteady = (entry: Entry): boolean =>
   shouldRun(entry) &&
@@ -141,6 +156,7 @@ const followView =
   (
     { networking, report }: TaskRunnerOptions,
     statuses: Statuses,
+    resting: RestingVolumes,
     update: (entry: Entry, task: Task) => void,
     onConnected: (taskId: string) => void,
   ) =>
@@ -156,9 +172,23 @@ const followView =
     if (entry.task.attachments.length !== networks) onConnected(entry.task.id);
     // Otherwise the next agent could restart the task by an older view.
     if (wasToRun && !shouldRun(entry) && !isEnded(entry.status.state)) statuses.tryToRecord(entry);
+    const withdrawn = resting.keepsStopped(entry) && backupRequestOf(entry);
+    if (withdrawn) statuses.update(entry, withdrawn);
     // The states that a task has while it is not assigned are not reported.
     if (catchUpRestarts(entry) || isBack) report(statuses.updateOf(entry));
     if (!isUnaffected) entry.changes.notify();
+  };
+
+const followAddresses =
+  ({ entries, networking, report }: TaskContext, statuses: Statuses, update: (entry: Entry, task: Task) => void) =>
+  (taskId: string): void => {
+    const entry = entries.get(taskId);
+    if (entry === undefined || isEnded(entry.status.state)) return;
+    update(entry, withPresentAddresses(entry.task, networking.lanAddresses(taskId)));
+    const problem = networking.lanProblem(taskId);
+    const error = problem === "" ? undefined : taskError("no_address", {}, problem);
+    if (entry.status.state === TaskState.TASK_RUNNING) entry.status = { ...entry.status, ...errorFields(error) };
+    if (isAccepted(entry)) report(statuses.updateOf(entry));
   };
 
 /** An adopted debug container has lost its client with the earlier agent. */
@@ -189,7 +219,7 @@ export const startTaskRunner = async (given: TaskRunnerOptions): Promise<TaskRun
   const { entries } = given.table;
   let view: AssignedView = emptyView;
   const options = { ...DEFAULTS, ...given, entries, view: () => view, imageOf: imageIn(given.images) };
-  const { tasksDir, runtime, networking, clock } = options;
+  const { tasksDir, runtime, clock } = options;
   let isShuttingDown = false;
   let whenIdle = (): void => {};
 
@@ -232,8 +262,9 @@ export const startTaskRunner = async (given: TaskRunnerOptions): Promise<TaskRun
     },
   });
   const update = createRunningChanges({ ...options, statuses });
-  const follow = followView(options, statuses, update, watchers.publish);
-  const run = createTaskLoop({ ...options, statuses, actions, attachments });
+  const resting = createRestingVolumes(entries);
+  const follow = followView(options, statuses, resting, update, watchers.publish);
+  const run = createTaskLoop({ ...options, statuses, actions, attachments, resting });
 
   const onAdopted = (entry: Entry): void => {
     entries.set(entry.task.id, entry);
@@ -267,17 +298,10 @@ export const startTaskRunner = async (given: TaskRunnerOptions): Promise<TaskRun
     withRecords: adoption.withRecords,
     recover: adoption.recover,
     requests: createContainerRequests({ ...options, attachments, statuses }),
+    restVolume: resting.begin,
     watch: watchers.subscribe,
     interruptedConnections: clients.interrupted,
-    addressesChanged(taskId) {
-      const entry = entries.get(taskId);
-      if (entry === undefined || isEnded(entry.status.state)) return;
-      update(entry, withPresentAddresses(entry.task, networking.lanAddresses(taskId)));
-      const problem = networking.lanProblem(taskId);
-      const error = problem === "" ? undefined : taskError("no_address", {}, problem);
-      if (entry.status.state === TaskState.TASK_RUNNING) entry.status = { ...entry.status, ...errorFields(error) };
-      if (isAccepted(entry)) options.report(statuses.updateOf(entry));
-    },
+    addressesChanged: followAddresses(options, statuses, update),
     ...readersOf(given.table, tasksDir, statuses),
     openFiles: createOpenFiles({ ...options, mountImages: preparation.mountImages }),
     async removeAll() {

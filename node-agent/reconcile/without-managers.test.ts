@@ -60,6 +60,65 @@ describe("a node on its own", () => {
     await settle();
   };
 
+  describe("with a task that the leader withdraws for a backup", () => {
+    const container = { image: "app:1", mounts: [{ type: "volume", source: "data", target: "/data" }] };
+    const db = taskOf(
+      "db",
+      { container, restart: { condition: RESTART_ON_FAILURE, delayMs: 60_000, maxAttempts: 1 } },
+      { attempts: 1 },
+    );
+    const status = {
+      state: TASK_STARTING,
+      restarts: 1,
+      nodeRestarted: true,
+      restartInfo: { code: "stopped_for_backup" },
+    };
+    const withdrawn = view(Task.fromPartial({ ...db, status }));
+    const stopped = async () => {
+      const [runner, session] = [await agentWith(view(db)), new AbortController()];
+      const rest = runner.restVolume("data", session.signal);
+      expect(rest.requireStopped).to.throw("has not stopped");
+      runner.assign(withdrawn);
+      host.managers.areAway = true;
+      await pass(120_000);
+      rest.requireStopped();
+      return { runner, session };
+    };
+
+    it("starts it when the session ends, whatever its delay and attempts", async () => {
+      const { session } = await stopped();
+      session.abort();
+      await settle();
+      expect([calls("start", "stop"), last("db").state]).to.deep.equal([
+        ["start db", "stop db", "start db"],
+        TASK_RUNNING,
+      ]);
+    });
+
+    it("starts it after a crash of the agent", async () => {
+      (await stopped()).runner.close();
+      await agentWith({ ...withdrawn, isSaved: true });
+      expect([calls("start").length, last("db").state]).to.deep.equal([2, TASK_RUNNING]);
+    });
+
+    it("starts only its replacement if it has got one meanwhile", async () => {
+      const { runner, session } = await stopped();
+      runner.assign(view({ ...db, desiredState: TASK_SHUTDOWN }, { ...db, id: "next" }));
+      await settle();
+      expect(calls("start")).to.deep.equal(["start db"]);
+      session.abort();
+      await settle();
+      expect(calls("start")).to.deep.equal(["start db", "start next"]);
+    });
+
+    it("reports it as running if the backup has ended already", async () => {
+      (await agentWith(view(db))).assign(withdrawn);
+      await settle();
+      expect(last("db")).to.include({ state: TASK_RUNNING, restarts: 1 });
+      expect(calls("stop")).to.deep.equal([]);
+    });
+  });
+
   describe("without managers", () => {
     beforeEach(() => {
       host.managers.areAway = true;

@@ -137,7 +137,7 @@ export const createLeaderLink = (options: SessionOptions, choice: ManagerChoice)
   const receive = ({ message }: ManagerMessage, channel: Client): void => {
     if (message?.$case === "assignments") options.onAssignments(message.value, acknowledge(message.value.sequence));
     else if (message?.$case === "managers") options.onManagers(message.value);
-    else if (message?.$case === "stream") options.onStream(message.value, channel);
+    else if (message?.$case === "stream") options.onStream(message.value, channel, ending.signal);
     else if (message?.$case === "descriptionAck") descriptions?.confirm(message.value.count);
     else if (message?.$case === "statusAck" && statuses.acknowledge(message.value.sequence)) sendStatuses();
   };

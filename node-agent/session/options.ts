@@ -34,7 +34,7 @@ export type SessionOptions = {
   readonly onAssignments: (assignments: Assignments, applied: () => void) => void;
   readonly onManagers: (list: ManagerList) => void;
   /** The manager asks the agent to open a stream to it on `channel`. */
-  readonly onStream: (request: StreamRequest, channel: Client) => void;
+  readonly onStream: (request: StreamRequest, channel: Client, sessionEnded: AbortSignal) => void;
   /** This node was removed from the cluster. The session is over. */
   readonly onRemoved: (reason: string) => void;
 };

@@ -3,14 +3,16 @@
 import { TswarmError } from "#base/errors.ts";
 import { cleanMessage } from "#base/linux/program.ts";
 import type { Queue } from "#base/queue.ts";
+import type { Rest } from "#node-agent/reconcile/resting-volumes.ts";
 import type { StreamContext } from "#node-agent/streams/stream-context.ts";
 import { HOLD_LIMIT_MS } from "#node-agent/volumes/backup/local-copy.ts";
-import type {
-  AgentBackupRequest,
-  AgentFrame,
-  AgentRestoreRequest,
-  BackupFrame,
-  ClientFrame,
+import {
+  type AgentBackupRequest,
+  type AgentFrame,
+  type AgentRestoreRequest,
+  type BackupFrame,
+  type ClientFrame,
+  VolumeStep,
 } from "#proto/gen/dispatcher.ts";
 
 /** For the command `before`. */
@@ -26,10 +28,20 @@ type Stream = {
 const send = ({ out }: Stream, frame: BackupFrame["frame"]): void =>
   out.push({ frame: { $case: "backup", value: { frame } } });
 
-const untilTasksAreStopped = async (stream: Stream): Promise<void> => {
-  send(stream, { $case: "ready", value: true });
+const stepReporter =
+  ({ out }: Stream, isWanted: boolean) =>
+  (value: VolumeStep): void => {
+    if (isWanted) out.push({ frame: { $case: "volumeStep", value } });
+  };
+
+const untilAllowed = async (stream: Stream): Promise<void> => {
   const { value } = await stream.input[Symbol.asyncIterator]().next();
   if (value?.frame?.$case !== "proceed") throw new TswarmError("cancelled", "the leader has disconnected");
+};
+
+const untilTasksAreStopped = (stream: Stream, restartsTasks?: true): Promise<void> => {
+  stream.out.push({ frame: { $case: "backup", value: { frame: { $case: "ready", value: true }, restartsTasks } } });
+  return untilAllowed(stream);
 };
 
 const runBefore = async (
@@ -37,7 +49,7 @@ const runBefore = async (
   { tasks, runtime }: Pick<StreamContext, "tasks" | "runtime">,
   outer: AbortSignal,
 ): Promise<void> => {
-  if (taskId === "") return;
+  outer.throwIfAborted();
   const task = tasks.get(taskId);
   if (!task?.pid) throw new TswarmError("unavailable", "the task for the command `before` has ended");
   const { dir } = task.task.spec!.container!;
@@ -62,23 +74,45 @@ const runBefore = async (
 export const serveBackup = async (request: AgentBackupRequest, context: StreamContext, stream: Stream) => {
   const { repository, snapshot, consistent } = request;
   const { signal } = stream;
+  const onStep = stepReporter(stream, request.reportsSteps);
+  const prepare = async (): Promise<void> => {
+    if (request.taskId === "") return;
+    onStep(VolumeStep.VOLUME_COMMAND);
+    await runBefore(request, context, signal);
+    onStep(VolumeStep.VOLUME_TURN);
+    if (request.reportsSteps) await untilAllowed(stream);
+  };
+  let rest: Rest | undefined;
   const writers = {
-    beforeLastPass: async () => (consistent === "stop" ? untilTasksAreStopped(stream) : undefined),
+    async beforeLastPass(): Promise<void> {
+      if (consistent !== "stop") return;
+      rest = context.tasks.restVolume(snapshot!.volume, signal);
+      await untilTasksAreStopped(stream, true);
+      rest.requireStopped();
+    },
     whileHeld: (work: () => Promise<void>) => context.tasks.requests.holdWriters(snapshot!.volume, HOLD_LIMIT_MS, work),
-    onCopied: () => send(stream, { $case: "released", value: true }),
+    release(): void {
+      rest?.end();
+      send(stream, { $case: "released", value: true });
+    },
   };
   const saved = await context.volumes.save({
     repository: repository!,
     snapshot: snapshot!,
     signal,
-    prepare: () => runBefore(request, context, signal),
+    prepare,
+    onStep,
     writers: consistent === "none" ? undefined : writers,
   });
   send(stream, { $case: "saved", value: saved });
 };
 
 export const serveRestore = async (request: AgentRestoreRequest, context: StreamContext, stream: Stream) => {
-  await context.volumes.restore(request, { signal: stream.signal, untilAllowed: () => untilTasksAreStopped(stream) });
-  await context.volumeReports.reported();
+  await context.volumes.restore(request, {
+    signal: stream.signal,
+    onStep: stepReporter(stream, request.reportsSteps),
+    untilAllowed: () => untilTasksAreStopped(stream),
+  });
+  await context.volumeReports.confirmed();
   stream.out.push({ frame: { $case: "done", value: true } });
 };

@@ -1,6 +1,7 @@
 // Serves the streams that managers request: logs, exec, volumes, probes, resource usage, flows, and reports about this node's
 // networking. The agent opens the connection, because managers never connect to agents.
 
+import { addAbortListener } from "node:events";
 import type { Client } from "@grpc/grpc-js";
 import { TswarmError } from "#base/errors.ts";
 import { messageBytes } from "#base/message-bytes.ts";
@@ -34,6 +35,7 @@ export const serveStream = async (
   { streamId, request }: StreamRequest,
   channel: Client,
   context: StreamContext,
+  sessionEnded?: AbortSignal,
 ): Promise<void> => {
   const out = createQueue<AgentFrame>(messageBytes);
   const controller = new AbortController();
@@ -43,6 +45,8 @@ export const serveStream = async (
     input.end();
     controller.abort();
   };
+  // The stream to a leader that hangs or is cut off stays open, and its backup may have stopped tasks.
+  using _ = request?.$case === "backup" && sessionEnded ? addAbortListener(sessionEnded, onOver) : undefined;
   const frames = createClient(DispatcherDefinition, channel).serve(out, { onOver });
   const reading = (async () => {
     for await (const frame of frames) {
@@ -55,7 +59,8 @@ export const serveStream = async (
   try {
     await answer(request, context, out, input, controller.signal);
   } catch (error) {
-    out.push({ frame: { $case: "error", value: toErrorDetail(error) } });
+    const reason = controller.signal.aborted ? new TswarmError("unavailable", "the node has lost its session") : error;
+    out.push({ frame: { $case: "error", value: toErrorDetail(reason) } });
   }
   out.end();
   // Read and drop the remaining input, in order to notice the end of the stream.
@@ -99,7 +104,8 @@ export const answer = async (
   else if (request?.$case === "fault") {
     await context.faults.confirm(request.value, signal);
     out.push({ frame: { $case: "done", value: true } });
-  } else if (request?.$case === "describe") await Promise.all([context.describe(), context.volumeReports.recorded()]);
+  } else if (request?.$case === "describe")
+    await (request.value.onlyVolumes ? context.volumeReports.confirmed() : context.describe());
   else if (request?.$case === "disk")
     out.push({ frame: { $case: "disk", value: await manageDisk(context.disk, request.value) } });
   else throw new TswarmError("unsupported", "this node's version does not support this request. Upgrade the node.");

@@ -54,5 +54,5 @@ export type StreamContext = {
   readonly disk: DiskOptions;
   /** Sends the node's description again. Resolves when the managers have it. */
   readonly describe: () => Promise<void>;
-  readonly volumeReports: Pick<VolumeReports, "recorded" | "reported">;
+  readonly volumeReports: Pick<VolumeReports, "recorded" | "confirmed">;
 };

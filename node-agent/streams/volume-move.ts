@@ -5,7 +5,7 @@ import type { Queue } from "#base/queue.ts";
 import { MAX_WAITING_BYTES, type StreamContext } from "#node-agent/streams/stream-context.ts";
 import { connectToNode, listenForNode } from "#node-agent/volumes/direct-link.ts";
 import type { Link } from "#node-agent/volumes/rsync.ts";
-import type { AgentFrame, AgentMoveRequest, ClientFrame, MoveFrame } from "#proto/gen/dispatcher.ts";
+import type { AgentFrame, AgentMoveRequest, ClientFrame, MoveFrame, VolumeStep } from "#proto/gen/dispatcher.ts";
 
 const PROGRESS_MS = 500;
 
@@ -59,17 +59,23 @@ export const serveMove = async (
     signal,
   };
   if (step?.$case === "send") {
-    await moves.send(moved, step.value, async (beganAt) => {
-      using listener = await listenForNode(signal);
-      push({ $case: "offer", value: { ...listener.offer, beganAt, host: "" } });
-      const answer = moveFrameOf(await frames.next());
-      return answer?.$case === "isDirect" && answer.value ? withProgress(await listener.accept(), push) : relayed;
-    });
+    await moves.send(
+      moved,
+      step.value,
+      async (pass) => {
+        using listener = await listenForNode(signal);
+        push({ $case: "offer", value: { ...listener.offer, ...pass, host: "" } });
+        const answer = moveFrameOf(await frames.next());
+        return answer?.$case === "isDirect" && answer.value ? withProgress(await listener.accept(), push) : relayed;
+      },
+      signal,
+    );
     push({ $case: "ended", value: "" });
   } else if (step?.$case === "receive") {
     const direct = step.value.host === "" ? undefined : await connectToNode(step.value, signal);
     push({ $case: "isDirect", value: direct !== undefined });
-    push({ $case: "ended", value: await moves.receive(moved, step.value.beganAt, direct ?? relayed) });
+    const onStep = (value: VolumeStep): void => out.push({ frame: { $case: "volumeStep", value } });
+    push({ $case: "ended", value: await moves.receive(moved, step.value, direct ?? relayed, onStep) });
   } else if (step !== undefined) {
     await moves[step.$case](moved);
     out.push({ frame: { $case: "done", value: true } });

@@ -35,6 +35,8 @@ export type Observed = {
    * find out whether they answer; or it restarts the container because they don't.
    */
   readonly afterExit: "end" | "ask" | "restart";
+  /** The container must end, and the task then begins again. */
+  readonly stopsForBackup?: boolean;
   /** Undefined unless the node shuts down. */
   readonly shutdown: Shutdown | undefined;
 };
@@ -128,6 +130,11 @@ const shutdownStep = (state: TaskState, observed: Observed, shutdown: Shutdown):
   return stay(state, observed.inUse ? "drain" : "stop");
 };
 
+const backupStep = (state: TaskState, { container, inUse }: Observed): Step => {
+  if (container === "running") return stay(state, inUse ? "drain" : "stop");
+  return { ...RESTART, message: "stopped for a backup" };
+};
+
 const endOf = ({ exitCode, exitReason, fault }: Observed, stopping: boolean): Step => {
   if (stopping) return { next: TASK_SHUTDOWN, action: "none", failed: TASK_FAILED, message: "shutdown" };
   // The agent was stopping the container, and was restarted meanwhile.
@@ -146,6 +153,7 @@ export const step = (state: TaskState, desired: TaskState, observed: Observed): 
     if (observed.holdsResources) return stay(state, "release");
     return observed.assigned ? "nothing" : stay(state, "forget");
   }
+  if (observed.stopsForBackup && !stopping) return backupStep(state, observed);
   const forShutdown = stopping ? undefined : observed.shutdown && shutdownStep(state, observed, observed.shutdown);
   if (forShutdown !== undefined) return forShutdown;
   if (observed.container === "exited" && state >= TASK_STARTING) return exited(state, observed, stopping);

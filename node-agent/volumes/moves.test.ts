@@ -15,6 +15,7 @@ import { pipeline } from "node:stream";
 import { expect } from "chai";
 import { createQueue } from "#base/queue.ts";
 import { createVolumeMoves } from "./moves.ts";
+import { createDiskRoom } from "./room.ts";
 import { markUsed } from "./volume-folder.ts";
 
 const MOVED = { moveId: "move1", volume: "data" };
@@ -23,7 +24,13 @@ describe("the nodes' part in the move of a volume", () => {
   let root: string;
   const files = (node: string, ...path: string[]): string => join(root, node, "data/_data", ...path);
   const nodeOf = (node: string) =>
-    createVolumeMoves({ dir: join(root, node), runDir: root, untilUnused: async () => {}, onChange() {} });
+    createVolumeMoves({
+      dir: join(root, node),
+      runDir: root,
+      claimRoom: createDiskRoom(() => 0),
+      untilUnused: async () => {},
+      onChange() {},
+    });
   const pass = async (): Promise<string> => {
     const [there, back] = [createQueue<Uint8Array>(), createQueue<Uint8Array>()];
     const link = (input, output) => ({
@@ -31,7 +38,7 @@ describe("the nodes' part in the move of a volume", () => {
       send: async (data) => output.push(Buffer.from(data)),
       signal: new AbortController().signal,
     });
-    const began = Promise.withResolvers<number>();
+    const began = Promise.withResolvers();
     const connect = async (at) => {
       began.resolve(at);
       return link(back, there);
@@ -64,6 +71,16 @@ describe("the nodes' part in the move of a volume", () => {
       ["file", "link"],
       "new",
     ]);
+  });
+
+  it("refuses files that don't fit, before it copies any", async () => {
+    const { signal } = new AbortController();
+    const connect = (offered) => nodeOf("to").receive(MOVED, offered, { signal });
+    expect(
+      await nodeOf("from")
+        .send(MOVED, false, connect, signal)
+        .catch(({ code }) => code),
+    ).to.equal("exhausted");
   });
 
   it("takes an adopted copy back for another pass, and discards it", async () => {

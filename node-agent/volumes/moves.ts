@@ -11,6 +11,7 @@ import { removeFolders } from "#base/linux/remove-folders.ts";
 import { readTextIfExists, syncFolder, writeFileDurably } from "#base/node/files.ts";
 import { BOOT_ID } from "#node-agent/runtime/container-record.ts";
 import { refuseMounts } from "#node-agent/volumes/filesystem.ts";
+import { type ClaimRoom, measure, type Progress } from "#node-agent/volumes/room.ts";
 import { distrustChangedFiles, type Link, receiveFolder, sendFolder } from "#node-agent/volumes/rsync.ts";
 import {
   checkVolumeName,
@@ -23,14 +24,17 @@ import {
 
 export type Moved = { readonly moveId: string; readonly volume: string };
 
+/** From `beganAt` (ms) on, changes of files may be missed. `bytes` is their disk space, or 0 if it was not measured. */
+type Pass = { readonly beganAt: number; readonly bytes: number };
+
 export type VolumeMoves = {
   /**
-   * Serves one pass. Calls `connect` with the time (ms) from which on changes of files may be missed.
+   * Serves one pass.
    * @param isLast no task may use the volume meanwhile
    */
-  send(moved: Moved, isLast: boolean, connect: (beganAt: number) => Promise<Link>): Promise<void>;
+  send(moved: Moved, isLast: boolean, connect: (pass: Pass) => Promise<Link>, signal: AbortSignal): Promise<void>;
   /** Resolves when the files of the pass are on the disk. Returns why some are missing, or "". */
-  receive(moved: Moved, beganAt: number, link: Link): Promise<string>;
+  receive(moved: Moved, pass: Pass, link: Link, onStep?: Progress["onStep"]): Promise<string>;
   /** Makes the received files a volume. */
   adopt(moved: Moved): Promise<void>;
   /** Removes the received files, also if they were adopted. */
@@ -41,6 +45,7 @@ type Options = {
   /** The folder of all volumes. */
   readonly dir: string;
   readonly runDir: string;
+  readonly claimRoom: ClaimRoom;
   /** Resolves when no task uses the volume. Throws `conflict` if one goes on. */
   readonly untilUnused: (name: string) => Promise<void>;
   readonly onChange: (name: string, isRemoved: boolean) => void;
@@ -59,7 +64,7 @@ const distrustRecentFiles = async (folder: string): Promise<void> => {
   if (hasOwnFiles(folder)) await distrustChangedFiles(filesPath(folder, {}), since, "mark");
 };
 
-export const createVolumeMoves = ({ dir, runDir, untilUnused, onChange }: Options): VolumeMoves => {
+export const createVolumeMoves = ({ dir, runDir, claimRoom, untilUnused, onChange }: Options): VolumeMoves => {
   /** The rsync of an interrupted pass may still be ending. */
   const turns = new KeyedMutex();
   const inTurn = <T>({ moveId, volume }: Moved, work: (folder: string, incoming: string) => Promise<T>): Promise<T> => {
@@ -81,8 +86,17 @@ export const createVolumeMoves = ({ dir, runDir, untilUnused, onChange }: Option
       throw fieldError("conflict", "volume", `the destination has a volume ${volume} already`, "Remove it");
   };
 
+  const claimRest = async (incoming: string, bytes: number, progress: Progress): Promise<Disposable> => {
+    const received = await measure(incoming, "space", progress.signal);
+    return claimRoom(
+      Math.max(bytes - received, 0),
+      "Free some space on the destination, or choose another one",
+      progress,
+    );
+  };
+
   return {
-    send: (moved, isLast, connect) =>
+    send: (moved, isLast, connect, signal) =>
       inTurn(moved, async (folder) => {
         const { volume } = moved;
         refuseMounts(folder);
@@ -92,15 +106,18 @@ export const createVolumeMoves = ({ dir, runDir, untilUnused, onChange }: Option
         const [usedAt, beganAt] = [lastUse(folder), Date.now()];
         // The next write to a mapped page then changes the time of its file.
         if (!isLast) await syncFilesystem(folder);
-        await sendFolder(folder, runDir, await connect(beganAt));
+        // The tasks are down during the last pass, which adds little to the one before.
+        const bytes = isLast ? 0 : await measure(folder, "space", signal);
+        await sendFolder(folder, runDir, await connect({ beganAt, bytes }));
         if (isLast && lastUse(folder) !== usedAt)
           throw fieldError("conflict", "volume", `${volume} was used or removed meanwhile`, "Try again");
       }),
-    receive: (moved, beganAt, link) =>
+    receive: (moved, { beganAt, bytes }, link, onStep) =>
       inTurn(moved, async (folder, incoming) => {
         await takeBack(moved, folder, incoming);
         refuseNamesake(moved.volume, folder);
         mkdirSync(incoming, { recursive: true });
+        using _ = bytes > 0 ? await claimRest(incoming, bytes, { signal: link.signal, onStep }) : undefined;
         await distrustRecentFiles(incoming);
         const record: MoveRecord = { moveId: moved.moveId, beganAt, bootId: BOOT_ID };
         writeFileDurably(join(incoming, MOVE_RECORD), JSON.stringify(record));

@@ -30,6 +30,7 @@ import { checkFilesystem, isMounted, unmountFilesystem } from "#node-agent/volum
 import { isEmpty } from "#node-agent/volumes/image-files.ts";
 import { Inventory } from "#node-agent/volumes/inventory.ts";
 import { createVolumeMoves, type VolumeMoves } from "#node-agent/volumes/moves.ts";
+import { createDiskRoom, freeBytesIn } from "#node-agent/volumes/room.ts";
 import {
   createTaskVolumes,
   type TaskVolumes,
@@ -166,12 +167,16 @@ const prepareFolder = (dir: string): string => {
   return realpathSync(dir);
 };
 
-const createTransfers = (options: RestoreOptions & { runDir: string }): Pick<Volumes, "moves" | "save" | "restore"> => {
+const createTransfers = (
+  given: Omit<RestoreOptions, "claimRoom"> & { runDir: string },
+): Pick<Volumes, "moves" | "save" | "restore"> => {
+  const options = { ...given, claimRoom: createDiskRoom(() => freeBytesIn(given.dir)) };
   /** The work for a former leader may still be ending. */
   const turns = new KeyedMutex();
   return {
     moves: createVolumeMoves(options),
-    save: (saving) => turns.run("", () => saveVolume(options.dir, saving)),
+    save: (saving) =>
+      turns.run(`save ${saving.snapshot.volume}`, () => saveVolume(options.dir, options.claimRoom, saving)),
     restore: (request, restoring) => turns.run(request.volume, () => restoreVolume(options, request, restoring)),
   };
 };

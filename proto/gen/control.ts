@@ -961,6 +961,17 @@ export interface StartBackupsResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** Ends the backups of a volume that run, wait or would be tried again. The next ones are made at their scheduled time. */
+export interface CancelBackupsRequest {
+  volume: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface CancelBackupsResponse {
+  backups: BackupSeries[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 /** Restores that have ended are kept for an hour. */
 export interface ListBackupsRequest {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -12295,6 +12306,156 @@ export const StartBackupsResponse: MessageFns<StartBackupsResponse> = {
   },
   fromPartial(object: DeepPartial<StartBackupsResponse>): StartBackupsResponse {
     const message = createBaseStartBackupsResponse();
+    message.backups = object.backups?.map((e) => BackupSeries.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseCancelBackupsRequest(): CancelBackupsRequest {
+  return { volume: "" };
+}
+
+export const CancelBackupsRequest: MessageFns<CancelBackupsRequest> = {
+  encode(message: CancelBackupsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.volume !== "") {
+      writer.uint32(10).string(message.volume);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CancelBackupsRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCancelBackupsRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.volume = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CancelBackupsRequest>): CancelBackupsRequest {
+    return CancelBackupsRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CancelBackupsRequest>): CancelBackupsRequest {
+    const message = createBaseCancelBackupsRequest();
+    message.volume = object.volume ?? "";
+    return message;
+  },
+};
+
+function createBaseCancelBackupsResponse(): CancelBackupsResponse {
+  return { backups: [] };
+}
+
+export const CancelBackupsResponse: MessageFns<CancelBackupsResponse> = {
+  encode(message: CancelBackupsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.backups) {
+      BackupSeries.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CancelBackupsResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCancelBackupsResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.backups.push(BackupSeries.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CancelBackupsResponse>): CancelBackupsResponse {
+    return CancelBackupsResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CancelBackupsResponse>): CancelBackupsResponse {
+    const message = createBaseCancelBackupsResponse();
     message.backups = object.backups?.map((e) => BackupSeries.fromPartial(e)) || [];
     return message;
   },
@@ -26766,6 +26927,14 @@ export const ControlDefinition = {
       requestType: StartBackupsRequest as typeof StartBackupsRequest,
       requestStream: false,
       responseType: StartBackupsResponse as typeof StartBackupsResponse,
+      responseStream: false,
+      options: {},
+    },
+    cancelBackups: {
+      name: "CancelBackups",
+      requestType: CancelBackupsRequest as typeof CancelBackupsRequest,
+      requestStream: false,
+      responseType: CancelBackupsResponse as typeof CancelBackupsResponse,
       responseStream: false,
       options: {},
     },

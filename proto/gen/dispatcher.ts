@@ -94,6 +94,30 @@ export namespace TagAction {
   export type TAG_IN_REGISTRY = typeof TagAction.TAG_IN_REGISTRY;
 }
 
+/** What a node does now for a backup, restore or move. */
+export const VolumeStep = {
+  VOLUME_STEP_UNSPECIFIED: 0,
+  /** VOLUME_COMMAND - `before` runs */
+  VOLUME_COMMAND: 1,
+  /** VOLUME_TURN - it has ended. The node waits for `proceed` */
+  VOLUME_TURN: 2,
+  /** VOLUME_ROOM - other work has claimed the free disk space */
+  VOLUME_ROOM: 3,
+  VOLUME_COPY: 4,
+  VOLUME_UPLOAD: 5,
+} as const;
+
+export type VolumeStep = typeof VolumeStep[keyof typeof VolumeStep];
+
+export namespace VolumeStep {
+  export type VOLUME_STEP_UNSPECIFIED = typeof VolumeStep.VOLUME_STEP_UNSPECIFIED;
+  export type VOLUME_COMMAND = typeof VolumeStep.VOLUME_COMMAND;
+  export type VOLUME_TURN = typeof VolumeStep.VOLUME_TURN;
+  export type VOLUME_ROOM = typeof VolumeStep.VOLUME_ROOM;
+  export type VOLUME_COPY = typeof VolumeStep.VOLUME_COPY;
+  export type VOLUME_UPLOAD = typeof VolumeStep.VOLUME_UPLOAD;
+}
+
 /**
  * The first message is `start`. Then the agent sends one `heartbeat` per period, and `statuses` and `description` when
  * they change.
@@ -512,6 +536,7 @@ export interface PrefetchRequest {
 
 /** The agent sends its description again in its session, and ends the stream when the leader has confirmed it. */
 export interface AgentDescribeRequest {
+  onlyVolumes?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -591,6 +616,8 @@ export interface MoveOffer {
   port: number;
   /** for TLS, only for this connection */
   key: Buffer;
+  /** the disk space of the files; 0: not measured */
+  bytes: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -814,6 +841,7 @@ export interface AgentFrame {
     | { $case: "debug"; value: AgentDebug }
     | { $case: "move"; value: MoveFrame }
     | { $case: "backup"; value: BackupFrame }
+    | { $case: "volumeStep"; value: VolumeStep }
     | { $case: "load"; value: LoadReport }
     | { $case: "requestLogs"; value: RequestLogsResponse }
     | { $case: "routeStats"; value: NodeRouteStats }
@@ -878,6 +906,8 @@ export interface AgentBackupRequest {
   before: string[];
   /** that runs `before` */
   taskId: string;
+  /** earlier leaders don't expect them */
+  reportsSteps: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -891,6 +921,7 @@ export interface AgentRestoreRequest {
   snapshot: string;
   owners: VolumeOwner[];
   bytes: number;
+  reportsSteps: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -904,6 +935,8 @@ export interface BackupFrame {
     { $case: "released"; value: boolean }
     | { $case: "saved"; value: BackupSnapshot }
     | undefined;
+  /** with `ready`: the node can stop the tasks in place, and start them again */
+  restartsTasks?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5071,6 +5104,9 @@ function createBaseAgentDescribeRequest(): AgentDescribeRequest {
 
 export const AgentDescribeRequest: MessageFns<AgentDescribeRequest> = {
   encode(message: AgentDescribeRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.onlyVolumes !== undefined) {
+      writer.uint32(8).bool(message.onlyVolumes);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -5095,6 +5131,14 @@ export const AgentDescribeRequest: MessageFns<AgentDescribeRequest> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.onlyVolumes = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5122,8 +5166,9 @@ export const AgentDescribeRequest: MessageFns<AgentDescribeRequest> = {
   create(base?: DeepPartial<AgentDescribeRequest>): AgentDescribeRequest {
     return AgentDescribeRequest.fromPartial(base ?? {});
   },
-  fromPartial(_: DeepPartial<AgentDescribeRequest>): AgentDescribeRequest {
+  fromPartial(object: DeepPartial<AgentDescribeRequest>): AgentDescribeRequest {
     const message = createBaseAgentDescribeRequest();
+    message.onlyVolumes = object.onlyVolumes ?? undefined;
     return message;
   },
 };
@@ -5878,7 +5923,7 @@ export const AgentMoveRequest: MessageFns<AgentMoveRequest> = {
 };
 
 function createBaseMoveOffer(): MoveOffer {
-  return { beganAt: 0, host: "", port: 0, key: Buffer.alloc(0) };
+  return { beganAt: 0, host: "", port: 0, key: Buffer.alloc(0), bytes: 0 };
 }
 
 export const MoveOffer: MessageFns<MoveOffer> = {
@@ -5894,6 +5939,9 @@ export const MoveOffer: MessageFns<MoveOffer> = {
     }
     if (message.key.length !== 0) {
       writer.uint32(34).bytes(message.key);
+    }
+    if (message.bytes !== 0) {
+      writer.uint32(40).uint64(message.bytes);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -5951,6 +5999,14 @@ export const MoveOffer: MessageFns<MoveOffer> = {
             message.key = Buffer.from(reader.bytes());
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.bytes = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5984,6 +6040,7 @@ export const MoveOffer: MessageFns<MoveOffer> = {
     message.host = object.host ?? "";
     message.port = object.port ?? 0;
     message.key = object.key ?? Buffer.alloc(0);
+    message.bytes = object.bytes ?? 0;
     return message;
   },
 };
@@ -8352,6 +8409,9 @@ export const AgentFrame: MessageFns<AgentFrame> = {
       case "backup":
         BackupFrame.encode(message.frame.value, writer.uint32(274).fork()).join();
         break;
+      case "volumeStep":
+        writer.uint32(400).int32(message.frame.value);
+        break;
       case "load":
         LoadReport.encode(message.frame.value, writer.uint32(290).fork()).join();
         break;
@@ -8554,6 +8614,14 @@ export const AgentFrame: MessageFns<AgentFrame> = {
             message.frame = { $case: "backup", value: BackupFrame.decode(reader, reader.uint32()) };
             continue;
           }
+          case 50: {
+            if (tag !== 400) {
+              break;
+            }
+
+            message.frame = { $case: "volumeStep", value: reader.int32() as any };
+            continue;
+          }
           case 36: {
             if (tag !== 290) {
               break;
@@ -8731,6 +8799,12 @@ export const AgentFrame: MessageFns<AgentFrame> = {
       case "backup": {
         if (object.frame?.value !== undefined && object.frame?.value !== null) {
           message.frame = { $case: "backup", value: BackupFrame.fromPartial(object.frame.value) };
+        }
+        break;
+      }
+      case "volumeStep": {
+        if (object.frame?.value !== undefined && object.frame?.value !== null) {
+          message.frame = { $case: "volumeStep", value: object.frame.value };
         }
         break;
       }
@@ -9405,7 +9479,7 @@ export const RepositoryAccess_VariablesEntry: MessageFns<RepositoryAccess_Variab
 };
 
 function createBaseAgentBackupRequest(): AgentBackupRequest {
-  return { repository: undefined, snapshot: undefined, consistent: "", before: [], taskId: "" };
+  return { repository: undefined, snapshot: undefined, consistent: "", before: [], taskId: "", reportsSteps: false };
 }
 
 export const AgentBackupRequest: MessageFns<AgentBackupRequest> = {
@@ -9424,6 +9498,9 @@ export const AgentBackupRequest: MessageFns<AgentBackupRequest> = {
     }
     if (message.taskId !== "") {
       writer.uint32(42).string(message.taskId);
+    }
+    if (message.reportsSteps !== false) {
+      writer.uint32(48).bool(message.reportsSteps);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -9489,6 +9566,14 @@ export const AgentBackupRequest: MessageFns<AgentBackupRequest> = {
             message.taskId = reader.string();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.reportsSteps = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9527,12 +9612,13 @@ export const AgentBackupRequest: MessageFns<AgentBackupRequest> = {
     message.consistent = object.consistent ?? "";
     message.before = object.before?.map((e) => e) || [];
     message.taskId = object.taskId ?? "";
+    message.reportsSteps = object.reportsSteps ?? false;
     return message;
   },
 };
 
 function createBaseAgentRestoreRequest(): AgentRestoreRequest {
-  return { restoreId: "", volume: "", keptAs: "", snapshot: "", owners: [], bytes: 0 };
+  return { restoreId: "", volume: "", keptAs: "", snapshot: "", owners: [], bytes: 0, reportsSteps: false };
 }
 
 export const AgentRestoreRequest: MessageFns<AgentRestoreRequest> = {
@@ -9557,6 +9643,9 @@ export const AgentRestoreRequest: MessageFns<AgentRestoreRequest> = {
     }
     if (message.bytes !== 0) {
       writer.uint32(56).uint64(message.bytes);
+    }
+    if (message.reportsSteps !== false) {
+      writer.uint32(160).bool(message.reportsSteps);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -9638,6 +9727,14 @@ export const AgentRestoreRequest: MessageFns<AgentRestoreRequest> = {
             message.bytes = longToNumber(reader.uint64());
             continue;
           }
+          case 20: {
+            if (tag !== 160) {
+              break;
+            }
+
+            message.reportsSteps = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9676,6 +9773,7 @@ export const AgentRestoreRequest: MessageFns<AgentRestoreRequest> = {
     message.snapshot = object.snapshot ?? "";
     message.owners = object.owners?.map((e) => VolumeOwner.fromPartial(e)) || [];
     message.bytes = object.bytes ?? 0;
+    message.reportsSteps = object.reportsSteps ?? false;
     return message;
   },
 };
@@ -9696,6 +9794,9 @@ export const BackupFrame: MessageFns<BackupFrame> = {
       case "saved":
         BackupSnapshot.encode(message.frame.value, writer.uint32(26).fork()).join();
         break;
+    }
+    if (message.restartsTasks !== undefined) {
+      writer.uint32(32).bool(message.restartsTasks);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -9743,6 +9844,14 @@ export const BackupFrame: MessageFns<BackupFrame> = {
             }
 
             message.frame = { $case: "saved", value: BackupSnapshot.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.restartsTasks = reader.bool();
             continue;
           }
         }
@@ -9794,6 +9903,7 @@ export const BackupFrame: MessageFns<BackupFrame> = {
         break;
       }
     }
+    message.restartsTasks = object.restartsTasks ?? undefined;
     return message;
   },
 };

@@ -175,6 +175,7 @@ export interface QuorumStatusResponse {
   troubledBackups: BackupSeries[];
   waitingRestores: VolumeRestore[];
   volumeWaits: VolumeWait[];
+  volumeTroubles: VolumeTrouble[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -182,6 +183,19 @@ export interface QuorumStatusResponse {
 export interface VolumeWait {
   volumes: string[];
   budgetWait: BudgetWait | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** A move, backup or restore that waits for anything else, or a move that has failed. */
+export interface VolumeTrouble {
+  /** none: the cluster's state */
+  volumes: string[];
+  /** "move", "backup" or "restore" */
+  work: string;
+  reason: string;
+  /** ms */
+  since: number;
+  hasFailed: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1414,6 +1428,7 @@ function createBaseQuorumStatusResponse(): QuorumStatusResponse {
     troubledBackups: [],
     waitingRestores: [],
     volumeWaits: [],
+    volumeTroubles: [],
   };
 }
 
@@ -1493,6 +1508,9 @@ export const QuorumStatusResponse: MessageFns<QuorumStatusResponse> = {
     }
     for (const v of message.volumeWaits) {
       VolumeWait.encode(v!, writer.uint32(170).fork()).join();
+    }
+    for (const v of message.volumeTroubles) {
+      VolumeTrouble.encode(v!, writer.uint32(402).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1718,6 +1736,14 @@ export const QuorumStatusResponse: MessageFns<QuorumStatusResponse> = {
             message.volumeWaits.push(VolumeWait.decode(reader, reader.uint32()));
             continue;
           }
+          case 50: {
+            if (tag !== 402) {
+              break;
+            }
+
+            message.volumeTroubles.push(VolumeTrouble.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1776,6 +1802,7 @@ export const QuorumStatusResponse: MessageFns<QuorumStatusResponse> = {
     message.troubledBackups = object.troubledBackups?.map((e) => BackupSeries.fromPartial(e)) || [];
     message.waitingRestores = object.waitingRestores?.map((e) => VolumeRestore.fromPartial(e)) || [];
     message.volumeWaits = object.volumeWaits?.map((e) => VolumeWait.fromPartial(e)) || [];
+    message.volumeTroubles = object.volumeTroubles?.map((e) => VolumeTrouble.fromPartial(e)) || [];
     return message;
   },
 };
@@ -1865,6 +1892,129 @@ export const VolumeWait: MessageFns<VolumeWait> = {
     message.budgetWait = (object.budgetWait !== undefined && object.budgetWait !== null)
       ? BudgetWait.fromPartial(object.budgetWait)
       : undefined;
+    return message;
+  },
+};
+
+function createBaseVolumeTrouble(): VolumeTrouble {
+  return { volumes: [], work: "", reason: "", since: 0, hasFailed: false };
+}
+
+export const VolumeTrouble: MessageFns<VolumeTrouble> = {
+  encode(message: VolumeTrouble, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.volumes) {
+      writer.uint32(10).string(v!);
+    }
+    if (message.work !== "") {
+      writer.uint32(18).string(message.work);
+    }
+    if (message.reason !== "") {
+      writer.uint32(26).string(message.reason);
+    }
+    if (message.since !== 0) {
+      writer.uint32(32).uint64(message.since);
+    }
+    if (message.hasFailed !== false) {
+      writer.uint32(40).bool(message.hasFailed);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): VolumeTrouble {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseVolumeTrouble();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.volumes.push(reader.string());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.work = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.reason = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.since = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.hasFailed = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<VolumeTrouble>): VolumeTrouble {
+    return VolumeTrouble.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<VolumeTrouble>): VolumeTrouble {
+    const message = createBaseVolumeTrouble();
+    message.volumes = object.volumes?.map((e) => e) || [];
+    message.work = object.work ?? "";
+    message.reason = object.reason ?? "";
+    message.since = object.since ?? 0;
+    message.hasFailed = object.hasFailed ?? false;
     return message;
   },
 };

@@ -2294,6 +2294,13 @@ export interface VolumeMove {
   /** of its passes */
   interruptions: number;
   budgetWait?: BudgetWait | undefined;
+  activity?:
+    | VolumeActivity
+    | undefined;
+  /** the next destinations, in case this one has no room. None if a user has chosen it */
+  spareNodeIds: string[];
+  /** by a user */
+  isCancelled?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2434,6 +2441,26 @@ export interface BackupSeries {
   /** only in the series of the state */
   check?: RepositoryCheck | undefined;
   budgetWait?: BudgetWait | undefined;
+  activity?: VolumeActivity | undefined;
+  original?: MovedOriginal | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** What a backup, restore or move does or waits for. It names nothing of other stacks. */
+export interface VolumeActivity {
+  /** such as "waits for other backups of its node" */
+  text: string;
+  /** ms */
+  since: number;
+  isWaiting: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** A move has stopped the tasks while their backup was due. So the backup reads the files that the move has left behind. */
+export interface MovedOriginal {
+  nodeId: string;
+  /** as in BackupSeries, when the move switched the copies */
+  requested: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2540,6 +2567,7 @@ export interface VolumeRestore {
   /** that mount the volume; set at the switch */
   serviceIds: string[];
   budgetWait?: BudgetWait | undefined;
+  activity?: VolumeActivity | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -20383,6 +20411,7 @@ function createBaseVolumeMove(): VolumeMove {
     sentBytes: 0,
     isRelayed: false,
     interruptions: 0,
+    spareNodeIds: [],
   };
 }
 
@@ -20426,6 +20455,15 @@ export const VolumeMove: MessageFns<VolumeMove> = {
     }
     if (message.budgetWait !== undefined) {
       BudgetWait.encode(message.budgetWait, writer.uint32(106).fork()).join();
+    }
+    if (message.activity !== undefined) {
+      VolumeActivity.encode(message.activity, writer.uint32(114).fork()).join();
+    }
+    for (const v of message.spareNodeIds) {
+      writer.uint32(122).string(v!);
+    }
+    if (message.isCancelled !== undefined) {
+      writer.uint32(128).bool(message.isCancelled);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -20555,6 +20593,30 @@ export const VolumeMove: MessageFns<VolumeMove> = {
             message.budgetWait = BudgetWait.decode(reader, reader.uint32());
             continue;
           }
+          case 14: {
+            if (tag !== 114) {
+              break;
+            }
+
+            message.activity = VolumeActivity.decode(reader, reader.uint32());
+            continue;
+          }
+          case 15: {
+            if (tag !== 122) {
+              break;
+            }
+
+            message.spareNodeIds.push(reader.string());
+            continue;
+          }
+          case 16: {
+            if (tag !== 128) {
+              break;
+            }
+
+            message.isCancelled = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -20599,6 +20661,11 @@ export const VolumeMove: MessageFns<VolumeMove> = {
     message.budgetWait = (object.budgetWait !== undefined && object.budgetWait !== null)
       ? BudgetWait.fromPartial(object.budgetWait)
       : undefined;
+    message.activity = (object.activity !== undefined && object.activity !== null)
+      ? VolumeActivity.fromPartial(object.activity)
+      : undefined;
+    message.spareNodeIds = object.spareNodeIds?.map((e) => e) || [];
+    message.isCancelled = object.isCancelled ?? undefined;
     return message;
   },
 };
@@ -21432,6 +21499,12 @@ export const BackupSeries: MessageFns<BackupSeries> = {
     if (message.budgetWait !== undefined) {
       BudgetWait.encode(message.budgetWait, writer.uint32(130).fork()).join();
     }
+    if (message.activity !== undefined) {
+      VolumeActivity.encode(message.activity, writer.uint32(402).fork()).join();
+    }
+    if (message.original !== undefined) {
+      MovedOriginal.encode(message.original, writer.uint32(410).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -21616,6 +21689,22 @@ export const BackupSeries: MessageFns<BackupSeries> = {
             message.budgetWait = BudgetWait.decode(reader, reader.uint32());
             continue;
           }
+          case 50: {
+            if (tag !== 402) {
+              break;
+            }
+
+            message.activity = VolumeActivity.decode(reader, reader.uint32());
+            continue;
+          }
+          case 51: {
+            if (tag !== 410) {
+              break;
+            }
+
+            message.original = MovedOriginal.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -21675,6 +21764,198 @@ export const BackupSeries: MessageFns<BackupSeries> = {
     message.budgetWait = (object.budgetWait !== undefined && object.budgetWait !== null)
       ? BudgetWait.fromPartial(object.budgetWait)
       : undefined;
+    message.activity = (object.activity !== undefined && object.activity !== null)
+      ? VolumeActivity.fromPartial(object.activity)
+      : undefined;
+    message.original = (object.original !== undefined && object.original !== null)
+      ? MovedOriginal.fromPartial(object.original)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseVolumeActivity(): VolumeActivity {
+  return { text: "", since: 0, isWaiting: false };
+}
+
+export const VolumeActivity: MessageFns<VolumeActivity> = {
+  encode(message: VolumeActivity, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.text !== "") {
+      writer.uint32(10).string(message.text);
+    }
+    if (message.since !== 0) {
+      writer.uint32(16).uint64(message.since);
+    }
+    if (message.isWaiting !== false) {
+      writer.uint32(24).bool(message.isWaiting);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): VolumeActivity {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseVolumeActivity();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.text = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.since = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.isWaiting = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<VolumeActivity>): VolumeActivity {
+    return VolumeActivity.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<VolumeActivity>): VolumeActivity {
+    const message = createBaseVolumeActivity();
+    message.text = object.text ?? "";
+    message.since = object.since ?? 0;
+    message.isWaiting = object.isWaiting ?? false;
+    return message;
+  },
+};
+
+function createBaseMovedOriginal(): MovedOriginal {
+  return { nodeId: "", requested: 0 };
+}
+
+export const MovedOriginal: MessageFns<MovedOriginal> = {
+  encode(message: MovedOriginal, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.nodeId !== "") {
+      writer.uint32(10).string(message.nodeId);
+    }
+    if (message.requested !== 0) {
+      writer.uint32(16).uint64(message.requested);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MovedOriginal {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMovedOriginal();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.requested = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<MovedOriginal>): MovedOriginal {
+    return MovedOriginal.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<MovedOriginal>): MovedOriginal {
+    const message = createBaseMovedOriginal();
+    message.nodeId = object.nodeId ?? "";
+    message.requested = object.requested ?? 0;
     return message;
   },
 };
@@ -22390,6 +22671,9 @@ export const VolumeRestore: MessageFns<VolumeRestore> = {
     if (message.budgetWait !== undefined) {
       BudgetWait.encode(message.budgetWait, writer.uint32(146).fork()).join();
     }
+    if (message.activity !== undefined) {
+      VolumeActivity.encode(message.activity, writer.uint32(402).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -22566,6 +22850,14 @@ export const VolumeRestore: MessageFns<VolumeRestore> = {
             message.budgetWait = BudgetWait.decode(reader, reader.uint32());
             continue;
           }
+          case 50: {
+            if (tag !== 402) {
+              break;
+            }
+
+            message.activity = VolumeActivity.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -22617,6 +22909,9 @@ export const VolumeRestore: MessageFns<VolumeRestore> = {
     message.serviceIds = object.serviceIds?.map((e) => e) || [];
     message.budgetWait = (object.budgetWait !== undefined && object.budgetWait !== null)
       ? BudgetWait.fromPartial(object.budgetWait)
+      : undefined;
+    message.activity = (object.activity !== undefined && object.activity !== null)
+      ? VolumeActivity.fromPartial(object.activity)
       : undefined;
     return message;
   },

@@ -16,6 +16,7 @@ export const TASK_ERRORS = {
   hook_failed: `${PREFIX}{hook}[{index}] failed`,
   container_lost: `${PREFIX}the container no longer exists`,
   node_shut_down: `${PREFIX}the node was shut down`,
+  stopped_for_backup: `${PREFIX}stopped for a backup`,
   container_removed: "the container was removed",
   program_not_found: "the program {program} does not exist",
   program_not_executable: "the program can't be executed",

@@ -67,9 +67,13 @@ export const byAge = (a: Task, b: Task): number => createdAt(b) - createdAt(a) |
 export const statusTime = ({ status, meta }: Pick<Task, "status" | "meta">): number =>
   Math.max(Math.min(status?.at ?? 0, meta?.updatedAt || Number.POSITIVE_INFINITY), meta?.createdAt ?? 0);
 
-/** The agent stops the task because its node shuts down. The task gets no connections, but stays assigned to the node. */
+/** The agent stops the task for a backup, or because its node shuts down. The task gets no connections, but stays assigned to the node. */
 export const isWithdrawn = (status: TaskStatus | undefined): boolean =>
   status?.state === TaskState.TASK_STARTING && status.nodeRestarted;
+
+/** A backup stops the task or has stopped it, and it does not serve again yet. Its node starts it by itself. */
+export const isStoppedForBackup = (status: TaskStatus | undefined): boolean =>
+  status?.restartInfo?.code === "stopped_for_backup" && status.state < TaskState.TASK_RUNNING;
 
 /** The container of a service's task runs, but its health check or its hooks have not succeeded yet. */
 export const isStartingUp = (status: TaskStatus | undefined): boolean =>

@@ -4,8 +4,7 @@
 
 import type { State } from "#control-plane/state/types.ts";
 import { type Node, NodeAvailability, NodeState, type Service, type Task, TaskState } from "#proto/gen/types.ts";
-import { isWanted } from "#proto/model/task.ts";
-import { type Causes, isSameVersion } from "#test-cluster/control-sim/budget/causes.ts";
+import { type Causes, isSameVersion, isStop } from "#test-cluster/control-sim/budget/causes.ts";
 import type { Decision } from "#test-cluster/control-sim/budget/decisions.ts";
 import type { SimHost } from "#test-cluster/control-sim/host.ts";
 import type { World } from "#test-cluster/control-sim/world.ts";
@@ -123,7 +122,7 @@ export class Excuses {
   }
 
   #checkStop(task: Task, previous: Task | undefined, decision: Decision): void {
-    if (task.serviceId === "" || previous === undefined || !isWanted(previous) || isWanted(task)) return;
+    if (task.serviceId === "" || previous === undefined || !isStop(task, previous, decision)) return;
     if (!this.#causes.of(task, decision).includes("unasked change")) this.#asked.add(task.id);
   }
 

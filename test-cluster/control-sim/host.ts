@@ -14,6 +14,7 @@ import { TagReports } from "#node-agent/images/reports/tag-reports.ts";
 import { createImageSupply, type SupplyOptions } from "#node-agent/images/supply.ts";
 import { dispatcherOf } from "#node-agent/membership/current-membership.ts";
 import type { Networking } from "#node-agent/networking/networking.ts";
+import type { Rest } from "#node-agent/reconcile/resting-volumes.ts";
 import { startTaskRunner, type TaskRunner } from "#node-agent/reconcile/task-runner.ts";
 import { createTaskTable } from "#node-agent/reconcile/task-table.ts";
 import type { ContainerState, ExitStatus, Runtime } from "#node-agent/runtime/runtime.ts";
@@ -75,6 +76,8 @@ export type Agent = {
   /** Those that hold resources. */
   tasks(): readonly Task[];
   describe(): Promise<void>;
+  /** The rest ends with the session. */
+  restVolume(volume: string): Rest;
   /** Never resolves if the agent ends meanwhile. */
   wait(ms: number): Promise<unknown>;
 };
@@ -362,10 +365,11 @@ export class SimHost {
         if (managers.length > 0) this.managers = managers.map((m) => m.addr);
         this.wantedRole = node?.role;
       },
-      onStream: (stream, channel) => {
+      onStream: (stream, channel, sessionEnded) => {
         if (REAL_STREAMS.includes(stream.request?.$case)) void serveStream(stream, channel, context as StreamContext);
         void reportLoad((task) => this.loadOf(task), { tasks: runner.holders, wait }, stream, channel);
-        this.workload?.serve({ tasks: runner.holders, describe: records.report, wait }, stream, channel);
+        const restVolume = (volume: string): Rest => runner.restVolume(volume, sessionEnded);
+        this.workload?.serve({ restVolume, tasks: runner.holders, describe: records.report, wait }, stream, channel);
       },
       onRemoved: () => {
         world.note(`${actor.name} was removed`);

@@ -28,9 +28,8 @@ import type { InitialMembers } from "#control-plane/store/log/raft/member-files.
 import { openRaftLog, type RaftLog } from "#control-plane/store/log/raft/raft-log.ts";
 import { testKeys } from "#control-plane/store/log/raft/testing/keys.ts";
 import { createReplicatedState, type ReplicatedState } from "#control-plane/store/replicated-state.ts";
-import { followVolumeMoves } from "#control-plane/volumes/move/jobs.ts";
 import { beginRestore, cancelRestores } from "#control-plane/volumes/restore/begin.ts";
-import { followBackups } from "#control-plane/volumes/runner.ts";
+import { followVolumes } from "#control-plane/volumes/runner.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { DispatcherDefinition } from "#proto/gen/dispatcher.ts";
 import { NodeLocalDefinition } from "#proto/gen/node.ts";
@@ -194,10 +193,9 @@ export class SimManager {
         expireRegistrations({ log, replicated, clock, logger }),
         followReleases({ replicated, clock, logger }),
         followTraffic({ replicated, broker: dispatcher.broker, clock, logger }),
-        followVolumeMoves({ replicated, dispatcher, clock, logger }),
         followRemovedNodes({ replicated, clock, logger }),
         followImages({ replicated, dispatcher, clock, logger }),
-        followBackups({ replicated, broker: dispatcher.broker, log, clock, logger }),
+        followVolumes({ replicated, prefetch: dispatcher.prefetch, broker: dispatcher.broker, log, clock, logger }),
       ],
       clock,
       logger,

@@ -100,6 +100,7 @@ describe("the records of volumes", () => {
     expect(agent.calls.map(({ volumes }) => volumes.length)).to.eql([1]);
     agent.fails = true;
     await agent.create({ name: "late" });
+    expect(await agent.reports.confirmed().catch(({ code }) => code)).to.equal("unavailable");
     agent.fails = false;
     await clock.pass(5_000);
     expect(hasVolume(c.state, "n1", "late")).to.equal(true);

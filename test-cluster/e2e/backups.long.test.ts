@@ -141,7 +141,8 @@ describe("the backup of a volume", function () {
         const saved = await eventually("there is a snapshot", 60_000, () => snapshots().slice(known).at(-1));
         expectConsistent(saved.ID, written);
         await expectWriting();
-        expect(task().ID === ID, "the task is the same").to.equal(!("consistent" in backup));
+        // A new agent treats a stopped task as after a reboot, so the managers may replace it.
+        if (victim !== "agent" || !("consistent" in backup)) expect(task().ID).to.equal(ID);
         await eventually("no copy is left", 20_000, () => readdirSync(volumesDir(Node)).join() === "data");
       });
 

@@ -49,7 +49,7 @@ export const followRestores = async (
     for (const restore of restores.filter(
       ({ phase, needsUser }) => phase !== RestorePhase.RESTORE_FAILED && !needsUser,
     )) {
-      const text = `${seriesText(restore.series)}: ${progressText(restore, await nameOf(restore.nodeId))}`;
+      const text = `${seriesText(restore.series)}: ${restore.activity?.text ?? progressText(restore, await nameOf(restore.nodeId))}`;
       if (shown.get(restore.id) !== text) writeLine(cli.err, text);
       shown.set(restore.id, text);
       printWait(seriesText(restore.series), restore.budgetWait);

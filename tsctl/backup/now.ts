@@ -23,6 +23,7 @@ const followBackups = async (cli: Cli, begun: readonly BackupSeries[], signal: A
       if (series !== undefined && series.answered < requested) {
         const isRestored = restores.some((restore) => restore.series === id && isUnfinished(restore));
         if (series.budgetWait) printWait(subject, series.budgetWait);
+        else if (series.activity) note(`${subject}: ${series.activity.text}`);
         else if (series.failure?.attempts) note(`${subject}: ${series.failure.reason}; trying again`);
         else note(isRestored ? `${subject}: waiting for its restore` : `saving ${subject}`);
         continue;

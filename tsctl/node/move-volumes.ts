@@ -112,19 +112,22 @@ const moveVolumes = async (
 /**
  * Calls `drain` after the volumes have moved, because a drain would stop their tasks at once. If one can't move, the node is not
  * drained. Returns undefined if Ctrl-C or the timeout has ended the wait.
+ * @param drain gets what is left of the deadline
  */
 export const withMovedVolumes = async <T>(
   cli: Cli,
   ref: string,
   limit: TimeoutOption & { readonly deadline?: number },
-  drain: () => Promise<T>,
+  drain: (deadlineMs: number | undefined) => Promise<T>,
 ): Promise<T | undefined> => {
   const waiting = startWaiting(cli, limit);
+  const beganAt = cli.monotonic();
   try {
     // A move would wait forever for a broken replica. The drain stops its tasks at the deadline, and it then goes on.
     const deadline = limit.deadline === undefined ? undefined : cli.sleep(limit.deadline, waiting.signal);
     const staying = await moveVolumes(cli, ref, waiting.signal, [], deadline);
-    const result = staying && (await drain());
+    const leftMs = limit.deadline && Math.max(Math.ceil(limit.deadline - (cli.monotonic() - beganAt)), 0);
+    const result = staying && (await drain(leftMs));
     // The node has accepted new tasks until now.
     if (staying && (await moveVolumes(cli, ref, waiting.signal, staying))) return result;
   } finally {

@@ -80,13 +80,13 @@ export const nodeUpdate: Verb = (noun, cli) =>
         };
       };
       const { deadline, acceptHost } = options;
-      const further = {
+      const further = (drainDeadlineMs: number | undefined) => ({
         // A repeated drain is sent too, for its warnings.
-        ...(options.availability === "drain" && { drainDeadlineMs: deadline }),
+        ...(options.availability === "drain" && { drainDeadlineMs }),
         ...(acceptHost !== undefined && { acceptHost }),
-      };
-      const update = (): Promise<boolean> =>
-        changeNode(cli, ref, change, further, (warnings) => warn(cli, ...warnings));
+      });
+      const update = (leftMs = deadline): Promise<boolean> =>
+        changeNode(cli, ref, change, further(leftMs), (warnings) => warn(cli, ...warnings));
       const changed = await (options.moveVolumes ? withMovedVolumes(cli, ref, options, update) : update());
       if (changed === undefined) return;
       cli.out.write(`${ref}\n`);

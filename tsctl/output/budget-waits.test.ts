@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { RolloutPhase, ServiceRollout } from "#proto/gen/control.ts";
+import { RolloutPhase, ServiceRollout, Volume } from "#proto/gen/control.ts";
 import {
   BackupSeries,
   MovePhase,
@@ -74,6 +74,24 @@ describe("commands whose change waits for a replica", () => {
       ]),
     };
     expect(await waitsIn("volume move data --to node-2", control)).to.eql([`volume data: the move ${ENDLESS}`]);
+  });
+
+  it("a drain gets only the rest of a deadline that a move has waited for", async () => {
+    const [cluster, deadlines] = [new FakeCluster(), []];
+    const move = VolumeMove.fromPartial({
+      volumes: ["data"],
+      phase: MovePhase.MOVE_COPYING,
+      budgetWait: waitOf("volume_move"),
+    });
+    const volumes = [Volume.fromPartial({ name: "data", nodeId: cluster.nodes[0].id })];
+    const control = {
+      listVolumes: async () => ({ volumes: volumes.splice(0) }),
+      moveVolume: async () => ({ move }),
+      listVolumeMoves: async () => ({ moves: [move] }),
+      updateNode: async ({ drainDeadlineMs }) => deadlines.push(drainDeadlineMs) && { warnings: [] },
+    };
+    await waitsIn("node update --availability drain --move-volumes --deadline 1m node-1", control, cluster);
+    expect(deadlines).to.eql([0]);
   });
 
   it("a backup names it", async () => {

@@ -34,7 +34,7 @@ export const followMove = async (
   let move: VolumeMove | undefined = begun;
   let shown = { text: "", at: 0 };
   const show = (now: VolumeMove): void => {
-    const message = now.budgetWait === undefined ? now.message : "";
+    const message = now.budgetWait === undefined ? (now.activity?.text ?? now.message) : "";
     const text = [volumesText(now), phaseText(now, nameOf(now.fromNodeId), nameOf(now.toNodeId)), message]
       .filter(Boolean)
       .join(": ");

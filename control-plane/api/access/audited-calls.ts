@@ -48,6 +48,7 @@ const AUDITED: Readonly<Record<string, Audited>> = {
     ({ name, volumes, images }: RemoveStackDataRequest) =>
       `remove the ${[volumes && "volumes", images && "images"].filter(Boolean).join(" and ")} of stack ${name}`,
   ),
+  cancelBackups: change(({ volume }: { volume: string }) => `cancel the backup of ${volume}`),
   startBackups: change(({ volumes }: { volumes: string[] }) => `back up ${volumes.join(", ") || "everything"}`),
   restoreVolume: change(({ name, snapshot, cancel }: RestoreVolumeRequest) =>
     cancel ? `cancel the restore of volume ${name}` : `restore volume ${name} from snapshot ${snapshot}`,

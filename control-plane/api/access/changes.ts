@@ -145,6 +145,10 @@ export const VOLUME_CHANGES = {
     for (const name of request.volumes) requireVolume(asking, name);
     yield* next(request);
   },
+  async cancelBackups(request, next, asking) {
+    requireVolume(asking, request.volume);
+    return next(request);
+  },
   async restoreVolume(request, next, asking) {
     requireVolume(asking, request.name);
     return next(request);

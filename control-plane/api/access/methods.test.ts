@@ -65,6 +65,7 @@ const requestsAbout = (stack, state) => {
     createVolume: { node: "alpha", name: `${stack}_new` },
     acceptVolumeLoss: { name: `${stack}_data` },
     removeVolume: { name: `${stack}_data` },
+    cancelBackups: { volume: `${stack}_data` },
     startBackups: { volumes: [`${stack}_data`] },
     verifyBackups: { volumes: [`${stack}_data`] },
     restoreVolume: { name: `${stack}_data`, snapshot: "latest" },

@@ -64,6 +64,7 @@ export const CONTROL_METHODS: Rows<ControlDefinition> = {
   createVolume: ["deployer", VOLUME_CHANGES.createVolume],
   removeVolume: ["deployer", VOLUME_CHANGES.removeVolume],
   acceptVolumeLoss: ["deployer", VOLUME_CHANGES.acceptVolumeLoss],
+  cancelBackups: ["deployer", VOLUME_CHANGES.cancelBackups],
   startBackups: ["deployer", VOLUME_CHANGES.startBackups],
   listSnapshots: ["deployer", asItIs],
   getBackupStatus: ["deployer", VOLUMES.getBackupStatus],

@@ -207,6 +207,10 @@ export const QUORUM = {
       })),
       volumeLosses: status.volumeLosses.filter(({ volume }) => scope.ownsVolume(volume)),
       missingVolumes: status.missingVolumes.filter(({ name }) => scope.ownsVolume(name)),
+      volumeTroubles: seenOf(
+        status.volumeTroubles.filter(({ volumes }) => volumes.length > 0),
+        view.ofVolumes,
+      ),
       volumeWaits: seenOf(status.volumeWaits, view.ofVolumes),
       troubledBackups: seenOf(status.troubledBackups, view.tables.backup),
       waitingRestores: seenOf(status.waitingRestores, view.tables.restore),

@@ -15,6 +15,7 @@ import { encodeState } from "#control-plane/store/backup-file/encode-state.ts";
 import type { ReplicatedLog } from "#control-plane/store/log/log.ts";
 import type { Peer } from "#control-plane/store/log/raft/peers.ts";
 import { troubledSeries } from "#control-plane/volumes/series.ts";
+import { volumeTroubles } from "#control-plane/volumes/troubles.ts";
 import { Datastore } from "#proto/gen/datastore.ts";
 import { type EventBusStatus, QuorumDefinition, type QuorumMember } from "#proto/gen/quorum.ts";
 import { isRestoreOver } from "#proto/model/backup.ts";
@@ -123,6 +124,7 @@ export const createQuorumService = (options: QuorumOptions): Handlers<QuorumDefi
         strandedBackups: [...state.all("backup")].filter(
           ({ volume, last, nodeId }) => volume !== "" && last !== undefined && !isReady(state.get("node", nodeId)),
         ),
+        volumeTroubles: volumeTroubles(state, clock.now()),
         volumeWaits: volumeWaits(state),
         troubledBackups: troubledSeries(state, clock.now()),
         waitingRestores: [...state.all("restore")].filter(

@@ -29,6 +29,7 @@ export type QuorumView = Omit<
   | "volumeLosses"
   | "missingVolumes"
   | "nodesWithUnknownVolumes"
+  | "volumeTroubles"
   | "volumeWaits"
 >;
 

@@ -2,8 +2,9 @@
 // transaction, so this reason is not asked in the leader's passes. It has the same budget and the same plan as all others.
 
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
-import type { Task } from "#proto/gen/types.ts";
-import { isLive, isRevocable } from "#proto/model/task.ts";
+import { type Task, TaskState } from "#proto/gen/types.ts";
+import { isLive, isRevocable, observed } from "#proto/model/task.ts";
+import { taskError } from "#proto/model/task-error.ts";
 import { plannedReplacement } from "../absence.ts";
 import { applySteps, changeTask } from "../apply.ts";
 import { askBudget, type Refusal, type Terms } from "../budget.ts";
@@ -13,7 +14,12 @@ import { runsOnce, slotOf } from "../slot.ts";
 import { amend } from "../steps.ts";
 import type { Wish } from "./wish.ts";
 
-export type VolumeWork = { readonly code: "backup" | "volume_move" | "restore"; readonly volume: string };
+export type VolumeWork = {
+  readonly code: "backup" | "volume_move" | "restore";
+  readonly volume: string;
+  /** The tasks are not replaced. Their node stops the containers, and starts them again without the managers. */
+  readonly isInPlace?: boolean;
+};
 
 export type Stopped = { readonly old: Task; readonly replacement: Task | undefined };
 
@@ -52,7 +58,28 @@ const wishFor = (slot: ClassifiedSlot, task: Task, { code, volume }: VolumeWork)
   return { kind: "wish", slot, tasks: [task], reason, terms, successor: runsOnce(task.spec) ? undefined : successor };
 };
 
-/** Must run alone. Stops all tasks and gives their slots new ones with the same spec, or writes nothing. */
+/**
+ * Writes the status with which agents withdraw a task, so that it loses its traffic and counts as missing at once. If the
+ * backup has ended before the node learns of this, the node only reports the true status again.
+ */
+const withdraw = (tx: Tx, { now }: WriteContext, task: Task): Stopped => {
+  const { text, info } = taskError("stopped_for_backup", {});
+  const status = {
+    ...task.status!,
+    state: TaskState.TASK_STARTING,
+    at: now,
+    message: "stopping for a backup",
+    nodeRestarted: true,
+    restarts: task.status!.restarts + 1,
+    restartReason: text,
+    restartInfo: info,
+  };
+  // The node keeps the others from starting.
+  if (observed(task) >= TaskState.TASK_STARTING) changeTask(tx, amend(task, { status, runningSince: undefined }));
+  return { old: task, replacement: task };
+};
+
+/** Must run alone. Stops all tasks, in place or for new ones with the same spec, or writes nothing. */
 export const stopForVolume = (
   tx: Tx,
   ctx: WriteContext,
@@ -61,6 +88,7 @@ export const stopForVolume = (
 ): { readonly refusal: Refusal } | { readonly refusal?: undefined; readonly stopped: readonly Stopped[] } => {
   const refusal = refusalToStop(tx, ctx.now, tasks, work);
   if (refusal !== undefined) return { refusal };
+  if (work.isInPlace) return { stopped: tasks.map((task) => withdraw(tx, ctx, task)) };
   // Otherwise such a task could be kept when its node returns.
   for (const task of tasks.filter(isRevocable)) changeTask(tx, amend(task, { revocable: false }));
   const stopped: Stopped[] = [];

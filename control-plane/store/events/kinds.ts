@@ -225,6 +225,7 @@ const replacedBecause = (change: Change<"task">): string | undefined => {
 const restartReason = ({ before, after }: Change<"task">): Reason | undefined => {
   const [known, status] = [before?.status, after?.status];
   if (status === undefined || status.restarts <= (known?.restarts ?? 0) || status.run !== known?.run) return undefined;
+  if (status.restartInfo?.code === "stopped_for_backup") return undefined;
   return status.restartReason ? { text: withoutTaskPrefix(status.restartReason), info: restartInfoOf(status) } : EXIT_0;
 };
 

@@ -7,6 +7,7 @@ import { createRoom } from "#control-plane/scheduler/replacement.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { tasksWith } from "#control-plane/volumes/copies.ts";
 import { delayOf, type Hold, holdTasks } from "#control-plane/volumes/hold.ts";
+import { awaitsMove } from "#control-plane/volumes/shared-stop.ts";
 import type { BackupSeries, Task } from "#proto/gen/types.ts";
 import { isJob } from "#proto/model/service.ts";
 import { isLive, writtenVolumes } from "#proto/model/task.ts";
@@ -35,14 +36,20 @@ const requireRoom = (tx: ReadTx, tasks: readonly Task[]): void => {
 };
 
 /**
- * Must run alone. The replacements wait until `holdsTasks` is reset. Returns undefined if it is not the backup's turn.
+ * Must run alone. New tasks wait until `holdsTasks` is reset. Returns undefined if it is not the backup's turn.
  * Throws `unavailable` if a later attempt may succeed, and else `conflict`.
+ * @param isInPlace false for agents before cluster version 20, whose tasks are replaced
  */
-export const stopWriters = (tx: Tx, ctx: WriteContext, series: BackupSeries): readonly Stopped[] | undefined => {
-  const hold = backupHold(tx, series);
+export const stopWriters = (
+  tx: Tx,
+  ctx: WriteContext,
+  series: BackupSeries,
+  isInPlace = false,
+): readonly Stopped[] | undefined => {
+  const hold = { ...backupHold(tx, series), isInPlace };
   // The change that has the turn may also take the room.
-  if (delayOf(tx, ctx.now, hold) !== undefined) return undefined;
-  requireRoom(tx, hold.tasks);
+  if (delayOf(tx, ctx.now, hold) !== undefined || awaitsMove(tx, ctx.now, series)) return undefined;
+  if (!isInPlace) requireRoom(tx, hold.tasks);
   tx.put("backup", { ...series, holdsTasks: true });
   return holdTasks(tx, ctx, hold);
 };

@@ -9,7 +9,7 @@ import { type JobContext, write } from "#control-plane/volumes/job.ts";
 import { changeSeries } from "#control-plane/volumes/series.ts";
 import type { BackupSeries, Task } from "#proto/gen/types.ts";
 import { isLost } from "#proto/model/node.ts";
-import { isLive, isRunning } from "#proto/model/task.ts";
+import { isLive, isRunning, isStoppedForBackup } from "#proto/model/task.ts";
 import { backupHold } from "./stop-writers.ts";
 
 /** How long the present attempt of each series has waited under this leader (ms). It may lose its turn several times. */
@@ -22,10 +22,13 @@ export const backupDelay = (
   series: BackupSeries,
   found: ServicePolicy | undefined,
 ): Delay | undefined => {
-  if (found === undefined || isLost(tx.get("node", series.nodeId))) return undefined;
+  if (found === undefined || series.original !== undefined || isLost(tx.get("node", series.nodeId))) return undefined;
   const { service, policy } = found;
   const isComingBack = (task: Task): boolean =>
-    task.serviceId === service.id && Boolean(task.replacesRunning) && isLive(task) && !isRunning(task);
+    task.serviceId === service.id &&
+    (task.replacesRunning || isStoppedForBackup(task.status)) &&
+    isLive(task) &&
+    !isRunning(task);
   // The command needs a task that runs.
   const awaited = policy.before.length > 0 && tasksWith(tx, series.volume, series.nodeId).find(isComingBack);
   if (awaited) return delayUntilServing(awaited, "backup", now);

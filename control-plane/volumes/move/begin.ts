@@ -7,6 +7,7 @@ import { isActive } from "#control-plane/scheduler/filters.ts";
 import { movesOf } from "#control-plane/scheduler/moving-volumes.ts";
 import { restoresOf } from "#control-plane/scheduler/saved-volumes.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
+import { allCopies } from "#control-plane/volumes/copies.ts";
 import { type Obstacle, obstacleOf, type Route, withCompanions } from "#control-plane/volumes/users.ts";
 import type { MoveVolumeRequest, Volume } from "#proto/gen/control.ts";
 import { MovePhase, type Node, VolumeMove } from "#proto/gen/types.ts";
@@ -18,6 +19,8 @@ import { hasSwitched, volumesText } from "#proto/model/volume-move.ts";
 
 /** An error names the obstacles of at most this many nodes. */
 const MOST_NAMED = 3;
+/** They are written with each report of progress. */
+const MOST_SPARE_NODES = 50;
 
 const movingText = (tx: ReadTx, move: VolumeMove): string => {
   const [from, to] = [move.fromNodeId, move.toNodeId].map((id) => nodeNameOr(tx.get("node", id), id));
@@ -36,11 +39,18 @@ export const refuseIfMoving = (tx: ReadTx, name: string, nodeId: string): void =
   if (move !== undefined) throw fieldError("conflict", "volume", movingText(tx, move), "Wait until that has ended");
 };
 
-const lastingObstacle = (tx: ReadTx, route: Route, found: readonly Volume[]): Obstacle | undefined => {
+type Found = Pick<Volume, "name" | "nodeId">;
+
+/** @param route with an id if the move exists already */
+const lastingObstacle = (
+  tx: ReadTx,
+  route: Route & { readonly id?: string },
+  found: readonly Found[],
+): Obstacle | undefined => {
   const to = tx.get("node", route.toNodeId)!;
   if (!isReady(to)) return { reason: `${nodeName(to)} is not ready`, remedy: "Choose another node" };
   const other = movesOf(tx, new Set(route.volumes)).find(
-    (move) => involves(move, to.id) || involves(move, route.fromNodeId),
+    (move) => move.id !== route.id && (involves(move, to.id) || involves(move, route.fromNodeId)),
   );
   if (other !== undefined)
     return { reason: movingText(tx, other), remedy: "Wait until that has ended, or use --cancel" };
@@ -57,6 +67,25 @@ const lastingObstacle = (tx: ReadTx, route: Route, found: readonly Volume[]): Ob
     };
   const obstacle = obstacleOf(tx, route);
   return obstacle?.remedy === undefined ? undefined : obstacle;
+};
+
+/** The move after its destination has removed its copy: it begins again with a spare node, or has failed. Must run alone. */
+export const toSpareNode = (tx: ReadTx, move: VolumeMove): VolumeMove => {
+  const found = allCopies(tx, move.volumes).map(({ record }) => record);
+  const suits = (toNodeId: string): boolean =>
+    tx.get("node", toNodeId) !== undefined && lastingObstacle(tx, { ...move, toNodeId }, found) === undefined;
+  const index = move.spareNodeIds.findIndex(suits);
+  if (index < 0) return { ...move, phase: MovePhase.MOVE_FAILED, spareNodeIds: [] };
+  const [toNodeId, ...spareNodeIds] = move.spareNodeIds.slice(index);
+  return {
+    ...move,
+    phase: MovePhase.MOVE_COPYING,
+    toNodeId: toNodeId!,
+    spareNodeIds,
+    message: "",
+    isRelayed: false,
+    interruptions: 0,
+  };
 };
 
 /** The nodes that accept tasks, the emptiest first. */
@@ -98,10 +127,15 @@ const cancelMove = (tx: Tx, name: string, moves: readonly VolumeMove[]): VolumeM
     const remedy = `To go back to the original, scale its services to 0, and remove the new copy: tsctl volume rm --node ${to} ${name}`;
     throw fieldError("conflict", "volume", "tasks may have written to the new copy already", remedy);
   }
-  const cancelled =
-    move.phase === MovePhase.MOVE_CANCELLING
-      ? move
-      : { ...move, phase: MovePhase.MOVE_CANCELLING, message: "it was cancelled", budgetWait: undefined };
+  const message = move.phase === MovePhase.MOVE_CANCELLING ? move.message : "it was cancelled";
+  const cancelled = {
+    ...move,
+    phase: MovePhase.MOVE_CANCELLING,
+    message,
+    isCancelled: true,
+    spareNodeIds: [],
+    budgetWait: undefined,
+  };
   tx.put("move", cancelled);
   return cancelled;
 };
@@ -140,11 +174,13 @@ export const moveVolume = (
   const own = found.filter(({ nodeId, driverOpts }) => nodeId === source.id && Object.keys(driverOpts).length === 0);
   const volumes = withCompanions(tx, source.id, name, new Set(own.map((volume) => volume.name)));
   const obstacles: Obstacle[] = [];
-  for (const { id } of to ? [to] : otherNodes(tx, source.id)) {
+  const nodeIds = (to ? [to] : otherNodes(tx, source.id)).map(({ id }) => id);
+  for (const [index, id] of nodeIds.entries()) {
     const route = { volumes, fromNodeId: source.id, toNodeId: id };
     const obstacle = lastingObstacle(tx, route, found);
     if (obstacle === undefined) {
-      const move = VolumeMove.fromPartial({ ...route, id: ctx.newId(), phase: MovePhase.MOVE_COPYING });
+      const spareNodeIds = nodeIds.slice(index + 1).slice(0, MOST_SPARE_NODES);
+      const move = VolumeMove.fromPartial({ ...route, spareNodeIds, id: ctx.newId(), phase: MovePhase.MOVE_COPYING });
       tx.put("move", move);
       return move;
     }

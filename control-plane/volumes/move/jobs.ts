@@ -1,25 +1,32 @@
-// The leader component that carries out the moves of volumes (docs/design/volume-moves.md). Each phase of a move has one
-// worker. It keeps nothing that another leader would need, and is aborted when the phase changes.
+// The jobs that carry out the moves of volumes (docs/design/volume-moves.md), one for each phase.
 
-import { createBackoff } from "#base/backoff.ts";
-import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
-import type { Logger } from "#base/log.ts";
 import { sameData } from "#base/same-data.ts";
 import { sleepWith } from "#base/sleep.ts";
 import { ask, isPassing } from "#control-plane/nodes/dispatcher/ask-node.ts";
-import type { Broker } from "#control-plane/nodes/dispatcher/broker.ts";
-import type { Prefetch } from "#control-plane/nodes/dispatcher/prefetch.ts";
 import { hasImages } from "#control-plane/scheduler/filters.ts";
-import type { StateEvent, Tx, WriteContext } from "#control-plane/state/types.ts";
-import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";
+import type { ReadTx, StateEvent, Tx, WriteContext } from "#control-plane/state/types.ts";
+import { activityOf } from "#control-plane/volumes/activity.ts";
 import { awaitTurn } from "#control-plane/volumes/await-turn.ts";
+import type { Job, JobContext } from "#control-plane/volumes/job.ts";
+import { isOriginalNeeded, offerOriginal } from "#control-plane/volumes/shared-stop.ts";
 import { followersOf, usersOf } from "#control-plane/volumes/users.ts";
+import type { VolumeStep } from "#proto/gen/dispatcher.ts";
 import { MovePhase, type VolumeMove } from "#proto/gen/types.ts";
 import { isReady } from "#proto/model/node.ts";
 import { usedImages } from "#proto/model/used-images.ts";
-import { isOver } from "#proto/model/volume-move.ts";
-import { afterFailure, afterLoss, delayed, moveDelay, stableAt, stopTasks, switchCopies } from "./phases.ts";
+import { hasSwitched, isOver } from "#proto/model/volume-move.ts";
+import { toSpareNode } from "./begin.ts";
+import {
+  afterFailure,
+  afterLoss,
+  afterRefusal,
+  delayed,
+  moveDelay,
+  stableAt,
+  stopTasks,
+  switchCopies,
+} from "./phases.ts";
 import { copyOnce, moveStep } from "./relay.ts";
 
 /** The tasks are stopped after a pass that was this short, because the last one will not take longer. */
@@ -31,16 +38,10 @@ const STALL_MS = 300_000;
 const RETRY = { firstMs: 500, longestMs: 30_000 };
 /** So that a client that has lost its connection still learns the result. */
 const KEEP_MS = 3_600_000;
-
-type Options = {
-  readonly replicated: ReplicatedState;
-  readonly dispatcher: { readonly broker: Pick<Broker, "open">; readonly prefetch: Pick<Prefetch, "fetch"> };
-  readonly clock: Clock;
-  readonly logger: Logger;
-};
+const REPORT_VOLUMES = { $case: "describe", value: { onlyVolumes: true } } as const;
 
 /** `move` is as it was when the phase began. */
-type Worker = Options & { readonly move: VolumeMove; readonly signal: AbortSignal };
+type Worker = JobContext & { readonly move: VolumeMove };
 
 /** Writes the move, unless its phase has changed. */
 const change = async (
@@ -72,7 +73,7 @@ const nextChange = async ({ replicated, clock, move, signal }: Worker, ms: numbe
 
 /** One pass over all volumes. Returns why files are missing, or "". */
 const copyAll = async (worker: Worker, isLast: boolean, onBytes?: () => void): Promise<string> => {
-  const { replicated, dispatcher, clock, move, signal, logger } = worker;
+  const { replicated, broker, clock, move, signal, logger } = worker;
   // Each attempt to connect may take seconds, also while the tasks are stopped.
   let isRelayed = replicated.state.get("move", move.id)?.isRelayed ?? false;
   const onRelay = (): void => {
@@ -90,9 +91,10 @@ const copyAll = async (worker: Worker, isLast: boolean, onBytes?: () => void): P
     if (clock.monotonic() - reportedAt >= PROGRESS_MS)
       report().catch((error) => logger.debug("failed to record the progress of a move", { error }));
   };
+  const onStep = (step: VolumeStep): void => worker.report(activityOf(step));
   for (const volume of move.volumes) {
     const host = isRelayed ? "" : (replicated.state.get("node", move.fromNodeId)?.status?.addr ?? "");
-    const problem = await copyOnce(dispatcher.broker, move, volume, { isLast, signal, host, onBytes: count, onRelay });
+    const problem = await copyOnce(broker, move, volume, { isLast, signal, host, onBytes: count, onRelay, onStep });
     if (problem !== "") return problem;
   }
   await report();
@@ -110,12 +112,12 @@ const awaitMoveTurn = (worker: Worker): Promise<void> => {
 };
 
 const copyWhileRunning = async (worker: Worker): Promise<void> => {
-  const { replicated, dispatcher, clock, move, signal } = worker;
+  const { replicated, prefetch, clock, move, signal } = worker;
   const to = replicated.state.get("node", move.toNodeId)!;
   for (const { spec } of followersOf(replicated.state, move).filter(
     (task) => !hasImages(replicated.state, to, task.spec!),
   ))
-    for (const image of usedImages(spec!.container!)) await dispatcher.prefetch.fetch(to.id, image, signal);
+    for (const image of usedImages(spec!.container!)) await prefetch.fetch(to.id, image, signal);
   const problems: string[] = [];
   for (let isShort = false; !isShort && problems.length < MOST_PASSES; ) {
     const began = clock.monotonic();
@@ -129,7 +131,7 @@ const copyWhileRunning = async (worker: Worker): Promise<void> => {
 };
 
 const copyTheRest = async (outer: Worker): Promise<void> => {
-  const { replicated, dispatcher, clock, move } = outer;
+  const { replicated, broker, clock, move } = outer;
   const { state } = replicated;
   while (usersOf(state, move).length > 0) {
     if (![move.fromNodeId, move.toNodeId].every((id) => isReady(state.get("node", id))))
@@ -148,12 +150,17 @@ const copyTheRest = async (outer: Worker): Promise<void> => {
     const problem = await copyAll({ ...outer, signal }, true, restartLimit);
     if (problem !== "") throw new TswarmError("internal", problem);
     for (const volume of move.volumes)
-      await ask(dispatcher.broker, move.toNodeId, moveStep(move, volume, { $case: "adopt", value: true }), signal);
-    await ask(dispatcher.broker, move.toNodeId, { $case: "describe", value: {} }, signal);
+      await ask(broker, move.toNodeId, moveStep(move, volume, { $case: "adopt", value: true }), signal);
+    await ask(broker, move.toNodeId, REPORT_VOLUMES, signal);
   } finally {
     cancel();
   }
-  await change(outer, (now, tx) => switchCopies(tx, now), true);
+  const switchAndOffer = (before: VolumeMove, tx: Tx, { now }: WriteContext): VolumeMove => {
+    const after = switchCopies(tx, before);
+    if (hasSwitched(after)) offerOriginal(tx, now, after);
+    return after;
+  };
+  await change(outer, switchAndOffer, true);
 };
 
 const awaitStable = async (worker: Worker): Promise<void> => {
@@ -170,32 +177,28 @@ const awaitStable = async (worker: Worker): Promise<void> => {
 
 /** The move ends when the managers know that the copy is gone, because it would count again afterwards. */
 const removeCopy = async (worker: Worker, isOriginal: boolean): Promise<void> => {
-  const { replicated, dispatcher, move, signal } = worker;
+  const { replicated, broker, move, signal } = worker;
   const nodeId = isOriginal ? move.fromNodeId : move.toNodeId;
   if (replicated.state.get("node", nodeId) !== undefined) {
     for (const volume of move.volumes) {
       const request = isOriginal
         ? ({ $case: "volumes", value: { request: { $case: "remove", value: { name: volume, node: "" } } } } as const)
         : moveStep(move, volume, { $case: "discard", value: true });
-      await ask(dispatcher.broker, nodeId, request, signal).catch((error) => {
+      await ask(broker, nodeId, request, signal).catch((error) => {
         if (TswarmError.from(error).code !== "not_found") throw error;
       });
     }
-    await ask(dispatcher.broker, nodeId, { $case: "describe", value: {} }, signal);
+    await ask(broker, nodeId, REPORT_VOLUMES, signal);
   }
-  await change(worker, (now) =>
-    isOriginal ? { ...now, phase: MovePhase.MOVE_DONE, message: "" } : { ...now, phase: MovePhase.MOVE_FAILED },
+  await change(
+    worker,
+    (now, tx) => (isOriginal ? { ...now, phase: MovePhase.MOVE_DONE, message: "" } : toSpareNode(tx, now)),
+    true,
   );
-};
-
-const forget = async ({ replicated, clock, move, signal }: Worker): Promise<void> => {
-  await sleepWith(clock)(Math.min((move.meta?.updatedAt ?? 0) + KEEP_MS - clock.now(), KEEP_MS), signal);
-  if (!signal.aborted) await replicated.write((tx) => tx.delete("move", move.id));
 };
 
 const workOnce = async (worker: Worker): Promise<void> => {
   const { replicated, move } = worker;
-  if (isOver(move)) return forget(worker);
   if (afterLoss(replicated.state, move)) return change(worker, (now, tx) => afterLoss(tx, now) ?? now);
   // A new leader continues the wait.
   if (replicated.state.get("move", move.id)?.budgetWait) return awaitMoveTurn(worker);
@@ -205,53 +208,35 @@ const workOnce = async (worker: Worker): Promise<void> => {
   return removeCopy(worker, move.phase === MovePhase.MOVE_CLEANING);
 };
 
-/** Never rejects. */
-const work = async (worker: Worker): Promise<void> => {
-  const { clock, logger, move, signal } = worker;
-  const backoff = createBackoff(RETRY);
-  while (!signal.aborted) {
-    try {
-      await workOnce(worker);
-    } catch (thrown) {
-      if (signal.aborted) return;
-      const error = TswarmError.from(thrown);
-      logger.warn("a step of a volume move has failed", { volumes: move.volumes, error });
-      if (!isOver(move))
-        await change(worker, (now) => afterFailure(now, error.message, isPassing(error))).catch((failure) =>
-          logger.warn("failed to record the failure of a volume move, retrying", { error: failure }),
-        );
-    }
-    await sleepWith(clock)(backoff.next(), signal);
-  }
+export const forgetOldMoves = (tx: Tx, now: number): void => {
+  for (const { id, meta } of [...tx.all("move")].filter(isOver))
+    if (now - (meta?.updatedAt ?? now) > KEEP_MS) tx.delete("move", id);
 };
 
-/** `start` and `stop` must be called when this manager gains and loses the leadership. */
-export const followVolumeMoves = (options: Options): { start(): void; stop(): void } => {
-  const { state } = options.replicated;
-  const workers = new Map<string, AbortController>();
-  let unwatch: (() => void) | undefined;
-  const restart = (id: string): void => {
-    workers.get(id)?.abort();
-    workers.delete(id);
-    const move = state.get("move", id);
-    if (move === undefined) return;
-    const controller = new AbortController();
-    workers.set(id, controller);
-    // Not while the state announces a change.
-    options.clock.after(0, () => void work({ ...options, move, signal: controller.signal }));
-  };
-  return {
-    start() {
-      unwatch = state.watch(({ events }) => {
-        for (const { table, action, object, previous } of events)
-          if (table === "move" && (action === "remove" || object.phase !== previous?.phase)) restart(object.id);
-      });
-      for (const { id } of state.all("move")) restart(id);
-    },
-    stop() {
-      unwatch?.();
-      for (const worker of workers.values()) worker.abort();
-      workers.clear();
-    },
-  };
-};
+export const moveJobs = (state: ReadTx): Job[] =>
+  [...state.all("move")]
+    .filter((move) => !isOver(move))
+    .map(
+      (move): Job => ({
+        key: `move ${move.id} ${move.phase}`,
+        subject: { table: "move", id: move.id },
+        at: 0,
+        locks: [],
+        needsNoRepository: true,
+        backoff: RETRY,
+        postponed:
+          move.phase === MovePhase.MOVE_CLEANING && isOriginalNeeded(state, move)
+            ? "the backup of the original"
+            : undefined,
+        isOutdated: () => state.get("move", move.id)?.phase !== move.phase,
+        run: (context) => workOnce({ ...context, move }),
+        fail(tx, _, error) {
+          const before = tx.get("move", move.id)!;
+          const lacksRoom = error.code === "exhausted" && before.phase === MovePhase.MOVE_COPYING;
+          const after = lacksRoom
+            ? afterRefusal(tx, before, error.message)
+            : afterFailure(before, error.message, isPassing(error));
+          if (!sameData(before, after)) tx.put("move", after);
+        },
+      }),
+    );

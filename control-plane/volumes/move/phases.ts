@@ -9,6 +9,7 @@ import { followersOf, obstacleOf, usersOf } from "#control-plane/volumes/users.t
 import { MovePhase, TaskState, type VolumeMove } from "#proto/gen/types.ts";
 import { budgetWaitText } from "#proto/model/budget-wait.ts";
 import { isReady } from "#proto/model/node.ts";
+import { nodeNameOr } from "#proto/model/object-names.ts";
 import { isJob } from "#proto/model/service.ts";
 import { changedAt, isAssigned, isWorking } from "#proto/model/task.ts";
 import { hasSwitched } from "#proto/model/volume-move.ts";
@@ -28,12 +29,20 @@ export const afterFailure = (move: VolumeMove, reason: string, isPassing: boolea
   return {
     ...move,
     interruptions,
+    spareNodeIds: goesOn ? move.spareNodeIds : [],
     isRelayed: interruptions >= MOST_DIRECT_ATTEMPTS,
     phase: goesOn ? MovePhase.MOVE_COPYING : MovePhase.MOVE_CANCELLING,
     message: reason,
     budgetWait: undefined,
   };
 };
+
+/** The destination has no room. When it has removed what it has got, the move tries its spare nodes. */
+export const afterRefusal = (tx: ReadTx, move: VolumeMove, reason: string): VolumeMove => ({
+  ...move,
+  phase: MovePhase.MOVE_CANCELLING,
+  message: `${nodeNameOr(tx.get("node", move.toNodeId), move.toNodeId)}: ${reason}`,
+});
 
 /** What follows if one of the nodes was removed, or a copy that the move relies on. Undefined if nothing was. */
 export const afterLoss = (tx: ReadTx, move: VolumeMove): VolumeMove | undefined => {

@@ -2,7 +2,7 @@
 
 import { interrupted, type Opener, openUntil, type Request } from "#control-plane/nodes/dispatcher/ask-node.ts";
 import type { AgentStream } from "#control-plane/nodes/dispatcher/broker.ts";
-import type { AgentMoveRequest, MoveFrame } from "#proto/gen/dispatcher.ts";
+import type { AgentMoveRequest, MoveFrame, VolumeStep } from "#proto/gen/dispatcher.ts";
 import type { VolumeMove } from "#proto/gen/types.ts";
 
 export const moveStep = ({ id }: VolumeMove, volume: string, step: AgentMoveRequest["step"]): Request => ({
@@ -10,8 +10,10 @@ export const moveStep = ({ id }: VolumeMove, volume: string, step: AgentMoveRequ
   value: { moveId: id, volume, step },
 });
 
-async function* moveFrames({ frames }: AgentStream): AsyncGenerator<NonNullable<MoveFrame["frame"]>> {
-  for await (const { frame } of frames) if (frame?.$case === "move" && frame.value.frame) yield frame.value.frame;
+async function* moveFrames({ frames }: AgentStream, { onStep }: Pass): AsyncGenerator<NonNullable<MoveFrame["frame"]>> {
+  for await (const { frame } of frames)
+    if (frame?.$case === "move" && frame.value.frame) yield frame.value.frame;
+    else if (frame?.$case === "volumeStep") onStep(frame.value);
 }
 
 type Pass = {
@@ -20,6 +22,7 @@ type Pass = {
   /** The address of the source. Empty: the destination does not try to connect to it. */
   readonly host: string;
   readonly onBytes: (bytes: number) => void;
+  readonly onStep: (step: VolumeStep) => void;
   readonly onRelay: () => void;
 };
 
@@ -44,7 +47,7 @@ export const copyOnce = async (broker: Opener, move: VolumeMove, volume: string,
       moveStep(move, volume, { $case: "send", value: pass.isLast }),
       signal,
     );
-    const sent = moveFrames(sender);
+    const sent = moveFrames(sender, pass);
     const { value: first } = await sent.next();
     if (first?.$case !== "offer") throw interrupted();
     const receiver = await openUntil(
@@ -53,7 +56,7 @@ export const copyOnce = async (broker: Opener, move: VolumeMove, volume: string,
       moveStep(move, volume, { $case: "receive", value: { ...first.value, host: pass.host } }),
       signal,
     );
-    const problems = await Promise.all([passOn(sent, receiver), passOn(moveFrames(receiver), sender)]);
+    const problems = await Promise.all([passOn(sent, receiver), passOn(moveFrames(receiver, pass), sender)]);
     return problems.find((problem) => problem !== "") ?? "";
   } finally {
     over.abort();

@@ -119,7 +119,7 @@ export const beginRestore = (
   if (movesOf(tx, new Set([name])).length > 0)
     throw fieldError("conflict", "volume", `${name} is being moved`, "Wait until that has ended, or cancel it");
   const named = request.node === "" ? undefined : resolveNode(tx, request.node);
-  const copies = currentCopies(tx, (each) => each === name);
+  const copies = currentCopies(tx, [name]);
   const here = copies.find((copy) => copy.node.id === named?.id);
   const snapshot = requestedSnapshot(tx, request, snapshots, here);
   if (snapshot.volume === "")
@@ -149,7 +149,7 @@ export const beginRestore = (
   const same = earlier.find(isSame);
   if (same !== undefined) return same;
   for (const other of earlier) tx.put("restore", failed(other, "another restore has replaced it"));
-  const replaced = allCopies(tx, (each) => each === name).filter((copy) => copy.series === series);
+  const replaced = allCopies(tx, [name]).filter((copy) => copy.series === series);
   const id = ctx.newId();
   const restore = VolumeRestore.fromPartial({
     ...{ id, volume: name, series, owners, snapshot: snapshot.id, bytes: snapshot.bytes, ...replacing(id, replaced) },

@@ -3,7 +3,10 @@
 import { ask, interrupted, isPassing, openUntil } from "#control-plane/nodes/dispatcher/ask-node.ts";
 import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
+import { activityOf, waitingFor } from "#control-plane/volumes/activity.ts";
+import { teamOf } from "#control-plane/volumes/admission.ts";
 import { awaitTurn, LONGEST_DELAY_MS } from "#control-plane/volumes/await-turn.ts";
+import { servicesWith } from "#control-plane/volumes/copies.ts";
 import { delayOf, withWait } from "#control-plane/volumes/hold.ts";
 import { type Job, type JobContext, until, write } from "#control-plane/volumes/job.ts";
 import { AgentRestoreRequest } from "#proto/gen/dispatcher.ts";
@@ -49,13 +52,25 @@ const fetchAndSwitch = async (context: JobContext, restore: VolumeRestore): Prom
   const { state } = replicated;
   const { id: restoreId, nodeId, replacedNodeIds } = restore;
   const keptAs = replacedNodeIds.includes(nodeId) ? restore.keptAs : "";
-  const value = AgentRestoreRequest.fromPartial({ ...restore, restoreId, keptAs, repository: repositoryOf(state) });
+  const value = AgentRestoreRequest.fromPartial({
+    ...restore,
+    restoreId,
+    keptAs,
+    reportsSteps: true,
+    repository: repositoryOf(state),
+  });
   const stream = await openUntil(broker, nodeId, { $case: "restore", value }, signal);
   const haveStopped = (): boolean =>
     usersOfReplaced(state, restore).every((task) => isLost(state.get("node", task.nodeId)));
   for await (const { frame } of stream.frames) {
     if (frame?.$case === "done") return write(context, (tx) => change(tx, restore, (now) => switchToRestored(tx, now)));
+    if (frame?.$case === "volumeStep") {
+      context.report(activityOf(frame.value));
+      continue;
+    }
+    context.stepAside();
     await stopInTurn(context, restore);
+    context.report(waitingFor("its tasks to stop"));
     await until(context, haveStopped, STOP_MS, "its tasks have not stopped");
     await stream.send({ frame: { $case: "proceed", value: true } });
   }
@@ -91,7 +106,8 @@ export const restoreJobs = (state: ReadTx): Job[] =>
     };
     if (isUnfinished(restore)) {
       const run = (context: JobContext): Promise<void> => fetchAndSwitch(context, restore);
-      return [{ ...common, key: keyOf(restore), locks: [`restore on ${nodeId}`], run }];
+      const queue = { name: `restore on ${nodeId}`, team: teamOf(servicesWith(state, restore)[0], restore.volume) };
+      return [{ ...common, key: keyOf(restore), subject: { table: "restore", id }, locks: [], queue, run }];
     }
     return restore.replacedNodeIds
       .filter((each) => isReady(state.get("node", each)))
@@ -99,6 +115,7 @@ export const restoreJobs = (state: ReadTx): Job[] =>
         ...common,
         key: `rename ${id} ${each}`,
         locks: [],
+        needsNoRepository: true,
         run: (context) => setAside(context, restore, each),
       }));
   });

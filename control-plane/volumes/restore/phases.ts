@@ -120,7 +120,7 @@ export const afterFailure = (
 /** The restore of `cluster restore` begins when it is certain that no node has the volume any more. */
 const afterWaiting = (tx: ReadTx, restore: VolumeRestore): VolumeRestore => {
   const { volume, series } = restore;
-  const holders = allCopies(tx, (name) => name === volume).filter(
+  const holders = allCopies(tx, [volume]).filter(
     (copy) => copy.series === series && !restore.replacedNodeIds.includes(copy.node.id),
   );
   const returned = holders.find(({ node }) => node.missingSince === undefined)?.node;
@@ -162,8 +162,7 @@ const advanced = (tx: ReadTx, restore: VolumeRestore): VolumeRestore => {
   // An old copy is better than none.
   const isRestored = ({ node, series }: Copy): boolean =>
     !restore.replacedNodeIds.includes(node.id) && (series === restore.series || restore.owners.length === 0);
-  if (!allCopies(tx, (name) => name === restore.volume).some(isRestored))
-    return failed(restore, "the restored volume was removed");
+  if (!allCopies(tx, [restore.volume]).some(isRestored)) return failed(restore, "the restored volume was removed");
   return withoutReplaced(restore, (id) => tx.get("node", id) === undefined);
 };
 

@@ -37,7 +37,7 @@ export const priorityOf = (tx: ReadTx, restore: VolumeRestore): number => {
 
 /** The node whose tasks use the volume now. */
 const homeOf = (tx: ReadTx, { volume, series, holdsTasks }: VolumeRestore): string | undefined =>
-  holdsTasks ? undefined : currentCopies(tx, (name) => name === volume).find((copy) => copy.series === series)?.node.id;
+  holdsTasks ? undefined : currentCopies(tx, [volume]).find((copy) => copy.series === series)?.node.id;
 
 const lackOfRoom = (tx: ReadTx, tenants: readonly Task[], { id: to }: Node): string | undefined => {
   const room = createRoom(tx);

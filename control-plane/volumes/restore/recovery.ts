@@ -68,9 +68,7 @@ export const planRecovery = (
     if (snapshot === undefined && servicesWith(tx, each).every(({ spec }) => isGlobal(spec))) continue;
     const id = ctx.newId();
     const currentId = "node" in each ? each.node.id : "";
-    const old = allCopies(tx, (name) => name === each.volume).filter(
-      (copy) => copy.series === series && copy.node.id !== currentId,
-    );
+    const old = allCopies(tx, [each.volume]).filter((copy) => copy.series === series && copy.node.id !== currentId);
     const restore = VolumeRestore.fromPartial({
       ...{ id, volume: each.volume, series, owners: [...each.owners], ...replacing(id, old) },
       ...{ snapshot: snapshot?.id ?? "", bytes: snapshot?.bytes ?? 0, holdsTasks: true, isRecovery: true },

@@ -1,13 +1,15 @@
-// The leader's real components for volumes on a fake cluster, with a manual clock and agents that copy no data.
+// The leader's real runner for volumes on a fake cluster, with a manual clock and agents that copy no data.
+
+import { TswarmError } from "#base/errors.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
-import type { Request } from "#control-plane/nodes/dispatcher/ask-node.ts";
+import { interrupted, type Request } from "#control-plane/nodes/dispatcher/ask-node.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
-import { followVolumeMoves } from "#control-plane/volumes/move/jobs.ts";
-import { followBackups } from "#control-plane/volumes/runner.ts";
+import { followVolumes } from "#control-plane/volumes/runner.ts";
+import { VolumeStep } from "#proto/gen/dispatcher.ts";
 import { BackupSnapshot } from "#proto/gen/types.ts";
 import type { savedCluster } from "./saved-cluster.ts";
 
-type Options = Parameters<typeof followBackups>[0] & Parameters<typeof followVolumeMoves>[0];
+type Options = Parameters<typeof followVolumes>[0];
 
 const framed = (kind: string, $case: string, value: unknown = true): unknown => ({
   frame: { $case: kind, value: { frame: { $case, value } } },
@@ -19,30 +21,54 @@ export const workingLeader = (c: ReturnType<typeof savedCluster>) => {
     /** The kinds of all requests so far. */
     requests: [] as string[],
     /** The first copy of a backup, or the download of a restore. */
-    prepare: async (): Promise<void> => {},
+    prepare: async (_volume: string): Promise<void> => {},
+    /** The command `before`. */
+    command: async (): Promise<void> => {},
+    upload: async (_volume: string, _nodeId: string): Promise<void> => {},
+    /** False: they are of an earlier version. */
+    restartsTasks: true,
+    fullNodes: [] as string[],
+    openStreams: 0,
   };
-  async function* answer(nodeId: string, { $case, value }: Request): AsyncGenerator<unknown> {
+  async function* answer(nodeId: string, { $case, value }: Request, closed: Promise<never>): AsyncGenerator<unknown> {
     agents.requests.push($case);
     if ($case === "move") {
       if (value.step?.$case === "adopt") c.report(nodeId, { [value.volume]: "db.1" });
       if (value.step?.$case === "send") yield framed("move", "offer", {});
+      if (value.step?.$case === "receive" && agents.fullNodes.includes(nodeId))
+        throw new TswarmError("exhausted", "no room");
       yield framed("move", "ended", "");
       return;
     }
     if ($case === "volumes") c.report(nodeId, {});
+    if ($case === "backup" && value.taskId !== "") {
+      yield { frame: { $case: "volumeStep", value: VolumeStep.VOLUME_COMMAND } };
+      await Promise.race([agents.command(), closed]);
+      yield { frame: { $case: "volumeStep", value: VolumeStep.VOLUME_TURN } };
+    }
     if ($case === "restore" || ($case === "backup" && value.consistent === "stop")) {
-      await agents.prepare();
-      yield framed("backup", "ready");
+      await Promise.race([agents.prepare($case === "restore" ? value.volume : value.snapshot!.volume), closed]);
+      yield { frame: { $case: "backup", value: { frame: { $case: "ready" }, restartsTasks: agents.restartsTasks } } };
     }
     if ($case === "backup") {
       yield framed("backup", "released");
+      await Promise.race([agents.upload(value.snapshot!.volume, nodeId), closed]);
       yield framed("backup", "saved", BackupSnapshot.fromPartial({ id: "0123abcd" }));
     }
     yield { frame: { $case: "done", value: true } };
   }
   const ignore = (): void => {};
   const broker = {
-    open: (nodeId: string, request: Request) => ({ frames: answer(nodeId, request), send: ignore, close: ignore }),
+    open(nodeId: string, request: Request) {
+      const closed = Promise.withResolvers<never>();
+      closed.promise.catch(() => agents.openStreams--);
+      agents.openStreams++;
+      return {
+        frames: answer(nodeId, request, closed.promise),
+        send: ignore,
+        close: () => closed.reject(interrupted()),
+      };
+    },
   };
   const write = async (operation: (tx: Tx, ctx: WriteContext) => unknown) => {
     c.cluster.now = clock.now();
@@ -52,19 +78,16 @@ export const workingLeader = (c: ReturnType<typeof savedCluster>) => {
   const options = {
     replicated: { state: c.state, write },
     broker,
-    dispatcher: { broker },
     clock,
     logger,
   } as unknown as Options;
-  const components = [followBackups(options), followVolumeMoves(options)];
-  for (const component of components) component.start();
+  const runner = followVolumes(options);
+  runner.start();
   return {
     agents,
     elect(): void {
-      for (const component of components) {
-        component.stop();
-        component.start();
-      }
+      runner.stop();
+      runner.start();
     },
     async pass(seconds: number): Promise<void> {
       for (let i = 0; i < seconds; i++) {

@@ -1,37 +1,12 @@
 // Copies the files of a volume as they were at one moment, while its tasks are held for as short a time as possible.
 
-import { statfsSync } from "node:fs";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { syncFilesystem } from "#base/linux/files.ts";
-import { captureProgram } from "#base/linux/program.ts";
 import { copyFolder, distrustChangedFiles } from "#node-agent/volumes/rsync.ts";
 
 /** The tasks are held after a pass that was this short, because the last one will not take longer. */
 const SHORT_PASS_MS = 2_000;
 const MOST_PASSES = 3;
-/** A full disk would stop the programs that the backup should protect. */
-const SPARE = { share: 0.1, bytes: 256 << 20 };
-
-/** The disk space of a folder, or the length of its files, which includes their holes. */
-export const measure = async (folder: string, what: "space" | "length", signal: AbortSignal): Promise<number> => {
-  const { stdout, stderr } = await captureProgram(
-    ["du", "--summarize", what === "space" ? "--block-size=1" : "--bytes", folder],
-    { signal },
-  );
-  signal.throwIfAborted();
-  const bytes = Number.parseInt(stdout.toString(), 10);
-  if (Number.isNaN(bytes)) throw new TswarmError("internal", `failed to measure the volume: ${stderr}`);
-  return bytes;
-};
-
-/** Throws `exhausted` unless the disk of `folder` keeps some space after it has got these bytes. */
-export const requireRoom = (folder: string, bytes: number, remedy: string): void => {
-  const { bavail, bsize } = statfsSync(folder);
-  const needed = bytes * (1 + SPARE.share) + SPARE.bytes;
-  if (bavail * bsize >= needed) return;
-  const [has, needs] = [bavail * bsize, needed].map((each) => Math.round(each / 2 ** 20));
-  throw fieldError("exhausted", "disk", `the node has ${has} MiB free, and needs ${needs} MiB for the files`, remedy);
-};
 
 /** The containers continue by themselves after this time. */
 export const HOLD_LIMIT_MS = 300_000;

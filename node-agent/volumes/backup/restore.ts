@@ -9,8 +9,8 @@ import { exchangePaths, syncFilesystem } from "#base/linux/files.ts";
 import { removeFolders } from "#base/linux/remove-folders.ts";
 import { restoreSnapshot } from "#base/linux/restic.ts";
 import { readTextIfExists, syncFolder, writeFileDurably } from "#base/node/files.ts";
-import { requireRoom } from "#node-agent/volumes/backup/local-copy.ts";
 import { refuseMounts } from "#node-agent/volumes/filesystem.ts";
+import type { ClaimRoom, Progress } from "#node-agent/volumes/room.ts";
 import {
   checkVolumeName,
   hasOwnFiles,
@@ -27,13 +27,13 @@ const RECORD = "restore.id";
 export type RestoreOptions = {
   /** The folder of all volumes. */
   readonly dir: string;
+  readonly claimRoom: ClaimRoom;
   /** Resolves when no task uses the volume. Throws `conflict` if one goes on. */
   readonly untilUnused: (name: string) => Promise<void>;
   readonly onChange: (name: string, isRemoved: boolean) => void;
 };
 
-export type Restoring = {
-  readonly signal: AbortSignal;
+export type Restoring = Progress & {
   /** Resolves when the files may become the volume. */
   untilAllowed(): Promise<void>;
 };
@@ -42,8 +42,7 @@ const isResultOf = (folder: string, { restoreId }: AgentRestoreRequest): boolean
   attempt(() => readTextIfExists(join(folder, RECORD))) === restoreId;
 
 const download = async (request: AgentRestoreRequest, incoming: string, signal: AbortSignal): Promise<void> => {
-  const { repository, snapshot, restoreId, bytes } = request;
-  requireRoom(incoming, bytes, "Free some space, or choose another node with --node");
+  const { repository, snapshot, restoreId } = request;
   await restoreSnapshot(repository!, snapshot, incoming, signal);
   if (!hasOwnFiles(incoming)) throw new TswarmError("invalid", `snapshot ${snapshot} has no volume`);
   const { labels, createdAt } = readSpec(incoming)!;
@@ -67,7 +66,7 @@ const setAside = async ({ dir, untilUnused, onChange }: RestoreOptions, volume: 
 export const restoreVolume = async (
   options: RestoreOptions,
   request: AgentRestoreRequest,
-  { signal, untilAllowed }: Restoring,
+  { signal, onStep, untilAllowed }: Restoring,
 ): Promise<void> => {
   const { dir, untilUnused, onChange } = options;
   const { volume, keptAs } = request;
@@ -81,6 +80,8 @@ export const restoreVolume = async (
   const incoming = isStaged ? aside : mkdtempSync(join(dir, REMOVED));
   if (!isStaged) {
     cleanup.defer(async () => void (existsSync(incoming) && (await removeFolders(incoming))));
+    const remedy = "Free some space, or choose another node with --node";
+    using _ = await options.claimRoom(request.bytes, remedy, { signal, onStep });
     await download(request, incoming, signal);
   }
   await untilAllowed();

@@ -7,8 +7,9 @@ import { fieldError } from "#base/errors.ts";
 import { removeFolders } from "#base/linux/remove-folders.ts";
 import { openRepository, saveSnapshot } from "#base/linux/restic.ts";
 import type { Repository } from "#base/restic-repository.ts";
-import { copyConsistently, measure, requireRoom, type Source } from "#node-agent/volumes/backup/local-copy.ts";
+import { copyConsistently, type Source } from "#node-agent/volumes/backup/local-copy.ts";
 import { checkFilesystem, mountPoints } from "#node-agent/volumes/filesystem.ts";
+import { type ClaimRoom, measure, type Progress } from "#node-agent/volumes/room.ts";
 import { mountView } from "#node-agent/volumes/subpath.ts";
 import {
   checkVolumeName,
@@ -21,20 +22,20 @@ import {
   SPEC,
   writeSpec,
 } from "#node-agent/volumes/volume-folder.ts";
+import { VolumeStep } from "#proto/gen/dispatcher.ts";
 import type { BackupSnapshot } from "#proto/gen/types.ts";
 import { snapshotFlags } from "#proto/model/backup.ts";
 
 /** Managers give nodes more time than users, because a slow node is not a wrong repository. */
 const OPEN_MS = 120_000;
 
-export type Saving = {
+export type Saving = Progress & {
   readonly repository: Repository;
   readonly snapshot: BackupSnapshot;
-  readonly signal: AbortSignal;
   /** Called when the repository is known to work, before any file is read. */
   prepare(): Promise<void>;
   /** Absent: the files are read while they may change. */
-  readonly writers?: (Omit<Source, "files"> & { onCopied(): void }) | undefined;
+  readonly writers?: (Omit<Source, "files"> & { release(): void }) | undefined;
 };
 
 const filesOf = async (dir: string, volume: string): Promise<string> => {
@@ -50,8 +51,8 @@ const filesOf = async (dir: string, volume: string): Promise<string> => {
   return files;
 };
 
-/** @param dir the folder of all volumes. No other call with it may be in progress */
-export const saveVolume = async (dir: string, saving: Saving): Promise<BackupSnapshot> => {
+/** @param dir the folder of all volumes. No other call for this volume may be in progress */
+export const saveVolume = async (dir: string, claimRoom: ClaimRoom, saving: Saving): Promise<BackupSnapshot> => {
   const { repository, signal, writers } = saving;
   const { volume } = saving.snapshot;
   const folder = join(dir, volume);
@@ -66,16 +67,18 @@ export const saveVolume = async (dir: string, saving: Saving): Promise<BackupSna
   await using cleanup = new AsyncDisposableStack();
   let saved = files;
   if (writers !== undefined) {
-    requireRoom(dir, space, "Free some space, or use consistent: none, which needs no copy");
+    cleanup.use(await claimRoom(space, "Free some space, or use consistent: none, which needs no copy", saving));
     saved = cleanup.adopt(mkdtempSync(join(dir, REMOVED)), (copy) => removeFolders(copy));
     using view = mountView(dir, volume, files);
     const whileHeld: Source["whileHeld"] = async (work) => {
       const usedAt = lastUse(folder);
       return (await writers.whileHeld(work)) && lastUse(folder) === usedAt;
     };
-    await copyConsistently({ ...writers, files: join(view.path, DATA), whileHeld }, saved, signal);
-    writers.onCopied();
+    await copyConsistently({ ...writers, files: join(view.path, DATA), whileHeld }, saved, signal).finally(
+      writers.release,
+    );
   }
+  saving.onStep?.(VolumeStep.VOLUME_UPLOAD);
   const view = cleanup.use(mountView(dir, volume, saved));
   writeSpec(view.path, spec);
   const snapshot = { ...saving.snapshot, bytes, at: Date.now(), createdAt: spec.createdAt };

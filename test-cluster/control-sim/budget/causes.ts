@@ -3,6 +3,7 @@
 import { isDeepStrictEqual } from "node:util";
 import type { StateEvent } from "#control-plane/state/types.ts";
 import { MovePhase, NodeAvailability, RestorePhase, type Task, type TaskSpec } from "#proto/gen/types.ts";
+import { isWanted, isWithdrawn } from "#proto/model/task.ts";
 import { matchesConstraints } from "#specs/constraint.ts";
 import type { Decision } from "#test-cluster/control-sim/budget/decisions.ts";
 import type { SimHost } from "#test-cluster/control-sim/host.ts";
@@ -47,6 +48,13 @@ const workOnVolume = ({ nodeId, expanded, spec }: Task, { table, object }: State
   if (table !== "move" || !object.volumes.some(uses)) return [];
   const leftNodeId = object.phase === MovePhase.MOVE_CANCELLING ? object.toNodeId : object.fromNodeId;
   return leftNodeId === nodeId ? ["volume move"] : [];
+};
+
+/** Whether the managers stop the task with this change: for good, or in place for a backup. */
+export const isStop = (task: Task, previous: Task, { events }: Decision): boolean => {
+  if (!isWanted(previous)) return false;
+  const isWithdrawal = isWithdrawn(task.status) && !isWithdrawn(previous.status);
+  return !isWanted(task) || (isWithdrawal && events.some((event) => workOnVolume(task, event).includes("backup")));
 };
 
 export class Causes {

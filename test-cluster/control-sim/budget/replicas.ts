@@ -2,7 +2,7 @@
 
 import type { State } from "#control-plane/state/types.ts";
 import { HealthState, type Node, NodeState, type Service, type Task, TaskState } from "#proto/gen/types.ts";
-import { isWanted } from "#proto/model/task.ts";
+import { isStoppedForBackup, isWanted } from "#proto/model/task.ts";
 import type { Cause } from "#test-cluster/control-sim/budget/causes.ts";
 import type { Commit } from "#test-cluster/control-sim/reference.ts";
 
@@ -105,7 +105,8 @@ export class Replicas {
     if (replica.hadNode) replica.missingIndex ??= batch.index;
     const isCutOff = (task: Task): boolean =>
       task.nodeId !== "" && nodeOf(task)?.status?.state !== NodeState.NODE_READY;
-    const hasRun = ({ status }: Task): boolean => status!.state >= TaskState.TASK_RUNNING || status!.restarts > 0;
+    const hasRun = ({ status }: Task): boolean =>
+      status!.state >= TaskState.TASK_RUNNING || (status!.restarts > 0 && !isStoppedForBackup(status));
     replica.hasSetback ||= wanted.some((task) => hasRun(task) || isCutOff(task));
   }
 }

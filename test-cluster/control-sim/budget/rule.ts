@@ -15,7 +15,7 @@ import {
   UpdateState,
 } from "#proto/gen/types.ts";
 import { isWanted } from "#proto/model/task.ts";
-import { type Cause, type Causes, isSameVersion } from "#test-cluster/control-sim/budget/causes.ts";
+import { type Cause, type Causes, isSameVersion, isStop } from "#test-cluster/control-sim/budget/causes.ts";
 import type { Decision } from "#test-cluster/control-sim/budget/decisions.ts";
 import { type Replica, Replicas, serves } from "#test-cluster/control-sim/budget/replicas.ts";
 import type { Commit } from "#test-cluster/control-sim/reference.ts";
@@ -143,14 +143,14 @@ export class BudgetRule {
 
   /** The replacement of tasks on lost and silent nodes is not planned. working-containers.ts judges it. */
   #takesReplicaAway(task: Task, previous: Task, decision: Decision): boolean {
-    if (isWanted(task) || !isWanted(previous)) return false;
+    if (!isStop(task, previous, decision)) return false;
     if (task.serviceId === "" || task.isCanary || task.serviceTraits?.isJob) return false;
     const node = decision.get("node", task.nodeId);
     if (node?.status?.state !== NodeState.NODE_READY || !serves(previous, node)) return false;
     if (this.#state.get("node", task.nodeId) === undefined) return false;
     const others = this.#state
       .tasksOfService(task.serviceId)
-      .filter((other) => other.slot === task.slot && isWanted(other));
+      .filter((other) => other.slot === task.slot && other.id !== task.id && isWanted(other));
     const isScaledDown = task.desiredState === TaskState.TASK_REMOVE && others.length === 0;
     return !isScaledDown && !others.some((other) => this.#seemsToServe(other, decision));
   }

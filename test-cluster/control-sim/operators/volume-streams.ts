@@ -53,16 +53,22 @@ type Storage = { readonly disk: Disk; readonly repository: Repository };
 type Call = Storage & { readonly agent: Agent; readonly send: Send; readonly mayProceed: Promise<boolean> };
 
 /** Asks the leader to stop the tasks. */
-const untilAllowed = async ({ send, mayProceed }: Call): Promise<void> => {
-  send({ $case: "backup", value: { frame: { $case: "ready", value: true } } });
+const untilAllowed = async ({ send, mayProceed }: Call, restartsTasks?: true): Promise<void> => {
+  send({ $case: "backup", value: { frame: { $case: "ready", value: true }, restartsTasks } });
   if (!(await mayProceed)) throw new TswarmError("cancelled", "the leader has disconnected");
 };
 
 const save = async (call: Call, { snapshot, consistent }: AgentBackupRequest): Promise<void> => {
   const { agent, repository, send } = call;
   await agent.wait(PASS_MS);
-  if (consistent === "stop") await untilAllowed(call);
-  await agent.wait(PASS_MS);
+  const rest = consistent === "stop" ? agent.restVolume(snapshot!.volume) : undefined;
+  try {
+    if (rest !== undefined) await untilAllowed(call, true);
+    rest?.requireStopped();
+    await agent.wait(PASS_MS);
+  } finally {
+    rest?.end();
+  }
   send({ $case: "backup", value: { frame: { $case: "released", value: true } } });
   send({ $case: "backup", value: { frame: { $case: "saved", value: repository.save(snapshot!) } } });
 };

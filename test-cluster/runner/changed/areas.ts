@@ -59,6 +59,11 @@ const CONTROL_PLANE = [
     "e2e/lost-volumes.long operators",
   ),
   area(
+    `control-plane/volumes/* control-plane/volumes/backup/save-{jobs,volume}.ts control-plane/scheduler/fences.ts
+     node-agent/volumes/room.ts node-agent/reconcile/resting-volumes.ts node-agent/streams/backups.ts tsctl/backup/cancel.ts`,
+    "e2e/volume-jobs.long operators",
+  ),
+  area(
     `control-plane/volumes/* control-plane/volumes/move/** control-plane/scheduler/{moving-volumes,anti-affinity,rivals}.ts node-agent/volumes/{moves,rsync,direct-link}.ts
      node-agent/streams/volume-move.ts tsctl/volume/{move,follow-move}.ts tsctl/node/move-volumes.ts`,
     "e2e/{volume-moves,lost-volumes,databases,held-tasks}.long operators",

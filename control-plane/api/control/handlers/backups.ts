@@ -17,7 +17,7 @@ import {
   snapshotsFor,
 } from "#control-plane/volumes/repository.ts";
 import { beginRestore, cancelRestores } from "#control-plane/volumes/restore/begin.ts";
-import { requestBackups } from "#control-plane/volumes/series.ts";
+import { cancelBackups, requestBackups } from "#control-plane/volumes/series.ts";
 import type { RotateFileRequest } from "#proto/gen/control.ts";
 import type { BackupSettings } from "#proto/gen/types.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
@@ -55,6 +55,8 @@ export const backupHandlers = (access: StateAccess) => {
     ...backupCheckHandlers(access),
     startBackups: ({ volumes }, call) =>
       writeAlone(call, (tx, { now }) => ({ backups: requestBackups(tx, now, volumes) })),
+    cancelBackups: ({ volume }, call) =>
+      writeAlone(call, (tx, { now }) => ({ backups: cancelBackups(tx, now, volume) })),
     listBackups: () => read((tx) => ({ backups: [...tx.all("backup")], restores: [...tx.all("restore")] })),
     listSnapshots: (_, call) => listing(call),
     async restoreVolume(request, call) {

@@ -1,0 +1,71 @@
+// Keeps new tasks away from the volumes that a move, restore or backup works on, and from the copies that don't count.
+
+import { hasVolume } from "#control-plane/state/node-volumes.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
+import {
+  type BackupSeries,
+  MovePhase,
+  type Node,
+  RestorePhase,
+  type Task,
+  type VolumeMove,
+  type VolumeRestore,
+} from "#proto/gen/types.ts";
+import { isRestoreOver, isUnfinished, seriesText } from "#proto/model/backup.ts";
+import { nodeNameOr } from "#proto/model/object-names.ts";
+import { isReplica } from "#proto/model/task.ts";
+import { isOver, volumesText } from "#proto/model/volume-move.ts";
+import { staleNodeOf } from "./moving-volumes.ts";
+
+type Fence = {
+  readonly volumes: readonly string[];
+  /** Why a task waits. */
+  readonly text: string;
+  /** Whether a task that has one of the volumes must stay off this node. */
+  closes(node: Node, task: Task): boolean;
+};
+
+/** The other replicas of an owner have volumes of their own. */
+const isOtherReplica = ({ owners }: VolumeRestore, task: Task): boolean => {
+  const slots = owners.filter(({ service }) => service === task.serviceName).map(({ slot }) => slot);
+  return isReplica(task) && slots.length > 0 && !slots.includes(task.slot);
+};
+
+const restoreCloses = (tx: ReadTx, restore: VolumeRestore, task: Task, { id }: Node): boolean => {
+  const { volume, owners, phase, nodeId, replacedNodeIds } = restore;
+  if (!isUnfinished(restore)) return replacedNodeIds.includes(id);
+  const isReplaced = replacedNodeIds.includes(id);
+  const holds = restore.holdsTasks || phase === RestorePhase.RESTORE_SWITCHING;
+  if (isReplaced) return holds;
+  if (id === nodeId) return true;
+  if (!holds || isOtherReplica(restore, task)) return false;
+  return owners.length > 0 || !hasVolume(tx, id, volume);
+};
+
+const restoreText = ({ series, snapshot, message }: VolumeRestore): string =>
+  `${seriesText(series)} ${snapshot === "" ? "is missing" : "is being restored"}${message && `: ${message}`}`;
+
+const restoreFence = (tx: ReadTx, restore: VolumeRestore): Fence => ({
+  volumes: [restore.volume],
+  text: restoreText(restore),
+  closes: (node, task) => restoreCloses(tx, restore, task, node),
+});
+
+const moveFence = (tx: ReadTx, move: VolumeMove): Fence => ({
+  volumes: move.volumes,
+  text: `${volumesText(move)} is being moved to ${nodeNameOr(tx.get("node", move.toNodeId), move.toNodeId)}`,
+  closes: ({ id }) =>
+    id === staleNodeOf(tx, move) || (id === move.fromNodeId && move.phase === MovePhase.MOVE_STOPPING),
+});
+
+const backupFence = ({ volume, nodeId }: BackupSeries): Fence => ({
+  volumes: [volume],
+  text: `volume ${volume} is being saved`,
+  closes: ({ id }) => id === nodeId,
+});
+
+export const fencesIn = (tx: ReadTx): Fence[] => [
+  ...[...tx.all("move")].flatMap((move) => (isOver(move) ? [] : moveFence(tx, move))),
+  ...[...tx.all("restore")].flatMap((restore) => (isRestoreOver(restore) ? [] : restoreFence(tx, restore))),
+  ...tx.holdingBackups().map(backupFence),
+];

@@ -1,0 +1,56 @@
+// `consistent: stop` on the node. The leader says which tasks stop, and the node starts the same tasks again when the volume
+// no longer rests. A rest exists only in memory, so it also ends with the agent.
+
+import { TswarmError } from "#base/errors.ts";
+import { type Entry, shouldRun } from "#node-agent/reconcile/entry.ts";
+import { isResumable } from "#node-agent/task/local-restart.ts";
+import type { TaskStatus } from "#proto/gen/types.ts";
+import { isStandalone, isStoppedForBackup, isWithdrawn, writtenVolumes } from "#proto/model/task.ts";
+
+export type Rest = {
+  /** Throws `unavailable` if a task still runs that should have stopped. */
+  requireStopped(): void;
+  /** Lets the tasks start. */
+  end(): void;
+};
+
+export type RestingVolumes = {
+  /** No task of a service starts to write to the volume until the rest ends, or `signal` is aborted. */
+  begin(volume: string, signal: AbortSignal): Rest;
+  keepsStopped(entry: Entry): boolean;
+};
+
+export const isWithdrawnForBackup = (status: TaskStatus): boolean => isWithdrawn(status) && isStoppedForBackup(status);
+
+/** After a reboot, the usual rules decide whether the task starts. */
+export const stopsForBackup = ({ status, exit }: Entry): boolean =>
+  isWithdrawnForBackup(status) && !exit?.nodeRestarted;
+
+const writes = ({ task }: Entry, volume: string): boolean =>
+  !isStandalone(task) && writtenVolumes(task.spec).includes(volume);
+
+export const createRestingVolumes = (entries: ReadonlyMap<string, Entry>): RestingVolumes => {
+  const volumes = new Map<Rest, string>();
+  return {
+    keepsStopped: (entry) => volumes.values().some((volume) => writes(entry, volume)),
+    begin(volume, signal) {
+      signal.throwIfAborted();
+      const writers = (): Entry[] => [...entries.values()].filter((entry) => writes(entry, volume));
+      const rest: Rest = {
+        requireStopped() {
+          const running = writers().find(
+            (entry) => entry.container === "running" && shouldRun(entry) && isResumable(entry.task),
+          );
+          if (running !== undefined) throw new TswarmError("unavailable", `${running.task.name} has not stopped`);
+        },
+        end() {
+          signal.removeEventListener("abort", rest.end);
+          if (volumes.delete(rest)) for (const entry of writers()) entry.changes.notify();
+        },
+      };
+      volumes.set(rest, volume);
+      signal.addEventListener("abort", rest.end);
+      return rest;
+    },
+  };
+};
