@@ -25,6 +25,8 @@ export const findSnapshotDamage = async (repository: Repository, id: string, sig
       if (error.messages.missesFile) return dump("tar");
       throw error;
     });
+    // `dump` succeeds if it can't read a subfolder.
+    await followRestic(repository, ["ls", "--no-lock", id], { signal, needs: "Load" });
     return "";
   } catch (error) {
     // Without a reason, restic was killed.

@@ -1,11 +1,13 @@
 // A loss of data stays on record until a restore, or until a user accepts it. `Service.lostData` ends with the next update.
+
 import { volumesOfService } from "#control-plane/scheduler/volumes.ts";
 import { hasTable } from "#control-plane/state/node-versions.ts";
+import { volumeKey, volumesBy } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { Service, ServiceSpec, VolumeLoss, VolumeOwner, VolumeRestore } from "#proto/gen/types.ts";
 import { seriesOf } from "#proto/model/backup.ts";
-import { copiesOf, lossRemedy, withoutLoss } from "#proto/model/lost-data.ts";
-import { objectName, specName } from "#proto/model/object-names.ts";
+import { copiesOf, lossRemedy, lossText, withoutLoss } from "#proto/model/lost-data.ts";
+import { nodeName, objectName, specName } from "#proto/model/object-names.ts";
 import { mayBeVolume } from "./stack-volumes.ts";
 
 type Owned = { readonly volume: string; readonly owners: readonly VolumeOwner[] };
@@ -50,13 +52,31 @@ export const acceptLosses = (tx: Tx, volume: string): boolean => {
   return losses.length + services.length > 0;
 };
 
+/** For a volume of this node that has got the files of an archive. Returns warnings if a loss of that name stays. */
+export const endLossByArchive = (tx: Tx, volume: string, nodeId: string): string[] => {
+  const losses = lossesOf(tx, { volume, owners: [] });
+  if (losses.length === 0) return [];
+  const remedy = `When the tasks have the right files: tsctl volume accept-loss ${volume}`;
+  if (new Set(losses.flatMap(({ slot }) => slot || [])).size > 1)
+    return [`several replicas have lost ${volume}. ${remedy}`];
+  const successors = volumesBy(tx, volumeKey.name(volume)).filter(
+    ({ owners }) => lossesOf(tx, { volume, owners }).length > 0,
+  );
+  const other = successors.find((each) => each.nodeId !== nodeId);
+  if (other !== undefined) {
+    const node = nodeName(tx.get("node", other.nodeId)!);
+    return [`${volume} still counts as lost, because its tasks may use the volume on ${node}. ${remedy}`];
+  }
+  if (successors.length > 0) acceptLosses(tx, volume);
+  return [];
+};
+
 export const lossWarnings = (tx: ReadTx, spec: ServiceSpec): string[] => {
   if (tx.count("loss") === 0) return [];
   const sources = volumesOfService({ spec });
   const losses = [...tx.all("loss")].filter(({ volume }) => sources.some((source) => mayBeVolume(source, volume)));
   const texts = losses.map(
-    ({ volume, node, snapshot }) =>
-      `${specName(spec)} lacks the data that volume ${volume} had on ${node}. ${lossRemedy(volume, snapshot)}`,
+    ({ volume, node, snapshot }) => `${lossText(specName(spec), volume, node)}. ${lossRemedy(volume, snapshot)}`,
   );
   return [...new Set(texts)];
 };

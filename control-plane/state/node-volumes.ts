@@ -40,11 +40,15 @@ const described = ({ id, description, hasVolumeRecords }: Node, key: string): re
 
 const isCut = ({ description }: Node): boolean => Boolean(description?.volumesLeftOut);
 
-/** Records that are not complete only add what the description has left out. */
-const counts = (node: Node | undefined, { name }: VolumeRecord): boolean => {
+/** Records that are not complete only add what the description leaves out: further volumes, and all about missing ones. */
+const counts = (node: Node | undefined, { name, isMissing }: VolumeRecord): boolean => {
   if (node === undefined) return false;
-  return node.hasVolumeRecords || (isCut(node) && described(node, volumeKey.name(name)).length === 0);
+  if (node.hasVolumeRecords) return true;
+  return described(node, volumeKey.name(name)).length === 0 ? isCut(node) : isMissing;
 };
+
+const onlyDescribed = (tx: Pick<ReadTx, "get">, node: Node, key: string): VolumeRecord[] =>
+  described(node, key).filter(({ id }) => !tx.get("volume", id)?.isMissing);
 
 /** Also a volume whose files are missing, because no task may get another one instead. */
 export const volumeOn = (tx: Pick<ReadTx, "get">, node: Node, name: string): VolumeRecord | undefined => {
@@ -58,15 +62,15 @@ export const hasVolume = (tx: Pick<ReadTx, "get">, nodeId: string, name: string)
   return node !== undefined && volumeOn(tx, node, name)?.isMissing === false;
 };
 
-export const volumesOfNode = (tx: Pick<ReadTx, "volumeRecords">, node: Node): VolumeRecord[] => {
+export const volumesOfNode = (tx: Pick<ReadTx, "get" | "volumeRecords">, node: Node): VolumeRecord[] => {
   const key = volumeKey.node(node.id);
-  return [...tx.volumeRecords(key).filter((record) => counts(node, record)), ...described(node, key)];
+  return [...tx.volumeRecords(key).filter((record) => counts(node, record)), ...onlyDescribed(tx, node, key)];
 };
 
 /** Those of all nodes. @param key one of `volumeKey` */
 export const volumesBy = (tx: ReadTx, key: string): VolumeRecord[] => [
   ...tx.volumeRecords(key).filter((record) => counts(tx.get("node", record.nodeId), record)),
-  ...tx.nodesWithDescribedVolumes().flatMap((node) => described(node, key)),
+  ...tx.nodesWithDescribedVolumes().flatMap((node) => onlyDescribed(tx, node, key)),
 ];
 
 /** Whether only the node's description says which volumes it has. */

@@ -32,7 +32,9 @@ const listVolumes = async (api: Api, filters: Filters, size: boolean) => {
   if (!BOOLEANS.includes(dangling))
     throw new TswarmError("invalid", `invalid filter 'dangling=[${dangling}]': use true or false`);
   const usersOf = await readVolumeUsers(api);
-  const isDangling = ({ name, tasks }: Volume): boolean => tasks.length === 0 && usersOf(name).length === 0;
+  // A volume without a mount point is damaged or missing, and tasks may wait for it.
+  const isDangling = ({ name, tasks, mountpoint }: Volume): boolean =>
+    mountpoint !== "" && tasks.length === 0 && usersOf(name).length === 0;
   return { volumes: volumes.filter((volume) => isDangling(volume) === isTrue(dangling)), warnings };
 };
 

@@ -156,8 +156,8 @@ export class VolumeReports {
       if (!isRecorded) throw new TswarmError("unavailable", "a node of an earlier version has joined");
       for (const name of removed) recorded.delete(name);
       for (const volume of volumes) recorded.set(volume.name, volume);
-      this.#expect(batch);
     }
+    this.#expect(names);
   }
 
   #expect(names: readonly string[]): void {

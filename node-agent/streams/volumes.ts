@@ -11,7 +11,7 @@ export const manageVolumes = async (
   const created = [];
   if (request?.$case === "create") created.push(await volumes.create(request.value));
   else if (request?.$case === "remove") await volumes.remove(request.value.name);
-  else if (request?.$case === "forget") volumes.forget(request.value);
+  else if (request?.$case === "forget") await volumes.forget(request.value);
   else throw new TswarmError("unsupported", "this node's version does not support this");
   // The user's next command relies on the records.
   await volumeReports.recorded();

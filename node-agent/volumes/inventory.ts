@@ -22,6 +22,8 @@ export class Inventory {
   readonly #expectedDir: string;
   readonly #expected: Set<string>;
   readonly #records = new Map<string, VolumeRecord>();
+  /** Whether volumes that are other filesystems had files when they were read last. */
+  readonly #hadFiles = new Map<string, boolean>();
   #onFound = (_name: string): void => {};
 
   /**
@@ -44,7 +46,8 @@ export class Inventory {
   /** Reads one volume again. */
   refresh(name: string, isOtherFilesystem = isMounted(join(this.#dir, name))): VolumeRecord | undefined {
     // The server of another filesystem may be down.
-    const record = isOtherFilesystem ? VolumeRecord.fromPartial({ name }) : this.#read(name);
+    const isMissing = this.#expected.has(name) && this.#hadFiles.get(name) === false;
+    const record = isOtherFilesystem ? VolumeRecord.fromPartial({ name, isMissing }) : this.#read(name);
     if (record === undefined) this.#records.delete(name);
     else this.#records.set(name, record);
     return record;
@@ -65,6 +68,8 @@ export class Inventory {
   /** From now on, the volume counts as missing while it has no files. */
   expect(name: string): void {
     if (this.#expected.has(name)) return;
+    // A new disk gets its files with the first task.
+    if (isMounted(join(this.#dir, name)) && !this.#hadFiles.get(name)) return;
     mkdirSync(this.#expectedDir, { recursive: true });
     writeFileSync(join(this.#expectedDir, name), "");
     this.#expected.add(name);
@@ -72,14 +77,20 @@ export class Inventory {
 
   /** For a volume that a command has removed or given up. */
   forget(name: string): void {
+    this.#hadFiles.delete(name);
     if (!this.#expected.has(name)) return;
     rmSync(join(this.#expectedDir, name), { force: true });
     this.#expected.delete(name);
     syncFolder(this.#expectedDir);
   }
 
-  /** Throws `conflict` if the files are missing. */
+  /** Throws `conflict` if the files are missing. Call `checkFilesystem` first. */
   requireFiles(name: string): void {
+    const folder = join(this.#dir, name);
+    if (isMounted(folder) && this.#hadFiles.get(name) !== hasOwnFiles(folder)) {
+      this.#hadFiles.set(name, hasOwnFiles(folder));
+      this.#onFound(name);
+    }
     if (!this.#expected.has(name) || !this.#check(name)?.isMissing) return;
     const remedy = `If they are on another disk, mount it. ${lossRemedy(name)}`;
     throw fieldError("conflict", "volume", `the files of ${name} are missing`, remedy);

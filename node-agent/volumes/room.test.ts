@@ -29,6 +29,13 @@ describe("two claims that don't fit on one disk together", () => {
       expect(await second).to.equal(result);
     });
 
+  it("don't count files twice that are written already", async () => {
+    const { disk, first, second } = await claimBoth();
+    disk.free = 8 * GIB;
+    first.written();
+    expect(await second).to.equal("granted");
+  });
+
   it("can be cancelled", async () => {
     const { second, controller } = await claimBoth();
     controller.abort();

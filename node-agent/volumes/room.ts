@@ -11,11 +11,14 @@ const SPARE = { share: 0.1, bytes: 256 << 20 };
 
 export type Progress = { readonly signal: AbortSignal; readonly onStep?: (step: VolumeStep) => void };
 
+/** Call `written` when the files are complete, because the free space accounts for them then. */
+type Claim = Disposable & { written(): void };
+
 /**
  * Claims space for files until the result is disposed. Waits if only other claims may be in the way.
  * @throws TswarmError `exhausted` unless the disk would keep some space
  */
-export type ClaimRoom = (bytes: number, remedy: string, progress: Progress) => Promise<Disposable>;
+export type ClaimRoom = (bytes: number, remedy: string, progress: Progress) => Promise<Claim>;
 
 /** The disk space of a folder, or the length of its files, which includes their holes. */
 export const measure = async (folder: string, what: "space" | "length", signal: AbortSignal): Promise<number> => {
@@ -42,21 +45,30 @@ const noRoom = (free: number, needed: number, remedy: string): TswarmError => {
 export const createDiskRoom = (freeBytes: () => number): ClaimRoom => {
   const releases = new EventEmitter().setMaxListeners(0);
   let claimed = 0;
+  let unwritten = 0;
   return async (bytes, remedy, { signal, onStep }) => {
     const own = Math.ceil(bytes * (1 + SPARE.share));
     const needed = own + SPARE.bytes;
     // The others may have written nothing yet, or a whole copy that they will remove.
-    for (let free = freeBytes(); free - claimed < needed; free = freeBytes()) {
+    for (let free = freeBytes(); free - unwritten < needed; free = freeBytes()) {
       if (free + claimed < needed) throw noRoom(free, needed, remedy);
       onStep?.(VolumeStep.VOLUME_ROOM);
       await once(releases, "release", { signal });
     }
     claimed += own;
+    unwritten += own;
     onStep?.(VolumeStep.VOLUME_COPY);
+    let isWritten = false;
+    const written = (): void => {
+      if (!isWritten) unwritten -= own;
+      isWritten = true;
+      releases.emit("release");
+    };
     return {
+      written,
       [Symbol.dispose]() {
         claimed -= own;
-        releases.emit("release");
+        written();
       },
     };
   };

@@ -168,6 +168,8 @@ export const createTaskVolumes = (
     await work.finally(() => {
       if (opening.get(path) === work) opening.delete(path);
     });
+    // Now it also sees the first files of a new disk.
+    requireFiles(name);
     if (existing === undefined) {
       const { stack } = task;
       const labels = stack === "" ? mount.labels : { ...mount.labels, [STACK_LABEL]: stack };

@@ -121,13 +121,13 @@ describe("volumes", () => {
     it(`of services are not created again if ${gone} is gone, until a command gives them up`, async () => {
       await sourceOf({ source: "db" });
       volumes.inventory.expect("db");
-      expect(() => volumes.forget("db")).to.throw("are back");
+      expect((await refusal(volumes.forget("db"))).message).to.include("are back");
       rmSync(join(dir, "volumes", gone), { recursive: true });
       volumes = open();
       expect((await refusal(sourceOf({ source: "db" }, "t2"))).message).to.include("accept-loss db");
       expect((await refusal(volumes.create({ name: "db", driverOpts: {}, labels: {} }))).code).to.equal("conflict");
       expect((await volumes.list({ size: false }))[0].error).to.include("are missing");
-      volumes.forget("db");
+      await volumes.forget("db");
       volumes = open();
       await sourceOf({ source: "db" }, "t3");
       volumes.inventory.expect("db");
@@ -135,6 +135,23 @@ describe("volumes", () => {
       await volumes.remove("db");
       expect(open().inventory.scan()).to.deep.equal([]);
     });
+
+  it("of services are missing on a blank disk, but only after their first use", async () => {
+    const folder = join(dir, "volumes/db");
+    mkdirSync(folder);
+    execFileSync("mount", ["-t", "tmpfs", "none", folder]);
+    try {
+      volumes.inventory.expect("db");
+      await sourceOf({ source: "db" });
+      volumes.inventory.expect("db");
+      rmSync(join(folder, "_data"), { recursive: true });
+      expect((await refusal(sourceOf({ source: "db" }, "t2"))).message).to.include("are missing");
+      await volumes.forget("db");
+      await sourceOf({ source: "db" }, "t3");
+    } finally {
+      execFileSync("umount", [folder]);
+    }
+  });
 
   it("end the watch of a client that does not read", async () => {
     const changes = createChanges();

@@ -42,6 +42,7 @@ import {
   createVolume,
   filesPath,
   hasOptions,
+  hasOwnFiles,
   isVolume,
   lastUse,
   mountedFilesystems,
@@ -76,7 +77,7 @@ export type Volumes = TaskVolumes & {
   /** Without the fields about this node. Of the filters, it applies only those for the name. */
   list(options: { readonly size: boolean; readonly filters?: readonly Filter[] }): Promise<Volume[]>;
   /** Gives up a volume whose files are missing. Throws `conflict` if they are back. */
-  forget(name: string): void;
+  forget(name: string): Promise<void>;
   /** Returns an existing volume, unless other options are requested. */
   create(request: Pick<CreateVolumeRequest, "name" | "driverOpts" | "labels">): Promise<Volume>;
   /**
@@ -200,9 +201,10 @@ const openInventory = (dir: string, options: TaskVolumesOptions): Tracking => {
   return { inventory, onChange, requireFiles: (name) => inventory.requireFiles(name) };
 };
 
-const clearMissing = (inventory: Inventory, dir: string, name: string): void => {
+const clearMissing = async (inventory: Inventory, dir: string, name: string): Promise<void> => {
   checkVolumeName(name);
-  if (inventory.refresh(name)?.isMissing === false)
+  await checkFilesystem(name, join(dir, name));
+  if (hasOwnFiles(join(dir, name)) || inventory.refresh(name)?.isMissing === false)
     throw fieldError("conflict", "volume", `the files of ${name} are back`, "Nothing is lost");
   // The next volume must have another identity.
   rmSync(join(dir, name, SPEC), { force: true });
@@ -269,8 +271,8 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
     inventory,
     watch: changes.watch,
     ...createTransfers({ dir, runDir: options.runDir, untilUnused, onChange: announce }),
-    forget(name) {
-      clearMissing(inventory, dir, name);
+    async forget(name) {
+      await clearMissing(inventory, dir, name);
       announce(name, true);
     },
     async list({ size, filters = [] }) {

@@ -53,6 +53,7 @@ import {
   TaskState,
   User,
   Viewer,
+  VolumeLoss,
   VolumeMove,
   VolumeRestore,
 } from "./types.ts";
@@ -911,10 +912,11 @@ export interface RemoveVolumeResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** `from_archive`: one volume got its files back, so nothing ends if several replicas have lost theirs, and none is an error. */
+/** `from_archive`: the volume on `node_id` has got the files of an archive. A loss then ends only if the tasks get these. */
 export interface AcceptVolumeLossRequest {
   name: string;
   fromArchive: boolean;
+  nodeId: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -980,6 +982,7 @@ export interface ListBackupsRequest {
 export interface ListBackupsResponse {
   backups: BackupSeries[];
   restores: VolumeRestore[];
+  losses: VolumeLoss[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -11674,7 +11677,7 @@ export const RemoveVolumeResponse: MessageFns<RemoveVolumeResponse> = {
 };
 
 function createBaseAcceptVolumeLossRequest(): AcceptVolumeLossRequest {
-  return { name: "", fromArchive: false };
+  return { name: "", fromArchive: false, nodeId: "" };
 }
 
 export const AcceptVolumeLossRequest: MessageFns<AcceptVolumeLossRequest> = {
@@ -11684,6 +11687,9 @@ export const AcceptVolumeLossRequest: MessageFns<AcceptVolumeLossRequest> = {
     }
     if (message.fromArchive !== false) {
       writer.uint32(16).bool(message.fromArchive);
+    }
+    if (message.nodeId !== "") {
+      writer.uint32(26).string(message.nodeId);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -11725,6 +11731,14 @@ export const AcceptVolumeLossRequest: MessageFns<AcceptVolumeLossRequest> = {
             message.fromArchive = reader.bool();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -11756,6 +11770,7 @@ export const AcceptVolumeLossRequest: MessageFns<AcceptVolumeLossRequest> = {
     const message = createBaseAcceptVolumeLossRequest();
     message.name = object.name ?? "";
     message.fromArchive = object.fromArchive ?? false;
+    message.nodeId = object.nodeId ?? "";
     return message;
   },
 };
@@ -12525,7 +12540,7 @@ export const ListBackupsRequest: MessageFns<ListBackupsRequest> = {
 };
 
 function createBaseListBackupsResponse(): ListBackupsResponse {
-  return { backups: [], restores: [] };
+  return { backups: [], restores: [], losses: [] };
 }
 
 export const ListBackupsResponse: MessageFns<ListBackupsResponse> = {
@@ -12535,6 +12550,9 @@ export const ListBackupsResponse: MessageFns<ListBackupsResponse> = {
     }
     for (const v of message.restores) {
       VolumeRestore.encode(v!, writer.uint32(18).fork()).join();
+    }
+    for (const v of message.losses) {
+      VolumeLoss.encode(v!, writer.uint32(26).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -12576,6 +12594,14 @@ export const ListBackupsResponse: MessageFns<ListBackupsResponse> = {
             message.restores.push(VolumeRestore.decode(reader, reader.uint32()));
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.losses.push(VolumeLoss.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -12607,6 +12633,7 @@ export const ListBackupsResponse: MessageFns<ListBackupsResponse> = {
     const message = createBaseListBackupsResponse();
     message.backups = object.backups?.map((e) => BackupSeries.fromPartial(e)) || [];
     message.restores = object.restores?.map((e) => VolumeRestore.fromPartial(e)) || [];
+    message.losses = object.losses?.map((e) => VolumeLoss.fromPartial(e)) || [];
     return message;
   },
 };

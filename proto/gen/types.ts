@@ -2393,6 +2393,14 @@ export interface BackupSnapshot {
   clusterId: string;
   /** ms; of the volume. Moves and restores keep it, so another time means other data */
   createdAt: number;
+  /** of a state: a digest of the versions of its services, secrets and configs */
+  deployed?:
+    | string
+    | undefined;
+  /** restic has made it of another snapshot, so it may lack files */
+  isRewritten?:
+    | boolean
+    | undefined;
   /** the volume had taken the place of a lost one, and nobody had accepted that */
   followsLoss?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -21249,6 +21257,12 @@ export const BackupSnapshot: MessageFns<BackupSnapshot> = {
     if (message.createdAt !== 0) {
       writer.uint32(72).uint64(message.createdAt);
     }
+    if (message.deployed !== undefined) {
+      writer.uint32(178).string(message.deployed);
+    }
+    if (message.isRewritten !== undefined) {
+      writer.uint32(184).bool(message.isRewritten);
+    }
     if (message.followsLoss !== undefined) {
       writer.uint32(120).bool(message.followsLoss);
     }
@@ -21364,6 +21378,22 @@ export const BackupSnapshot: MessageFns<BackupSnapshot> = {
             message.createdAt = longToNumber(reader.uint64());
             continue;
           }
+          case 22: {
+            if (tag !== 178) {
+              break;
+            }
+
+            message.deployed = reader.string();
+            continue;
+          }
+          case 23: {
+            if (tag !== 184) {
+              break;
+            }
+
+            message.isRewritten = reader.bool();
+            continue;
+          }
           case 15: {
             if (tag !== 120) {
               break;
@@ -21412,6 +21442,8 @@ export const BackupSnapshot: MessageFns<BackupSnapshot> = {
     message.bytes = object.bytes ?? 0;
     message.clusterId = object.clusterId ?? "";
     message.createdAt = object.createdAt ?? 0;
+    message.deployed = object.deployed ?? undefined;
+    message.isRewritten = object.isRewritten ?? undefined;
     message.followsLoss = object.followsLoss ?? undefined;
     return message;
   },

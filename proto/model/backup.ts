@@ -77,6 +77,7 @@ export const snapshotFlags = (snapshot: BackupSnapshot): string[] => {
     ...(volume === "" ? [] : [`volume=${volume}`]),
     ...owners.map((owner) => `owner=${ownerName(owner)}`),
     ...(snapshot.followsLoss ? ["follows-loss=true"] : []),
+    ...(snapshot.deployed ? [`deployed=${snapshot.deployed}`] : []),
     `bytes=${bytes}`,
     `format=${FORMAT}`,
   ];
@@ -85,10 +86,10 @@ export const snapshotFlags = (snapshot: BackupSnapshot): string[] => {
 };
 
 /** An entry of `restic snapshots --json`. */
-export type ListedSnapshot = { id: string; time: string; hostname?: string; tags?: string[] | null };
+export type ListedSnapshot = { id: string; time: string; hostname?: string; tags?: string[] | null; original?: string };
 
 /** Undefined for the snapshots of other programs. Throws `unsupported` for a newer format, which may be the latest backup. */
-export const snapshotOf = ({ id, time, hostname = "", tags }: ListedSnapshot): BackupSnapshot | undefined => {
+export const snapshotOf = ({ id, time, hostname = "", tags, original }: ListedSnapshot): BackupSnapshot | undefined => {
   const values = (name: string): string[] =>
     (tags ?? []).flatMap((tag) => (tag.startsWith(`${name}=`) ? tag.slice(name.length + 1) : []));
   const [[image], [series], [volume = ""]] = [values("image"), values("series"), values("volume")];
@@ -111,7 +112,14 @@ export const snapshotOf = ({ id, time, hostname = "", tags }: ListedSnapshot): B
   const at = Date.parse(time) || 0;
   const loss = values("follows-loss").length > 0 && { followsLoss: true };
   const imageIds = values("needs").join(" ");
-  const optional = { ...loss, ...(image && { image }), ...(imageIds && { imageIds }) };
+  const [deployed] = values("deployed");
+  const optional = {
+    ...loss,
+    ...(deployed && { deployed }),
+    ...(original && { isRewritten: true }),
+    ...(image && { image }),
+    ...(imageIds && { imageIds }),
+  };
   return { id: id.slice(0, 8), series, volume, owners, node: hostname, at, bytes, clusterId, createdAt, ...optional };
 };
 

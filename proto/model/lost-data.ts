@@ -34,6 +34,9 @@ export const withoutLoss = (before: LostData, restored: LostCopy): LostData | un
     copiesOf(before).filter((known) => !covers(known, restored)),
   );
 
+export const lossText = (service: string, volume: string, node: string): string =>
+  `${service} lacks the data that volume ${volume} had on ${node}`;
+
 /** The two ways to end a loss. */
 export const lossRemedy = (volume: string, snapshot = ""): string =>
   `To restore its backup: tsctl volume restore --snapshot ${snapshot || "latest"} ${volume}. To go on without the data: tsctl volume accept-loss ${volume}`;

@@ -8,9 +8,9 @@ import { requireVersions } from "#control-plane/operations/cluster-version.ts";
 import { giveUpVolumes } from "#control-plane/operations/lost-data.ts";
 import { removeNode } from "#control-plane/operations/nodes.ts";
 import { checkVolumeRecords, recordVolumes } from "#control-plane/operations/record-volumes.ts";
-import { acceptLosses } from "#control-plane/operations/volume-losses.ts";
+import { acceptLosses, endLossByArchive } from "#control-plane/operations/volume-losses.ts";
 import { volumeWarnings } from "#control-plane/operations/volume-warnings.ts";
-import { hasVolume } from "#control-plane/state/node-volumes.ts";
+import { hasVolume, volumesOfNode } from "#control-plane/state/node-volumes.ts";
 import { acceptDescription } from "#control-plane/state/reports/node-report.ts";
 import { refuseSuccessor } from "#control-plane/volumes/restore/successors.ts";
 import { requestBackups } from "#control-plane/volumes/series.ts";
@@ -128,6 +128,35 @@ describe("the records of volumes", () => {
     c.create("db", using(["data"]));
     c.settle();
     expect(c.nodesOf("db")).to.eql(["n3"]);
+  });
+
+  it("protect a volume whose record does not change when a service begins to use it", async () => {
+    const agent = await agentOf("n1", [{ name: "disk" }]);
+    await agent.create(DATA);
+    await agent.create({ name: "disk" });
+    expect(agent.expected).to.include("disk");
+  });
+
+  it("keep the owner of missing files while a new session is compared", async () => {
+    const agent = await agentOf("n3", []);
+    await agent.create(DATA);
+    await agent.create({ name: "data", isMissing: true });
+    c.changeNode("n3", (node) => ({ ...node, hasVolumeRecords: undefined }));
+    expect(volumesOfNode(c.state, c.state.get("node", "n3")).map((each) => each.owners)).to.eql([owners]);
+  });
+
+  it("end a loss by an archive only if the service gets that copy", async () => {
+    await (await agentOf("n3", [])).create(DATA);
+    c.create("db", using(["data"]));
+    c.settle();
+    remove("n3");
+    const successor = await agentOf("n1", [{ ...DATA, createdAt: 2 }]);
+    await agentOf("n2", [{ name: "data" }]);
+    const filled = () => c.run((tx) => endLossByArchive(tx, "data", "n2"));
+    expect([filled().length, c.state.count("loss")]).to.eql([1, 1]);
+    successor.volumes.delete("data");
+    await successor.reports.changed("data");
+    expect([filled().length, c.state.count("loss")]).to.eql([0, 0]);
   });
 
   it("are deleted with their node", async () => {

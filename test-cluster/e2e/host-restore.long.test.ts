@@ -132,6 +132,8 @@ describe("tsctl host restore", function () {
       servers.push(await startSshd(hostOf(cluster, node)));
       routes.push(`*"-- ssh://root@${node}"*) exec ${servers.at(-1).dir}/ssh "$@";;`);
       await cluster.startAgent(node);
+      // Otherwise the command would try to install a package.
+      expect(on(node, "info --format {{.version}}"), "the agent, after make build").to.equal(on(node, "--version"));
       expect(on(node, "image ls --quiet")).to.equal("");
     }
     mkdirSync(pathOf("bin"), { recursive: true });

@@ -94,6 +94,11 @@ describe("faults of the storage", function () {
     expect(s3.requests.length).to.be.within(1, 30);
   });
 
+  it("a flipped bit in the list of a subfolder is found", async () => {
+    flipBit(largestPack(bucket, 1));
+    expect(await findSnapshotDamage(repository, ids[1], signal)).to.include("ciphertext verification failed");
+  });
+
   it("a wrong key gets the storage's answer", async () => {
     const wrong = { ...repository, variables: { ...repository.variables, AWS_ACCESS_KEY_ID: "typo" } };
     for (const error of await Promise.all([ensureRepository, readListing].map((ask) => errorOf(ask(wrong, SETTINGS)))))

@@ -8,7 +8,7 @@ const SELECTORS = [{ table: "backup" }, { table: "restore" }];
 
 /** Yields all records, and again after each change, until `signal` is aborted. */
 export async function* followRecords(cli: Cli, signal: AbortSignal): AsyncGenerator<ListBackupsResponse> {
-  let records: ListBackupsResponse = { backups: [], restores: [] };
+  let records: ListBackupsResponse = { backups: [], restores: [], losses: [] };
   const load = async (): Promise<void> => {
     records = await (await cli.control()).listBackups({});
   };

@@ -26,7 +26,7 @@ export const repositoryOptions = (command: Command): Command =>
     .option("--secret-file <file>", SECRET_FILE_HELP)
     .option(
       "--snapshot <id>",
-      "snapshot of the state. An earlier state gets the volumes of its time (default: the latest)",
+      "snapshot of the state. Without --at, the volumes get their latest ones (default: the latest)",
     )
     .option("--at <time>", AT_HELP);
 
@@ -35,6 +35,8 @@ export const chosenRepository = async (cli: Cli, flags: RepositoryFlags): Promis
   const { url, secret } = await readRepository(cli, flags);
   const id = flags.snapshot === "latest" ? "" : (flags.snapshot ?? "");
   const choice = [id && `--snapshot ${id}`, flags.at && `--at ${flags.at}`].filter(Boolean).join(" ");
+  if (id !== "" && flags.at === undefined)
+    warn(cli, "--snapshot chooses only the state. The volumes get their latest snapshots, unless you add --at");
   if (flags.at === undefined) return { url, secret, snapshot: id, choice };
   return { url, secret, snapshot: flags.snapshot || BY_TIME, choice, at: parseTime(flags.at, "--at")(cli.now()) };
 };

@@ -122,7 +122,7 @@ export const awaitRecovery = async (
   const outcome = problems.length === 0 ? await followServices(cli, services, { timeout: leftMs }) : "failed";
 
   printRecovery(cli, recovery, missing);
-  printVolumes(cli, restores);
+  await printVolumes(cli, restores);
   warn(cli, ...services.flatMap(undoneWarnings));
   const empty = restores.filter((restore) => hasFailed(restore) && restore.snapshot === "");
   warn(cli, ...empty.map(({ series }) => `${seriesText(series)} had no snapshot, and begins empty`));

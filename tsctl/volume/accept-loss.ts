@@ -15,6 +15,6 @@ To get the data back instead, use tsctl volume restore.`,
     .action(async (names: string[]) => {
       const control = await cli.control();
       await changeEach(cli, names, async (name) => {
-        await control.acceptVolumeLoss({ name, fromArchive: false });
+        await control.acceptVolumeLoss({ name, fromArchive: false, nodeId: "" });
       });
     });

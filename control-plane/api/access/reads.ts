@@ -139,9 +139,13 @@ export const VOLUMES = {
     });
     return { items: seen };
   },
-  async listBackups(request, next, { view }) {
-    const { backups, restores } = await next(request);
-    return { backups: seenOf(backups, view.tables.backup), restores: seenOf(restores, view.tables.restore) };
+  async listBackups(request, next, { view, scope }) {
+    const { backups, restores, losses } = await next(request);
+    return {
+      backups: seenOf(backups, view.tables.backup),
+      restores: seenOf(restores, view.tables.restore),
+      losses: losses.filter(({ volume }) => scope.ownsVolume(volume)),
+    };
   },
 } satisfies Limits<ControlDefinition>;
 

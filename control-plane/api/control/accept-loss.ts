@@ -1,7 +1,7 @@
 // `tsctl volume accept-loss`: gives up data that was on a removed node, or whose folder is gone.
 import { fieldError } from "#base/errors.ts";
 import type { Broker } from "#control-plane/nodes/dispatcher/broker.ts";
-import { acceptLosses, lossesOf } from "#control-plane/operations/volume-losses.ts";
+import { acceptLosses, endLossByArchive } from "#control-plane/operations/volume-losses.ts";
 import { volumeKey, volumesBy } from "#control-plane/state/node-volumes.ts";
 import type { AcceptVolumeLossRequest, AcceptVolumeLossResponse } from "#proto/gen/control.ts";
 import { isUnfinished } from "#proto/model/backup.ts";
@@ -13,27 +13,24 @@ import { askVolumes } from "./volumes.ts";
 export const acceptVolumeLoss = async (
   access: StateAccess,
   broker: Pick<Broker, "ask">,
-  { name, fromArchive }: AcceptVolumeLossRequest,
+  { name, fromArchive, nodeId: filledOn }: AcceptVolumeLossRequest,
   call: RpcContext,
 ): Promise<AcceptVolumeLossResponse> => {
   const { state } = access;
-  const losses = await access.read((tx) => lossesOf(tx, { volume: name, owners: [] }));
-  if (fromArchive && new Set(losses.flatMap(({ slot }) => slot || [])).size > 1)
-    return {
-      warnings: [`several replicas have lost ${name}. When all are restored: tsctl volume accept-loss ${name}`],
-    };
-  if (!fromArchive && [...state.all("restore")].some((restore) => restore.volume === name && isUnfinished(restore)))
+  if (fromArchive) return access.write(call, (tx) => ({ warnings: endLossByArchive(tx, name, filledOn) }));
+  const restores = await access.read((tx) => [...tx.all("restore")]);
+  if (restores.some((restore) => restore.volume === name && isUnfinished(restore)))
     throw fieldError(
       "conflict",
       "volume",
       `${name} waits for a restore`,
       `To end that: tsctl volume restore --cancel ${name}`,
     );
-  const missing = fromArchive ? [] : volumesBy(state, volumeKey.name(name)).filter(({ isMissing }) => isMissing);
+  const missing = volumesBy(state, volumeKey.name(name)).filter(({ isMissing }) => isMissing);
   for (const { nodeId } of missing)
     await askVolumes(broker, state.get("node", nodeId)!, { $case: "forget", value: name });
   return access.write(call, (tx) => {
-    if (acceptLosses(tx, name) || missing.length > 0 || fromArchive) return { warnings: [] };
+    if (acceptLosses(tx, name) || missing.length > 0) return { warnings: [] };
     throw fieldError("not_found", "volume", `no loss of ${name} is recorded`, "See `tsctl status`");
   });
 };

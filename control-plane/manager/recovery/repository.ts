@@ -9,7 +9,6 @@ import { repositoryWith } from "#control-plane/operations/backup-settings.ts";
 import { replaceFile } from "#control-plane/operations/files.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { readListing, snapshotsFor } from "#control-plane/volumes/repository.ts";
-import { recoveryPoint } from "#control-plane/volumes/restore/choose-snapshot.ts";
 import { recordRecovery } from "#control-plane/volumes/restore/record-recovery.ts";
 import { planRecovery, stateSnapshot } from "#control-plane/volumes/restore/recovery.ts";
 import type { RestoreRepository } from "#proto/gen/node.ts";
@@ -51,7 +50,7 @@ export const fetchState = async (
   }
   return (tx, ctx) => {
     useRepository(tx, ctx, given);
-    planRecovery(tx, ctx, snapshots, recoveryPoint(snapshots, state, given.at, incomplete === ""));
+    planRecovery(tx, ctx, snapshots, given.at);
     return recordRecovery(tx, ctx, snapshots, { state, incomplete, choice: given.choice ?? "" });
   };
 };

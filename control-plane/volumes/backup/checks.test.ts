@@ -4,7 +4,8 @@ import { savedCluster, using } from "#control-plane/volumes/testing/saved-cluste
 import { BackupSnapshot } from "#proto/gen/types.ts";
 import { checkJobs } from "./check-job.ts";
 import { createCleanup } from "./cleanup-job.ts";
-import { noteChecked, noteVerified } from "./damage.ts";
+import { changeCheck, noteChecked, noteVerified } from "./damage.ts";
+import { deployedDigest } from "./deployed.ts";
 import { backupMetrics } from "./metrics.ts";
 import { backupStatus } from "./status.ts";
 
@@ -46,6 +47,16 @@ describe("checks of backups", () => {
     expect(problems([ofState()], "denied")).to.deep.equal(["/backups unreadable", "cache unknown", "data unknown"]);
     expect(problems([ofState(), ofData({ createdAt: 11 })])).to.deep.equal(["data outdated"]);
     expect(problems(undefined, "", SUNDAY)).to.deep.equal(["data outdated"]);
+  });
+
+  it("don't promise a recovery of an earlier release, of a rewritten snapshot, or after a failed check", () => {
+    const saved = [ofState({ deployed: deployedDigest(c.state) }), ofData()];
+    expect(problems(saved)).to.deep.equal([]);
+    c.create("web");
+    expect(problems(saved)).to.deep.equal(["cluster outdated"]);
+    expect(problems([ofState(), ofData({ isRewritten: true })])).to.deep.equal(["data outdated"]);
+    c.run((tx) => changeCheck(tx, { error: "denied" }));
+    expect(problems()).to.deep.equal(["/backups unreadable"]);
   });
 
   it("count an image as saved only if the latest state names it", () => {

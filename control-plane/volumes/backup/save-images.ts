@@ -80,7 +80,10 @@ export const saveImages = async (context: JobContext, needed: readonly SavedImag
   if (needed.length === 0) return [];
   const listing = await ownListing(context.replicated.state, context.signal).catch(reasonOf);
   if (typeof listing === "string") return needed.map((image) => SavedImage.fromPartial({ ...image, error: listing }));
-  const saved = Map.groupBy(listing.snapshots, ({ image }) => image);
+  const saved = Map.groupBy(
+    listing.snapshots.filter(({ isRewritten }) => !isRewritten),
+    ({ image }) => image,
+  );
   const images: SavedImage[] = [];
   for (const image of needed)
     for (const outcome of await saveImage(context, image.digest, saved.get(image.digest) ?? []))

@@ -12,6 +12,7 @@ import { changeSeries } from "#control-plane/volumes/series.ts";
 import { BackupSnapshot, type SavedImage } from "#proto/gen/types.ts";
 import { imageId, STATE_FILE, STATE_SERIES, snapshotFlags } from "#proto/model/backup.ts";
 import { nodeNameOr } from "#proto/model/object-names.ts";
+import { deployedDigest } from "./deployed.ts";
 import { saveImages } from "./save-images.ts";
 
 const saveStateFile = async (
@@ -19,6 +20,7 @@ const saveStateFile = async (
   images: readonly SavedImage[],
 ): Promise<BackupSnapshot> => {
   const repository = repositoryOf(state);
+  const deployed = deployedDigest(state);
   const pieces = [];
   for (const piece of encodeState(state, log.health().raftIds, clock.now(), state.cluster()!.unlockKey)) {
     pieces.push(piece);
@@ -30,7 +32,7 @@ const saveStateFile = async (
   const bytes = pieces.reduce((sum, { length }) => sum + length, 0);
   const about = { series: STATE_SERIES, node, bytes, at: clock.now(), clusterId: state.cluster()!.id };
   const imageIds = images.flatMap(({ digest }) => imageId(digest) || []).join(" ");
-  const snapshot = BackupSnapshot.fromPartial({ ...about, imageIds });
+  const snapshot = BackupSnapshot.fromPartial({ ...about, imageIds, deployed });
   const args = [...snapshotFlags(snapshot), "--stdin", `--stdin-filename=${STATE_FILE}`];
   return { ...snapshot, id: await saveSnapshot(repository, args, { signal, input: pieces }) };
 };

@@ -11,6 +11,7 @@ import { isFailing, lateAt, STATE_SERIES } from "#proto/model/backup.ts";
 import { stackOf } from "#proto/model/object-names.ts";
 import { usedImages, withoutDigest } from "#proto/model/used-images.ts";
 import { lastCheck, lastVerified } from "./damage.ts";
+import { deployedDigest } from "./deployed.ts";
 import { latestSnapshots } from "./latest.ts";
 
 type Judged = Partial<BackupStatus>;
@@ -27,13 +28,18 @@ const SAVE = "Run `tsctl backup now`";
 
 const problem = (state: string, reason: string): Judged => ({ state, reason, isProblem: true });
 
-const judgeRepository = (tx: ReadTx, { incomplete }: Listing): Judged => {
+const judgeRepository = (tx: ReadTx, { snapshots, incomplete }: Listing): Judged => {
   const { damage, error } = lastCheck(tx);
   if (tx.cluster()?.spec?.backup === undefined)
     return problem("missing", "Set one with `tsctl cluster update --backup-repository`");
   if (incomplete !== "") return problem("unreadable", incomplete);
   if (damage !== "") return problem("damaged", damage);
-  return { state: "ok", reason: error && `Its last check has failed: ${error}` };
+  if (error !== "") return problem("unreadable", `Its last check has failed: ${error}`);
+  const isShared = snapshots.some(({ series, clusterId }) => series === STATE_SERIES && clusterId !== tx.cluster()!.id);
+  return {
+    state: "ok",
+    reason: isShared ? "It has the states of several clusters, so a recovery needs --snapshot" : "",
+  };
 };
 
 const judgeSeries = ({ tx, now, latest, isComplete }: Known, id: string): Judged => {
@@ -46,6 +52,16 @@ const judgeSeries = ({ tx, now, latest, isComplete }: Known, id: string): Judged
   if (verified?.damage) return { ...saved, ...problem("damaged", verified.damage) };
   if (series && isFailing(series)) return { ...saved, ...problem("outdated", series.failure!.reason) };
   if (series && lateAt(series) <= now) return { ...saved, ...problem("outdated", "Its backup is late") };
+  if (snapshot.isRewritten)
+    return {
+      ...saved,
+      ...problem("outdated", `restic has repaired, changed or copied its snapshot, which may lack files. ${SAVE}`),
+    };
+  if (snapshot.deployed && snapshot.deployed !== deployedDigest(tx))
+    return {
+      ...saved,
+      ...problem("outdated", `A recovery would bring back earlier services, secrets or configs. ${SAVE}`),
+    };
   return saved;
 };
 
@@ -89,7 +105,11 @@ const judgeImage = (known: Known, { name, digest }: NeededImage, snapshots: read
   const all = snapshots.map(({ series }) => judgeSeries(known, series));
   const worst = all.find(({ isProblem }) => isProblem) ?? all[0];
   if (worst !== undefined) return worst;
-  if (known.tx.cluster()?.spec?.backup?.withoutImages) return { state: "excluded", reason: "--backup-images is false" };
+  if (known.tx.cluster()?.spec?.backup?.withoutImages)
+    return {
+      state: "excluded",
+      reason: "--backup-images is false, so its services would start only after you load it",
+    };
   const attempt = known.tx
     .get("backup", STATE_SERIES)
     ?.images.find((each) => each.digest === digest && each.name === name);

@@ -1,54 +1,38 @@
 // Which snapshot a volume gets when its cluster is restored.
 
 import type { BackupSeries, BackupSnapshot } from "#proto/gen/types.ts";
-import { isRequested, STATE_SERIES } from "#proto/model/backup.ts";
-
-export type RecoveryPoint =
-  | { readonly kind: "latest" }
-  | { readonly kind: "time"; readonly at: number }
-  /** The volumes as they were saved with the state of `at`. The next state is of `nextAt`. */
-  | { readonly kind: "state"; readonly at: number; readonly nextAt: number };
 
 /**
- * The latest state gets the latest volumes, unless the listing may lack some.
- * @param at the time that the user has given
+ * The snapshots of a series, and those of the same data in others. A volume without an owner gets another series when it moves.
+ * @param snapshots of volumes with one name, the oldest first
+ * @param createdAt the volume's identity, or 0
+ * @param isTaken whether a series is that of a volume of the state
  */
-export const recoveryPoint = (
-  all: readonly BackupSnapshot[],
-  state: BackupSnapshot,
-  at: number | undefined,
-  isComplete: boolean,
-): RecoveryPoint => {
-  if (at !== undefined) return { kind: "time", at };
-  const next = all.find(
-    (each) => each.series === STATE_SERIES && each.clusterId === state.clusterId && each.at > state.at,
-  );
-  if (next === undefined && isComplete) return { kind: "latest" };
-  return { kind: "state", at: state.at, nextAt: next?.at ?? Number.POSITIVE_INFINITY };
+export const snapshotsOfData = (
+  snapshots: readonly BackupSnapshot[],
+  series: string,
+  createdAt: number,
+  isTaken: (series: string) => boolean,
+): BackupSnapshot[] => {
+  const identity = createdAt || snapshots.findLast((each) => each.series === series)?.createdAt;
+  const hasMoved = (each: BackupSnapshot): boolean =>
+    each.owners.length === 0 && each.createdAt > 0 && each.createdAt === identity && !isTaken(each.series);
+  return snapshots.filter((each) => each.series === series || hasMoved(each));
 };
-
-const wasBeingSaved = (series: BackupSeries, at: number): boolean =>
-  !series.failure?.attempts && (isRequested(series) || (series.dueAt > 0 && series.dueAt <= at));
 
 /**
  * @param snapshots of one series, the oldest first
+ * @param at the time that the user has given
  * @param series its record in the restored state
  */
 export const volumeSnapshot = (
   snapshots: readonly BackupSnapshot[],
-  point: RecoveryPoint,
+  at: number | undefined,
   series: BackupSeries | undefined,
 ): BackupSnapshot | undefined => {
-  if (point.kind === "latest") return snapshots.at(-1);
-  const before = snapshots.findLast(({ at }) => at <= point.at);
-  if (point.kind === "time" || series === undefined) return before;
-  // A backup that runs together with that of the state may get its time a little earlier or later.
-  const after = snapshots.find(({ at }) => at > point.at && at < point.nextAt);
-  if (after !== undefined && wasBeingSaved(series, point.at)) {
-    const isOfEarlierRun = before === undefined || before.id === series.last?.id;
-    if (isOfEarlierRun || after.at - point.at < point.at - before.at) return after;
-  }
-  // If the recorded one is unreadable or was removed, its restore fails, and the user chooses another.
-  const { last } = series;
-  return last !== undefined && last.id !== before?.id && last.at > (before?.at ?? 0) ? last : before;
+  if (at !== undefined) return snapshots.findLast((each) => each.at <= at);
+  const [listed, recorded] = [snapshots.at(-1), series?.last];
+  if (recorded === undefined || snapshots.some(({ id }) => id === recorded.id)) return listed;
+  // The recorded one is unreadable or was removed. Unless a later one exists, its restore fails, and the user chooses another.
+  return recorded.at > (listed?.at ?? 0) ? recorded : listed;
 };

@@ -10,7 +10,7 @@ import { BY_TIME, isUnfinished, STATE_SERIES } from "#proto/model/backup.ts";
 import { isLost, isManager } from "#proto/model/node.ts";
 import { isGlobal } from "#proto/model/service.ts";
 import { replacing, snapshotById, snapshotsUntil } from "./begin.ts";
-import { type RecoveryPoint, volumeSnapshot } from "./choose-snapshot.ts";
+import { snapshotsOfData, volumeSnapshot } from "./choose-snapshot.ts";
 import { waitingAgain } from "./phases.ts";
 import { isPresent } from "./placement.ts";
 import { isOfOtherSuccessor } from "./successors.ts";
@@ -50,22 +50,21 @@ export const restartRestores = (tx: Tx): void => {
  * Plans a restore for each volume that has a snapshot. Volumes of services that have none get one too, so that their tasks don't
  * begin empty unasked. Must be called before the new manager is registered.
  */
-export const planRecovery = (
-  tx: Tx,
-  ctx: WriteContext,
-  snapshots: readonly BackupSnapshot[],
-  point: RecoveryPoint = { kind: "latest" },
-): void => {
+export const planRecovery = (tx: Tx, ctx: WriteContext, snapshots: readonly BackupSnapshot[], at?: number): void => {
   const own = snapshots.filter(
     (snapshot) => snapshot.clusterId === tx.cluster()!.id && !isOfOtherSuccessor(tx, snapshot),
   );
-  const bySeries = Map.groupBy(own, ({ series }) => series);
+  const byVolume = Map.groupBy(own, ({ volume }) => volume);
   const earlier = [...tx.all("restore")].filter(isUnfinished);
   const needed = new Map([...earlier, ...currentCopies(tx, () => true)].map((each) => [each.series, each]));
   for (const { id } of earlier) tx.delete("restore", id);
   for (const [series, each] of needed) {
-    const snapshot = volumeSnapshot(bySeries.get(series) ?? [], point, tx.get("backup", series));
+    const createdAt = "record" in each ? each.record.createdAt : 0;
+    const saved = snapshotsOfData(byVolume.get(each.volume) ?? [], series, createdAt, (other) => needed.has(other));
+    const snapshot = volumeSnapshot(saved, at, tx.get("backup", series));
     if (snapshot === undefined && servicesWith(tx, each).every(({ spec }) => isGlobal(spec))) continue;
+    // Throws if there are only later ones. The volume must not pass for one without a backup.
+    if (at !== undefined) snapshotsUntil(saved, at);
     const id = ctx.newId();
     const currentId = "node" in each ? each.node.id : "";
     const old = allCopies(tx, [each.volume]).filter((copy) => copy.series === series && copy.node.id !== currentId);

@@ -217,6 +217,20 @@ describe("the volumes of a restored cluster", () => {
     c = savedCluster(5);
   });
 
+  it("follow a volume without an owner that has moved since the state was saved", () => {
+    c.report("n1", { data: "" });
+    const at = (node, createdAt) => ({ ...snapshot(node, "data"), owners: [], series: `data/@${node}`, createdAt });
+    recover([at("n1", 5), at("n2", 5), at("n3", 6)]);
+    expect(restoreOf("data/@n1").snapshot).to.equal("n2");
+  });
+
+  it("refuse a time before the oldest snapshot of a service's volume", () => {
+    c.report("n1", { data: "db.1" });
+    c.create("db", using(["data"]));
+    const later = [{ ...snapshot("1", "data", "db"), at: 9 }];
+    expect(() => c.run((tx) => planRecovery(tx, c.ctx, later, 5))).to.throw("the oldest snapshot of volume data");
+  });
+
   it("go where their tasks can run, the primary first, and no task begins empty", () => {
     c.report("n1", { copy: "replica.1" });
     c.report("n2", { data: "db.1", wal: "db.1" });

@@ -67,7 +67,9 @@ export const saveVolume = async (dir: string, claimRoom: ClaimRoom, saving: Savi
   await using cleanup = new AsyncDisposableStack();
   let saved = files;
   if (writers !== undefined) {
-    cleanup.use(await claimRoom(space, "Free some space, or use consistent: none, which needs no copy", saving));
+    const claim = cleanup.use(
+      await claimRoom(space, "Free some space, or use consistent: none, which needs no copy", saving),
+    );
     saved = cleanup.adopt(mkdtempSync(join(dir, REMOVED)), (copy) => removeFolders(copy));
     using view = mountView(dir, volume, files);
     const whileHeld: Source["whileHeld"] = async (work) => {
@@ -77,6 +79,7 @@ export const saveVolume = async (dir: string, claimRoom: ClaimRoom, saving: Savi
     await copyConsistently({ ...writers, files: join(view.path, DATA), whileHeld }, saved, signal).finally(
       writers.release,
     );
+    claim.written();
   }
   saving.onStep?.(VolumeStep.VOLUME_UPLOAD);
   const view = cleanup.use(mountView(dir, volume, saved));

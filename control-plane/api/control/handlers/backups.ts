@@ -57,7 +57,8 @@ export const backupHandlers = (access: StateAccess) => {
       writeAlone(call, (tx, { now }) => ({ backups: requestBackups(tx, now, volumes) })),
     cancelBackups: ({ volume }, call) =>
       writeAlone(call, (tx, { now }) => ({ backups: cancelBackups(tx, now, volume) })),
-    listBackups: () => read((tx) => ({ backups: [...tx.all("backup")], restores: [...tx.all("restore")] })),
+    listBackups: () =>
+      read((tx) => ({ backups: [...tx.all("backup")], restores: [...tx.all("restore")], losses: [...tx.all("loss")] })),
     listSnapshots: (_, call) => listing(call),
     async restoreVolume(request, call) {
       if (request.cancel) return { restores: await writeAlone(call, (tx, ctx) => cancelRestores(tx, ctx, request)) };
