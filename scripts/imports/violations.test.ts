@@ -70,7 +70,7 @@ describe("the layers of the control plane", () => {
     ["operations/a.ts", "orchestrator/rollout/b.ts"],
     ["api/control/handlers/a.ts", "nodes/dispatcher/b.ts"],
     ["nodes/dispatcher/a.ts", "nodes/identity/b.ts"],
-    ["volumes/move/a.ts", "volumes/b.ts"],
+    ["volumes/backup/a.ts", "volumes/move/b.ts"],
     ["manager/a.ts", "manager/recovery/b.ts"],
     ["store/log/etcd/a.ts", "store/log/raft/b.ts"],
   ])

@@ -4,7 +4,7 @@ import { TswarmError } from "#base/errors.ts";
 import { RestartCondition, RestorePhase, type Service } from "#proto/gen/types.ts";
 import { BY_TIME, isUnfinished, seriesText } from "#proto/model/backup.ts";
 import { objectName } from "#proto/model/object-names.ts";
-import { isInProgress, isJob } from "#proto/model/service.ts";
+import { isInProgress, isJob, isPaused } from "#proto/model/service.ts";
 import { undoneBy, undoneWarnings } from "#proto/model/undone-migration.ts";
 import { followRestores } from "#tsctl/backup/follow-restores.ts";
 import { snapshotText } from "#tsctl/backup/snapshot-time.ts";
@@ -62,6 +62,12 @@ export const restoreSnapshot = async (cli: Cli, name: string, options: SnapshotO
   const updated = restarted.filter(({ updateStatus }) => updateStatus && isInProgress(updateStatus.state));
   for (const service of updated.map(objectName))
     writeLine(cli.err, `The command waits for the update of ${service}. See: tsctl service ps ${service}`);
+  const paused = restarted.filter(({ updateStatus }) => updateStatus && isPaused(updateStatus.state));
+  for (const service of paused.map(objectName))
+    writeLine(
+      cli.err,
+      `The files are restored, but an earlier update of ${service} stays paused. To repeat it: tsctl service update --force ${service}`,
+    );
   if (restarted.length > 0) await followServices(cli, restarted, { timeout, quiet: true });
   writeLine(cli.out, name);
 };

@@ -6,15 +6,25 @@ import { resolveNode } from "#control-plane/operations/references.ts";
 import { recordLosses } from "#control-plane/operations/volume-losses.ts";
 import { movesOf } from "#control-plane/scheduler/moving-volumes.ts";
 import { restoresOf } from "#control-plane/scheduler/saved-volumes.ts";
+import { hasOneSlot, volumesOn } from "#control-plane/scheduler/volumes.ts";
+import { volumeOn } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
-import { allCopies, type Copy, currentCopies, servicesWith, taskFor } from "#control-plane/volumes/copies.ts";
+import {
+  allCopies,
+  type Copy,
+  currentCopies,
+  type Owned,
+  servicesWith,
+  taskFor,
+} from "#control-plane/volumes/copies.ts";
 import type { RestoreVolumeRequest } from "#proto/gen/control.ts";
-import { type BackupSnapshot, type Node, RestorePhase, VolumeRestore } from "#proto/gen/types.ts";
+import { type BackupSnapshot, type Node, RestorePhase, type Task, VolumeRestore } from "#proto/gen/types.ts";
 import { BY_TIME, isUnfinished, keptName, seriesOf, seriesText } from "#proto/model/backup.ts";
 import { withLoss } from "#proto/model/lost-data.ts";
 import { isReady } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { isGlobal } from "#proto/model/service.ts";
+import { hasEnded } from "#proto/model/task.ts";
 import { isVolumeName } from "#specs/container/mount-text.ts";
 import { failed, refuseUsers } from "./phases.ts";
 import { requireNode } from "./placement.ts";
@@ -70,8 +80,22 @@ const requestedSnapshot = (
   return snapshot;
 };
 
+type Place = Pick<Copy, "volume" | "node">;
+
+/** The volumes that tasks with a node are about to create. No fence keeps these tasks back any more. */
+const comingCopies = (tx: ReadTx, owned: Owned): Place[] => {
+  const { volume, owners } = owned;
+  const isOwner = ({ serviceName, slot }: Task): boolean =>
+    owners.some((owner) => owner.service === serviceName && owner.slot === slot);
+  const tasks = servicesWith(tx, owned)
+    .flatMap((service) => tx.tasksOfService(service.id).filter((task) => isOwner(task) || hasOneSlot(service)))
+    .filter((task) => !hasEnded(task) && volumesOn(task).includes(volume));
+  const nodes = new Set(tasks.flatMap(({ nodeId }) => tx.get("node", nodeId) ?? []));
+  return [...nodes].flatMap((node) => (volumeOn(tx, node, volume) ? [] : { volume, node }));
+};
+
 /** The fields of a restore that replaces these copies. */
-export const replacing = (id: string, copies: readonly Copy[]): Pick<VolumeRestore, "replacedNodeIds" | "keptAs"> => ({
+export const replacing = (id: string, copies: readonly Place[]): Pick<VolumeRestore, "replacedNodeIds" | "keptAs"> => ({
   replacedNodeIds: copies.map(({ node }) => node.id),
   keptAs: copies[0] ? keptName(id, copies[0].volume) : "",
 });
@@ -149,7 +173,10 @@ export const beginRestore = (
   const same = earlier.find(isSame);
   if (same !== undefined) return same;
   for (const other of earlier) tx.put("restore", failed(other, "another restore has replaced it"));
-  const replaced = allCopies(tx, [name]).filter((copy) => copy.series === series);
+  const replaced = [
+    ...allCopies(tx, [name]).filter((copy) => copy.series === series),
+    ...comingCopies(tx, { volume: name, owners }),
+  ];
   const id = ctx.newId();
   const restore = VolumeRestore.fromPartial({
     ...{ id, volume: name, series, owners, snapshot: snapshot.id, bytes: snapshot.bytes, ...replacing(id, replaced) },

@@ -63,6 +63,14 @@ describe("the restore of a volume", () => {
     expect(begin({ snapshot: "by-time", at: 29 }, snapshots)).to.include({ snapshot: "aaaa0020", snapshotAt: 20 });
   });
 
+  it("also replaces the volume that an assigned task is about to create", () => {
+    c.report("n1", {});
+    begin({ node: "n2" });
+    c.report("n1", { data: "db.1" });
+    finish(SERIES, { data: "db.1" });
+    expect(c.nodesOf("db")).to.deep.equal(["n2"]);
+  });
+
   it("leaves the task alone during the download, and gives the next one only the restored files", () => {
     const [task] = c.running("db");
     expect(begin({ node: "n2" }).id).to.equal(begin({ node: "n2" }).id);
