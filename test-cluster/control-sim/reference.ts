@@ -27,7 +27,9 @@ export class Reference {
     this.#onCommit = onCommit;
     this.#violate = violate;
     this.state.watch((batch) => {
-      this.history.set(batch.index, batch.events.map(versionOf));
+      // Clients don't get these records.
+      const visible = batch.events.filter(({ table }) => table !== "loss");
+      this.history.set(batch.index, visible.map(versionOf));
       for (const { table, object } of batch.events) this.known.add(`${table}/${object.id}@${object.meta?.version}`);
       this.#onCommit({ command: this.#command!, batch });
     });

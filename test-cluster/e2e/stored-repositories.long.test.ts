@@ -1,4 +1,5 @@
 // Restores two stored repositories, each written by `tsctl backup now` for a stack `shop`.
+
 import { execFileSync } from "node:child_process";
 import { createReadStream, mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -12,6 +13,7 @@ import { decodeBackup } from "#control-plane/store/backup-file/format.ts";
 import { restoreImages } from "#node-agent/images/restore-images.ts";
 import { openImageStore } from "#node-agent/images/store.ts";
 import { restoreVolume } from "#node-agent/volumes/backup/restore.ts";
+import { createDiskRoom, freeBytesIn } from "#node-agent/volumes/room.ts";
 import { AgentRestoreRequest } from "#proto/gen/dispatcher.ts";
 
 describe("a stored repository", function () {
@@ -48,7 +50,12 @@ describe("a stored repository", function () {
       restoreId: restore.id,
       repository: repositoryOf(tx),
     });
-    const node = { dir: join(dir, "volumes"), untilUnused: async () => {}, onChange() {} };
+    const node = {
+      dir: join(dir, "volumes"),
+      claimRoom: createDiskRoom(() => freeBytesIn(dir)),
+      untilUnused: async () => {},
+      onChange() {},
+    };
     await restoreVolume(node, request, { signal, untilAllowed: async () => {} });
     expect(readFileSync(join(dir, "volumes/shop_data/_data/rows"), "utf8")).to.equal("one\n");
   });

@@ -38,8 +38,12 @@ const SAMPLES: Readonly<Record<string, string>> = {
   "release-0.3.0": "c39a9c2f86e1086698f23debc2c559e0eced43f752fe1a0af8c6b2b34af0e610",
 };
 
-/** The same for `stored-repository.system.test.ts`. */
-const REPOSITORIES = { "repository-1": "87648f9af3eee06056b400a223b4e6603c974b06a1e9a1112b6674f4cebbefb0" };
+/** The same for restic repositories. */
+const REPOSITORIES = {
+  "repository-1": "87648f9af3eee06056b400a223b4e6603c974b06a1e9a1112b6674f4cebbefb0",
+  "repository-0.3.0": "3b8f4db913868c44bc65e2dce4060fe8599193343a0f567cf85cbc51ea7b70fe",
+  "repository-images-1": "e2a0dc64d3c4c49e442dbcb0da00155f9d75ce8d1caa0ca0bab6f48e6f3ae7ac",
+};
 
 describe("samples of stored data", () => {
   it("exist for every format, and are as they were recorded", () => {

@@ -1,4 +1,5 @@
 // A new leader takes over the operations that 0.3.0 has begun (record-operations.ts).
+
 import { createReadStream, mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -10,6 +11,7 @@ import type { ReadTx, State } from "#control-plane/state/types.ts";
 import { stateOf } from "#control-plane/store/backup-file/contents.ts";
 import { decodeBackup, openBackup } from "#control-plane/store/backup-file/format.ts";
 import { restoreVolume } from "#node-agent/volumes/backup/restore.ts";
+import { createDiskRoom, freeBytesIn } from "#node-agent/volumes/room.ts";
 import { AgentRestoreRequest } from "#proto/gen/dispatcher.ts";
 import { MovePhase, UpdateState } from "#proto/gen/types.ts";
 import { byAge, changedAt, isLeaving, isLive, isRunning, isUnplaced } from "#proto/model/task.ts";
@@ -88,7 +90,12 @@ describe("stored operations of 0.3.0", function () {
       restoreId: restore.id,
       repository: repositoryOf(tx),
     });
-    const node = { dir: join(dir, "volumes"), untilUnused: async () => {}, onChange() {} };
+    const node = {
+      dir: join(dir, "volumes"),
+      claimRoom: createDiskRoom(() => freeBytesIn(dir)),
+      untilUnused: async () => {},
+      onChange() {},
+    };
     mkdirSync(node.dir);
     await restoreVolume(node, request, { signal: new AbortController().signal, untilAllowed: async () => {} });
     expect(readFileSync(join(node.dir, "rows/_data/file"), "utf8")).to.equal("kept\n");

@@ -1,4 +1,5 @@
 // Opens a restic repository of format 1. `tsctl backup now` has written it, for a stack `shop` whose service `db` has the volume `data`.
+
 import { execFileSync } from "node:child_process";
 import { createReadStream, mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -9,6 +10,7 @@ import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
 import { stateOf } from "#control-plane/store/backup-file/contents.ts";
 import { decodeBackup } from "#control-plane/store/backup-file/format.ts";
 import { restoreVolume } from "#node-agent/volumes/backup/restore.ts";
+import { createDiskRoom, freeBytesIn } from "#node-agent/volumes/room.ts";
 import { AgentRestoreRequest } from "#proto/gen/dispatcher.ts";
 
 describe("a stored repository of format 1", function () {
@@ -39,7 +41,12 @@ describe("a stored repository of format 1", function () {
       restoreId: restore.id,
       repository: repositoryOf(tx),
     });
-    const node = { dir: join(dir, "volumes"), untilUnused: async () => {}, onChange() {} };
+    const node = {
+      dir: join(dir, "volumes"),
+      claimRoom: createDiskRoom(() => freeBytesIn(dir)),
+      untilUnused: async () => {},
+      onChange() {},
+    };
     await restoreVolume(node, request, { signal: new AbortController().signal, untilAllowed: async () => {} });
     expect(readFileSync(join(dir, "volumes/shop_data/_data/rows"), "utf8")).to.equal("one\n");
   });
