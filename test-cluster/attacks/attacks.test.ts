@@ -115,6 +115,7 @@ describe("unauthorized calls", () => {
       "Dispatcher/Serve",
       "Dispatcher/FindServiceImages",
       "Dispatcher/RecordCopies",
+      "Dispatcher/RecordVolumes",
       "Dispatcher/MoveTasks",
       "Dispatcher/ReportDenial",
     ];
