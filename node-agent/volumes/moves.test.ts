@@ -25,6 +25,7 @@ describe("the nodes' part in the move of a volume", () => {
   const files = (node: string, ...path: string[]): string => join(root, node, "data/_data", ...path);
   const nodeOf = (node: string) =>
     createVolumeMoves({
+      requireFiles: () => {},
       dir: join(root, node),
       runDir: root,
       claimRoom: createDiskRoom(() => 0),

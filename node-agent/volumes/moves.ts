@@ -48,6 +48,8 @@ type Options = {
   readonly claimRoom: ClaimRoom;
   /** Resolves when no task uses the volume. Throws `conflict` if one goes on. */
   readonly untilUnused: (name: string) => Promise<void>;
+  /** Throws `conflict` if the files of the volume are missing. */
+  readonly requireFiles: (name: string) => void;
   readonly onChange: (name: string, isRemoved: boolean) => void;
 };
 
@@ -64,7 +66,14 @@ const distrustRecentFiles = async (folder: string): Promise<void> => {
   if (hasOwnFiles(folder)) await distrustChangedFiles(filesPath(folder, {}), since, "mark");
 };
 
-export const createVolumeMoves = ({ dir, runDir, claimRoom, untilUnused, onChange }: Options): VolumeMoves => {
+export const createVolumeMoves = ({
+  dir,
+  runDir,
+  claimRoom,
+  untilUnused,
+  requireFiles,
+  onChange,
+}: Options): VolumeMoves => {
   /** The rsync of an interrupted pass may still be ending. */
   const turns = new KeyedMutex();
   const inTurn = <T>({ moveId, volume }: Moved, work: (folder: string, incoming: string) => Promise<T>): Promise<T> => {
@@ -100,6 +109,7 @@ export const createVolumeMoves = ({ dir, runDir, claimRoom, untilUnused, onChang
       inTurn(moved, async (folder) => {
         const { volume } = moved;
         refuseMounts(folder);
+        requireFiles(volume);
         if (!hasOwnFiles(folder))
           throw fieldError("not_found", "volume", `the source has no files of ${volume}`, "See `tsctl volume ls`");
         if (isLast) await untilUnused(volume);

@@ -4,8 +4,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
+import { restic } from "#base/linux/restic.ts";
 import { silentLogger } from "#base/log.ts";
-import { Task } from "#proto/gen/types.ts";
+import { BackupSnapshot, Task } from "#proto/gen/types.ts";
 import { openVolumes, type Volumes } from "./volumes.ts";
 
 describe("the remedy of a node for its volume", () => {
@@ -37,6 +38,21 @@ describe("the remedy of a node for its volume", () => {
     // The files are deleted in the background.
     while (readdirSync(join(dir, "volumes")).some((name) => name.startsWith(".removed-"))) await sleep(5);
     expect(readdirSync(join(dir, "volumes"))).to.not.include("data");
+  });
+
+  it("unmounts a filesystem that a backup would leave out", async function () {
+    this.timeout(60_000);
+    const repository = { url: join(dir, "backups"), variables: { RESTIC_PASSWORD: "test" } };
+    await restic(repository, ["init"], {});
+    const snapshot = BackupSnapshot.fromPartial({ volume: "data", series: "data", node: "node1" });
+    const save = () => volumes.save({ repository, snapshot, signal: new AbortController().signal, prepare() {} });
+    const inner = join(files, "inner");
+    mkdirSync(inner);
+    execFileSync("mount", ["-t", "tmpfs", "none", inner]);
+    const text = await refusal(save());
+    execFileSync("umount", [inner]);
+    expect(text).to.include(`${inner} would be left out. Unmount it`);
+    expect(await restic(repository, ["ls", "--no-lock", (await save()).id], {})).to.include("/_data/inner");
   });
 
   it("creates a missing subpath", async () => {

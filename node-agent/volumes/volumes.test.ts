@@ -153,6 +153,52 @@ describe("volumes", () => {
     }
   });
 
+  for (const point of ["db", "db/_data"])
+    describe(`of services whose disk at ${point} is not mounted`, () => {
+      const inVolume = (name) => join(dir, "volumes/db/_data", name);
+      const start = () => sourceOf({ source: "db" }, `t${tasks.length}`);
+      const withDisk = async (work) => {
+        const path = join(dir, "volumes", point);
+        mkdirSync(path, { recursive: true });
+        execFileSync("mount", ["-t", "tmpfs", "none", path]);
+        try {
+          mkdirSync(inVolume("rows"), { recursive: true });
+          await work();
+        } finally {
+          execFileSync("umount", [path]);
+        }
+        volumes = open();
+      };
+      const expectMissing = async () => {
+        expect(volumes.inventory.records.get("db").isMissing).to.equal(true);
+        const save = () => volumes.save({ snapshot: { volume: "db" } });
+        const move = () => volumes.moves.send({ moveId: "move", volume: "db" });
+        for (const use of [start, save, move]) expect((await refusal(use())).message).to.include("are missing");
+      };
+
+      it("are missing until it is mounted, or given up, also if no task has started since the upgrade", async () => {
+        await withDisk(() => open().inventory.expect("db"));
+        await expectMissing();
+        await withDisk(async () => expect(readdirSync(await start())).to.deep.equal(["rows"]));
+        await expectMissing();
+        await volumes.forget("db");
+        expect(readdirSync(await start())).to.deep.equal(["hello"]);
+      });
+
+      it("don't get the outdated files that the disk has covered, but those that are copied there", async () => {
+        await start();
+        volumes.inventory.expect("db");
+        await withDisk(start);
+        await expectMissing();
+        const marked = statSync(join(dir, "volumes-mounted/db")).mtimeMs;
+        while (statSync(inVolume(".")).ctimeMs <= marked) mkdtempSync(inVolume("copied"));
+        expect(readdirSync(await start()).join()).to.include("copied");
+        // The program may delete all its files.
+        for (const name of readdirSync(inVolume("."))) rmSync(inVolume(name), { recursive: true });
+        expect(open().inventory.records.get("db").isMissing).to.equal(false);
+      });
+    });
+
   it("end the watch of a client that does not read", async () => {
     const changes = createChanges();
     const watched = changes.watch(new AbortController().signal);
@@ -198,8 +244,7 @@ describe("volumes", () => {
     const child = await mountSilent(path);
     try {
       volumes.stopping(task("remote"));
-      // A process that has ended has no command line.
-      expect(readFileSync(`/proc/${child.pid}/cmdline`, "utf8")).to.include("sleep");
+      expect(readFileSync(`/proc/${child.pid}/status`, "utf8")).not.to.include("zombie");
     } finally {
       child.kill();
       execFileSync("umount", ["-l", path]);

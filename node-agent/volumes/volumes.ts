@@ -169,15 +169,14 @@ const prepareFolder = (dir: string): string => {
 };
 
 const createTransfers = (
-  given: Omit<RestoreOptions, "claimRoom"> & { runDir: string },
+  given: Omit<RestoreOptions, "claimRoom"> & Pick<Tracking, "requireFiles"> & { runDir: string },
 ): Pick<Volumes, "moves" | "save" | "restore"> => {
   const options = { ...given, claimRoom: createDiskRoom(() => freeBytesIn(given.dir)) };
   /** The work for a former leader may still be ending. */
   const turns = new KeyedMutex();
   return {
     moves: createVolumeMoves(options),
-    save: (saving) =>
-      turns.run(`save ${saving.snapshot.volume}`, () => saveVolume(options.dir, options.claimRoom, saving)),
+    save: (saving) => turns.run(`save ${saving.snapshot.volume}`, () => saveVolume(options, saving)),
     restore: (request, restoring) => turns.run(request.volume, () => restoreVolume(options, request, restoring)),
   };
 };
@@ -191,7 +190,7 @@ type Tracking = { readonly inventory: Inventory; onChange(name: string): void; r
 
 /** Both functions update the inventory, and report what has changed. */
 const openInventory = (dir: string, options: TaskVolumesOptions): Tracking => {
-  const inventory = new Inventory(dir, `${options.dir}-expected`, options.onChange);
+  const inventory = new Inventory(dir, options.dir, options.onChange);
   const onChange = (name: string): void => {
     // The name may come from a template.
     if (!isVolumeName(name)) return;
@@ -204,7 +203,8 @@ const openInventory = (dir: string, options: TaskVolumesOptions): Tracking => {
 const clearMissing = async (inventory: Inventory, dir: string, name: string): Promise<void> => {
   checkVolumeName(name);
   await checkFilesystem(name, join(dir, name));
-  if (hasOwnFiles(join(dir, name)) || inventory.refresh(name)?.isMissing === false)
+  const isOnDisk = isMounted(join(dir, name)) && hasOwnFiles(join(dir, name));
+  if (isOnDisk || inventory.refresh(name)?.isMissing === false)
     throw fieldError("conflict", "volume", `the files of ${name} are back`, "Nothing is lost");
   // The next volume must have another identity.
   rmSync(join(dir, name, SPEC), { force: true });
@@ -255,6 +255,7 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
   };
   const announce = (name: string, isRemoved: boolean): void => {
     if (isRemoved) inventory.forget(name);
+    else inventory.replaced(name);
     changes.report(name, isRemoved);
     onChange(name);
   };
@@ -270,7 +271,7 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
     },
     inventory,
     watch: changes.watch,
-    ...createTransfers({ dir, runDir: options.runDir, untilUnused, onChange: announce }),
+    ...createTransfers({ dir, runDir: options.runDir, untilUnused, requireFiles, onChange: announce }),
     async forget(name) {
       await clearMissing(inventory, dir, name);
       announce(name, true);

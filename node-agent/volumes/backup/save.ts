@@ -38,11 +38,20 @@ export type Saving = Progress & {
   readonly writers?: (Omit<Source, "files"> & { release(): void }) | undefined;
 };
 
-const filesOf = async (dir: string, volume: string): Promise<string> => {
+type SaveOptions = {
+  /** The folder of all volumes. */
+  readonly dir: string;
+  readonly claimRoom: ClaimRoom;
+  /** Throws `conflict` if the files of the volume are missing. */
+  readonly requireFiles: (name: string) => void;
+};
+
+const filesOf = async ({ dir, requireFiles }: SaveOptions, volume: string): Promise<string> => {
   checkVolumeName(volume);
   const folder = join(dir, volume);
   const files = filesPath(folder, {});
   for (const path of [folder, files]) await checkFilesystem(volume, path);
+  requireFiles(volume);
   if (!hasOwnFiles(folder))
     throw fieldError("not_found", "volume", `the node has no files of ${volume}`, "See `tsctl volume inspect`");
   const [inner] = mountPoints(`${files}/`);
@@ -51,12 +60,13 @@ const filesOf = async (dir: string, volume: string): Promise<string> => {
   return files;
 };
 
-/** @param dir the folder of all volumes. No other call for this volume may be in progress */
-export const saveVolume = async (dir: string, claimRoom: ClaimRoom, saving: Saving): Promise<BackupSnapshot> => {
+/** No other call for this volume may be in progress. */
+export const saveVolume = async (options: SaveOptions, saving: Saving): Promise<BackupSnapshot> => {
+  const { dir, claimRoom } = options;
   const { repository, signal, writers } = saving;
   const { volume } = saving.snapshot;
   const folder = join(dir, volume);
-  const files = await filesOf(dir, volume);
+  const files = await filesOf(options, volume);
   // No task is disturbed for a repository that does not work.
   await openRepository(repository, OPEN_MS);
   await saving.prepare();

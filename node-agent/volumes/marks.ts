@@ -1,0 +1,44 @@
+// A set of names that survives a reboot: one empty file for each.
+
+import { mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { syncFolder, unlessMissing } from "#base/node/files.ts";
+
+export const namesIn = (dir: string): string[] => unlessMissing(() => readdirSync(dir)) ?? [];
+
+export class Marks {
+  readonly #dir: string;
+  readonly #names: Set<string>;
+
+  constructor(dir: string) {
+    this.#dir = dir;
+    this.#names = new Set(namesIn(dir));
+  }
+
+  get names(): ReadonlySet<string> {
+    return this.#names;
+  }
+
+  has(name: string): boolean {
+    return this.#names.has(name);
+  }
+
+  /** Unix time in ms. Throws if the name has no file. */
+  addedAt(name: string): number {
+    return statSync(join(this.#dir, name)).mtimeMs;
+  }
+
+  add(name: string): void {
+    if (this.has(name)) return;
+    mkdirSync(this.#dir, { recursive: true });
+    writeFileSync(join(this.#dir, name), "");
+    this.#names.add(name);
+  }
+
+  delete(name: string): void {
+    if (!this.has(name)) return;
+    rmSync(join(this.#dir, name), { force: true });
+    this.#names.delete(name);
+    syncFolder(this.#dir);
+  }
+}
