@@ -1,5 +1,6 @@
 // Compares each operation on one volume among 2,000 others and among 20, in alternating runs on two clusters.
 // Usage, as root: node bench/many-volumes.ts [rounds = 7]
+import { cpSync } from "node:fs";
 import { ageVolumes } from "#test-cluster/aged/age-cluster.ts";
 import { folderStorage } from "#test-cluster/e2e/backup-storage.ts";
 import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
@@ -49,6 +50,8 @@ const contender = (name: string, cluster: TestCluster, lines: (round: number) =>
 await withCluster(2, async (many) => {
   const compareWith = async (few: TestCluster): Promise<void> => {
     prepare(many, 2_000);
+    // restic chooses the cost of a new repository's key by the speed of that moment.
+    cpSync(folderStorage(many).url, folderStorage(few).url, { recursive: true });
     prepare(few, 20);
     for (const [what, lines] of Object.entries(OPERATIONS))
       compare(what, contender("among 2,000", many, lines), contender("among 20", few, lines), rounds);

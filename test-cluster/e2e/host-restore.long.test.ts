@@ -1,5 +1,5 @@
 // All machines are lost, and so is the source. With the repository and its password, one command makes the shop serve again.
-// The new hosts have an agent without images. test-cluster/install covers the installation of the package.
+// The new hosts have an agent without images. test-cluster/install/host-restore.test.ts covers the installation of the package.
 
 import { execFile } from "node:child_process";
 import { cpSync, mkdirSync, writeFileSync } from "node:fs";

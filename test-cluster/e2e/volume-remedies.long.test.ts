@@ -161,6 +161,7 @@ describe("the remedy", () => {
       await create("db", "-d");
       const text = await findings();
       expect(nodesOf("db")).to.deep.equal([]);
+      await refused("volume accept-loss data", /tsctl volume restore --cancel data/.exec(text.replace(/\s+/g, " "))[0]);
       await follow(text, "volume restore");
       await until(() => nodesOf("db").length === 1);
     });
@@ -239,6 +240,17 @@ describe("the remedy", () => {
       await tsctl(drain);
       expect(volumesOn("w1").size).to.equal(0);
       await expectData("db", nodesOf("db")[0]);
+    });
+
+    it("starts a task again that was removed before it was stable", async () => {
+      await createOn("w1", "db", "--update-monitor 60s");
+      await tsctl("volume move -d data --to w2");
+      await expectData("db", "w2");
+      await tsctl("service scale db=0");
+      expect((await findings()).replace(/\s+/g, " ")).to.include("Start it again");
+      await tsctl("service scale db=1");
+      await until(() => volumesOn("w1").size === 0);
+      await expectData("db", "w2");
     });
 
     it("goes back to the original", async () => {

@@ -1,7 +1,7 @@
 // The second part of `cluster restore --repository`: the new manager restores the volumes, and the command watches it.
 
 import { TswarmError } from "#base/errors.ts";
-import { RestorePhase, type VolumeRestore } from "#proto/gen/types.ts";
+import { RestorePhase, type VolumeLoss, type VolumeRestore } from "#proto/gen/types.ts";
 import { isUnfinished, seriesText } from "#proto/model/backup.ts";
 import { lossRemedy, lossText } from "#proto/model/lost-data.ts";
 import { followRestores, isStuck } from "#tsctl/backup/follow-restores.ts";
@@ -10,14 +10,19 @@ import type { Cli } from "#tsctl/cli.ts";
 import { warn, writeLine } from "#tsctl/output/control-characters.ts";
 import { startWaiting } from "#tsctl/waiting.ts";
 
-/** Prints those that have their data, and warns of data that the cluster had lost before. */
-export const printVolumes = async (cli: Cli, restores: readonly VolumeRestore[]): Promise<void> => {
+/** The data that the cluster had lost before its backup. A recovery brings back the volume that has taken its place. */
+export const readLosses = async (cli: Cli): Promise<VolumeLoss[]> =>
+  (await (await cli.control()).listBackups({})).losses;
+
+export const lossAdvice = ({ volume, service, node, snapshot }: VolumeLoss): string =>
+  `${lossText(service, volume, node)}. ${lossRemedy(volume, snapshot)}`;
+
+/** Prints those that have their data. */
+export const printVolumes = (cli: Cli, restores: readonly VolumeRestore[]): void => {
   const done = restores.filter((restore) => !isUnfinished(restore) && restore.phase !== RestorePhase.RESTORE_FAILED);
   for (const { series, nodeId, message, snapshot, snapshotAt } of done)
     if (nodeId === "") writeLine(cli.out, `Kept ${seriesText(series)}: ${message}`);
     else writeLine(cli.out, `Restored ${seriesText(series)} from ${snapshotText(snapshot, snapshotAt)}`);
-  for (const { volume, service, node, snapshot } of (await (await cli.control()).listBackups({})).losses)
-    warn(cli, `${lossText(service, volume, node)}. ${lossRemedy(volume, snapshot)}`);
 };
 
 export const awaitVolumes = async (cli: Cli): Promise<void> => {
@@ -25,7 +30,8 @@ export const awaitVolumes = async (cli: Cli): Promise<void> => {
   const waiting = startWaiting(cli, {});
   const restores = await followRestores(cli, ids, waiting.signal).finally(waiting.stop);
   if (restores === undefined) return void waiting.reportEarlyEnd("the volumes", "tsctl status");
-  await printVolumes(cli, restores);
+  printVolumes(cli, restores);
+  warn(cli, ...(await readLosses(cli)).map(lossAdvice));
   const waits = restores.filter((restore) => isUnfinished(restore) && restore.needsUser);
   warn(
     cli,

@@ -19,7 +19,7 @@ import { usedImages } from "#proto/model/used-images.ts";
 import { followRestores } from "#tsctl/backup/follow-restores.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { missingImageText, printRecovery } from "#tsctl/cluster/restore-repository.ts";
-import { printVolumes } from "#tsctl/cluster/restore-volumes.ts";
+import { lossAdvice, printVolumes, readLosses } from "#tsctl/cluster/restore-volumes.ts";
 import { warn, writeLine } from "#tsctl/output/control-characters.ts";
 import { followServices } from "#tsctl/service/follow.ts";
 import { startWaiting, type TimeoutOption } from "#tsctl/waiting.ts";
@@ -67,11 +67,11 @@ const awaitRestores = async (
 ): Promise<VolumeRestore[] | undefined> => {
   if (signal.aborted) return undefined;
   const control = await cli.control();
-  const all = (await control.listBackups({})).restores.filter(({ isRecovery }) => isRecovery);
+  const all = (await control.listBackups({})).restores.sort((a, b) => b.meta!.createdAt - a.meta!.createdAt);
   // The user may have replaced a restore by that of another snapshot.
-  const restores = [...Map.groupBy(all, ({ series }) => series).values()].map(
-    (same) => same.find((each) => !hasFailed(each)) ?? same[0]!,
-  );
+  const restores = [...Map.groupBy(all, ({ series }) => series).values()]
+    .filter((same) => same.some(({ isRecovery }) => isRecovery))
+    .map((same) => same.find((each) => !hasFailed(each)) ?? same[0]!);
   if (startsEmpty)
     for (const name of new Set(restores.filter(lacksSnapshot).map(({ volume }) => volume)))
       await control.restoreVolume({ name, snapshot: "", node: "", cancel: true, force: false });
@@ -110,7 +110,11 @@ export const awaitRecovery = async (
     .flatMap(({ service }) => (service && !service.pendingDelete ? service : []))
     .sort((a, b) => objectName(a).localeCompare(objectName(b)));
   const images = missing.map((image) => ({ ...image, isInUse: services.some((service) => uses(service, image)) }));
+  const { restorable = [], otherLosses = [] } = Object.groupBy(await readLosses(cli), ({ snapshot, service }) =>
+    snapshot !== "" && services.some((each) => objectName(each) === service) ? "restorable" : "otherLosses",
+  );
   const problems = [
+    ...restorable.map(lossAdvice),
     ...down.filter(({ id }) => nodeIds.includes(id)).map((node) => `node ${nodeName(node)} is down`),
     ...images.filter(({ isInUse }) => isInUse).map(missingImageText),
     ...restores
@@ -122,7 +126,8 @@ export const awaitRecovery = async (
   const outcome = problems.length === 0 ? await followServices(cli, services, { timeout: leftMs }) : "failed";
 
   printRecovery(cli, recovery, missing);
-  await printVolumes(cli, restores);
+  printVolumes(cli, restores);
+  warn(cli, ...otherLosses.map(lossAdvice));
   warn(cli, ...services.flatMap(undoneWarnings));
   const empty = restores.filter((restore) => hasFailed(restore) && restore.snapshot === "");
   warn(cli, ...empty.map(({ series }) => `${seriesText(series)} had no snapshot, and begins empty`));

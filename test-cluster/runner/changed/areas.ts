@@ -56,7 +56,7 @@ const CONTROL_PLANE = [
   area(
     `control-plane/state/node-volumes.ts control-plane/operations/{record-volumes,volume-losses,lost-data}.ts
      node-agent/description/*volume*.ts node-agent/volumes/inventory.ts`,
-    "e2e/lost-volumes.long operators",
+    "e2e/{lost-volumes,file-remedies}.long operators",
   ),
   area(
     `control-plane/volumes/* control-plane/volumes/backup/save-{jobs,volume}.ts control-plane/scheduler/fences.ts
@@ -66,7 +66,7 @@ const CONTROL_PLANE = [
   area(
     `control-plane/volumes/* control-plane/volumes/move/** control-plane/scheduler/{moving-volumes,anti-affinity,rivals}.ts node-agent/volumes/{moves,rsync,direct-link}.ts
      node-agent/streams/volume-move.ts tsctl/volume/{move,follow-move}.ts tsctl/node/move-volumes.ts`,
-    "e2e/{volume-moves,lost-volumes,databases,held-tasks}.long operators",
+    "e2e/{volume-moves,lost-volumes,file-remedies,databases,held-tasks}.long operators",
   ),
   area(
     `base/linux/restic*.ts base/restic-*.ts control-plane/volumes/* control-plane/volumes/{backup,restore}/**
@@ -298,7 +298,7 @@ const SCENARIOS = [
 const INSTALLATION = [
   area(
     "tsctl/{deb,host}/** scripts/deb.ts scripts/deb/** deploy/install.sh deploy/{debian,systemd}/** bin/tswarm-{agent,compile-helpers,private-mounts}",
-    "install/{install,make-host,cluster-upgrade} install/{machine,shutdown,https,arm64,tutorial}",
+    "install/{install,make-host,cluster-upgrade,host-restore} install/{machine,shutdown,https,arm64,tutorial}",
   ),
   area(
     "base/host-packages.ts package*.json bin/{tsctl,*.cjs} scripts/{build,bundle-node,helpers,lazy-imports,version}.ts scripts/prepare.mjs",

@@ -85,6 +85,7 @@ const MINUTES: Readonly<Record<string, number>> = {
   "e2e/users.long": 5,
   "e2e/volume-moves.long": 5,
   "e2e/lost-volumes.long": 3,
+  "e2e/file-remedies.long": 3,
   "e2e/findings.long": 4,
   "e2e/floating-address.long": 2,
   "e2e/haproxy.long": 3,
