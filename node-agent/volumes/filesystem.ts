@@ -117,10 +117,5 @@ export const unmountFilesystem = (target: string): Promise<void> => {
 export const refuseMounts = (folder: string): void => {
   const [mounted] = mountPoints(folder).filter((path) => path === folder || path.startsWith(`${folder}/`));
   if (mounted !== undefined)
-    throw fieldError(
-      "conflict",
-      "volume",
-      `a filesystem is mounted at ${mounted}`,
-      "Unmount it first, and copy the files that you need to that place",
-    );
+    throw fieldError("conflict", "volume", `a filesystem is mounted at ${mounted}`, "Unmount it first");
 };

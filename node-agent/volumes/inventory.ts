@@ -3,7 +3,6 @@
 // A volume of a service also has an empty file in a folder outside of the volumes, which only a command deletes. So the node
 // notices without the managers that files are missing, for example because their disk was not mounted.
 
-import { statSync } from "node:fs";
 import { join } from "node:path";
 import { attempt } from "#base/attempt.ts";
 import { fieldError } from "#base/errors.ts";
@@ -18,8 +17,10 @@ import { isVolumeName } from "#specs/container/mount-text.ts";
 export class Inventory {
   readonly #dir: string;
   readonly #expected: Marks;
-  /** The volumes of services that were last seen on a disk of their own. */
+  /** The volumes of services that were last seen on another disk. Without it, their folder is empty or outdated. */
   readonly #onDisks: Marks;
+  /** Those that a command has let go on without their disk. If it returns, it covers them with outdated files. */
+  readonly #offDisks: Marks;
   readonly #records = new Map<string, VolumeRecord>();
   /** Whether volumes that are other filesystems had files when they were read last. */
   readonly #hadFiles = new Map<string, boolean>();
@@ -34,6 +35,7 @@ export class Inventory {
     this.#dir = dir;
     this.#expected = new Marks(`${marksPrefix}-expected`);
     this.#onDisks = new Marks(`${marksPrefix}-mounted`);
+    this.#offDisks = new Marks(`${marksPrefix}-unmounted`);
     this.scan();
     this.#onFound = onFound;
   }
@@ -44,14 +46,11 @@ export class Inventory {
   }
 
   /** Reads one volume again. */
-  refresh(name: string, mounts = mountPoints(join(this.#dir, name))): VolumeRecord | undefined {
-    const hasDisk = this.#hasDisk(name, mounts);
+  refresh(name: string, mounts = mountPoints(this.#dir)): VolumeRecord | undefined {
+    const record = this.#read(name, mounts);
+    const isOnDisk = record?.isMissing === false && this.#expected.has(name) && this.#hasDisk(name, mounts);
     // If the node's disk is full, the next scan tries again.
-    if (hasDisk && this.#expected.has(name)) attempt(() => this.#onDisks.add(name));
-    const isOtherFilesystem = mounts.includes(join(this.#dir, name));
-    // The server of another filesystem may be down.
-    const isMissing = this.#expected.has(name) && this.#hadFiles.get(name) === false;
-    const record = isOtherFilesystem ? VolumeRecord.fromPartial({ name, isMissing }) : this.#read(name, hasDisk);
+    if (isOnDisk) attempt(() => this.#onDisks.add(name));
     if (record === undefined) this.#records.delete(name);
     else this.#records.set(name, record);
     return record;
@@ -66,7 +65,7 @@ export class Inventory {
 
   /** Reads these folders again. Returns the names of those that are volumes, sorted. */
   scan(names = this.candidates()): string[] {
-    const mounts = mountPoints(`${this.#dir}/`);
+    const mounts = mountPoints(this.#dir);
     const exists = (name: string): boolean => this.#check(name, mounts) !== undefined;
     return names.filter(isVolumeName).filter(exists).sort();
   }
@@ -75,22 +74,35 @@ export class Inventory {
   expect(name: string): void {
     if (this.#expected.has(name)) return;
     const folder = join(this.#dir, name);
-    const mounts = mountPoints(folder);
-    if (this.#hasDisk(name, mounts)) this.#onDisks.add(name);
+    const mounts = mountPoints(this.#dir);
+    if (this.#hasDisk(name, mounts)) {
+      this.#onDisks.add(name);
+      this.#offDisks.delete(name);
+    }
     // A new disk gets its files with the first task.
     if (!mounts.includes(folder) || this.#hadFiles.get(name)) this.#expected.add(name);
   }
 
-  /** For a volume whose files a command has created. */
-  replaced(name: string): void {
-    this.#onDisks.delete(name);
+  /** A command has decided that the files which the folder has now are the right ones. */
+  adopt(name: string): void {
+    if (this.#hasDisk(name)) this.#offDisks.delete(name);
+    else if (this.#onDisks.has(name)) {
+      this.#offDisks.add(name);
+      this.#onDisks.delete(name);
+    }
   }
 
-  /** For a volume that a command has removed or given up. */
-  forget(name: string): void {
+  /** For a missing volume whose loss a command has accepted. */
+  giveUp(name: string): void {
+    this.adopt(name);
     this.#hadFiles.delete(name);
     this.#expected.delete(name);
-    this.#onDisks.delete(name);
+  }
+
+  /** For a volume that a command has removed. */
+  forget(name: string): void {
+    this.#hadFiles.delete(name);
+    for (const marks of [this.#expected, this.#onDisks, this.#offDisks]) marks.delete(name);
   }
 
   /** Throws `conflict` if the files are missing. Call `checkFilesystem` first. */
@@ -101,7 +113,10 @@ export class Inventory {
       this.#onFound(name);
     }
     if (!(this.#expected.has(name) || this.#onDisks.has(name)) || !this.#check(name)?.isMissing) return;
-    const remedy = `If they are on another disk, mount it. ${lossRemedy(name)}`;
+    const remedy =
+      this.#offDisks.has(name) && this.#hasDisk(name)
+        ? `Unmount the disk that covers them. To use its files instead: tsctl volume accept-loss ${name}`
+        : `If they are on another disk, mount it. ${lossRemedy(name)}`;
     throw fieldError("conflict", "volume", `the files of ${name} are missing`, remedy);
   }
 
@@ -112,23 +127,19 @@ export class Inventory {
     return after;
   }
 
-  #hasDisk(name: string, mounts: readonly string[]): boolean {
-    return mounts.includes(join(this.#dir, name)) || mounts.includes(join(this.#dir, name, DATA));
+  #hasDisk(name: string, mounts = mountPoints(this.#dir)): boolean {
+    return [this.#dir, join(this.#dir, name), join(this.#dir, name, DATA)].some((path) => mounts.includes(path));
   }
 
-  /** For a volume without a mount. What a disk has covered is empty or outdated, unless somebody has copied files there since. */
-  #lacksDisk(name: string): boolean {
-    if (!this.#onDisks.has(name)) return false;
-    const files = join(this.#dir, name, DATA);
-    const isFilled = attempt(() => statSync(files).ctimeMs > this.#onDisks.addedAt(name) && namesIn(files).length > 0);
-    if (isFilled) attempt(() => this.replaced(name));
-    return !isFilled;
-  }
-
-  #read(name: string, hasDisk: boolean): VolumeRecord | undefined {
+  #read(name: string, mounts: string[]): VolumeRecord | undefined {
     const folder = join(this.#dir, name);
-    const lacksFolder = this.#expected.has(name) && attempt(() => hasOwnFiles(folder)) === false;
-    if (lacksFolder || (!hasDisk && this.#lacksDisk(name))) return VolumeRecord.fromPartial({ name, isMissing: true });
+    const isExpected = this.#expected.has(name);
+    // The server of another filesystem may be down.
+    const isOtherFilesystem = mounts.includes(folder);
+    const hasFiles = () => (isOtherFilesystem ? this.#hadFiles.get(name) : attempt(() => hasOwnFiles(folder)));
+    const isElsewhere = this.#hasDisk(name, mounts) ? isExpected && this.#offDisks.has(name) : this.#onDisks.has(name);
+    const isMissing = isElsewhere || (isExpected && hasFiles() === false);
+    if (isMissing || isOtherFilesystem) return VolumeRecord.fromPartial({ name, isMissing });
     if (!isVolume(folder)) return undefined;
     const { createdAt, labels, owners = [], driverOpts = {} } = attempt(() => readSpec(folder)) ?? {};
     return VolumeRecord.fromPartial({

@@ -1,6 +1,6 @@
 // A set of names that survives a reboot: one empty file for each.
 
-import { mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { syncFolder, unlessMissing } from "#base/node/files.ts";
 
@@ -21,11 +21,6 @@ export class Marks {
 
   has(name: string): boolean {
     return this.#names.has(name);
-  }
-
-  /** Unix time in ms. Throws if the name has no file. */
-  addedAt(name: string): number {
-    return statSync(join(this.#dir, name)).mtimeMs;
   }
 
   add(name: string): void {

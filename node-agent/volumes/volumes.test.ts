@@ -153,7 +153,7 @@ describe("volumes", () => {
     }
   });
 
-  for (const point of ["db", "db/_data"])
+  for (const point of [".", "db", "db/_data"])
     describe(`of services whose disk at ${point} is not mounted`, () => {
       const inVolume = (name) => join(dir, "volumes/db/_data", name);
       const start = () => sourceOf({ source: "db" }, `t${tasks.length}`);
@@ -185,17 +185,23 @@ describe("volumes", () => {
         expect(readdirSync(await start())).to.deep.equal(["hello"]);
       });
 
-      it("don't get the outdated files that the disk has covered, but those that are copied there", async () => {
+      it("don't get the outdated files that the disk has covered, and are not covered again unasked", async () => {
         await start();
         volumes.inventory.expect("db");
         await withDisk(start);
         await expectMissing();
-        const marked = statSync(join(dir, "volumes-mounted/db")).mtimeMs;
-        while (statSync(inVolume(".")).ctimeMs <= marked) mkdtempSync(inVolume("copied"));
-        expect(readdirSync(await start()).join()).to.include("copied");
-        // The program may delete all its files.
-        for (const name of readdirSync(inVolume("."))) rmSync(inVolume(name), { recursive: true });
-        expect(open().inventory.records.get("db").isMissing).to.equal(false);
+        writeFileSync(inVolume("later"), "");
+        await expectMissing();
+        await volumes.forget("db");
+        expect(readdirSync(await start())).to.deep.equal(["hello", "later"]);
+        expect(volumes.inventory.records.get("db").stack).to.equal("shop");
+        volumes.inventory.expect("db");
+        await withDisk(async () => expect((await refusal(start())).message).to.include("Unmount the disk"));
+        expect(readdirSync(await start())).to.deep.equal(["hello", "later"]);
+        await withDisk(async () => {
+          await volumes.forget("db");
+          expect(readdirSync(await start())).to.deep.equal(["rows"]);
+        });
       });
     });
 

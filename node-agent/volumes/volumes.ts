@@ -15,6 +15,7 @@ import {
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
+import { attempt } from "#base/attempt.ts";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { KeyedMutex } from "#base/flow-control/mutex.ts";
 import { exchangePaths, syncFilesystem } from "#base/linux/files.ts";
@@ -50,6 +51,7 @@ import {
   readSpec,
   SPEC,
   type VolumeSpec,
+  writeSpec,
 } from "#node-agent/volumes/volume-folder.ts";
 import { type CreateVolumeRequest, type Filter, Volume } from "#proto/gen/control.ts";
 import type { AgentRestoreRequest } from "#proto/gen/dispatcher.ts";
@@ -202,12 +204,17 @@ const openInventory = (dir: string, options: TaskVolumesOptions): Tracking => {
 
 const clearMissing = async (inventory: Inventory, dir: string, name: string): Promise<void> => {
   checkVolumeName(name);
-  await checkFilesystem(name, join(dir, name));
-  const isOnDisk = isMounted(join(dir, name)) && hasOwnFiles(join(dir, name));
-  if (isOnDisk || inventory.refresh(name)?.isMissing === false)
+  const folder = join(dir, name);
+  await checkFilesystem(name, folder);
+  // This also looks into a mounted disk.
+  attempt(() => inventory.requireFiles(name));
+  if (inventory.refresh(name)?.isMissing === false)
     throw fieldError("conflict", "volume", `the files of ${name} are back`, "Nothing is lost");
   // The next volume must have another identity.
-  rmSync(join(dir, name, SPEC), { force: true });
+  const spec = hasOwnFiles(folder) ? attempt(() => readSpec(folder)) : undefined;
+  if (spec === undefined) rmSync(join(folder, SPEC), { force: true });
+  else writeSpec(folder, { ...spec, createdAt: Date.now() });
+  inventory.giveUp(name);
 };
 
 export const openVolumes = (options: TaskVolumesOptions): Volumes => {
@@ -255,7 +262,7 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
   };
   const announce = (name: string, isRemoved: boolean): void => {
     if (isRemoved) inventory.forget(name);
-    else inventory.replaced(name);
+    else inventory.adopt(name);
     changes.report(name, isRemoved);
     onChange(name);
   };
@@ -274,7 +281,8 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
     ...createTransfers({ dir, runDir: options.runDir, untilUnused, requireFiles, onChange: announce }),
     async forget(name) {
       await clearMissing(inventory, dir, name);
-      announce(name, true);
+      onChange(name);
+      if (!inventory.records.has(name)) changes.report(name, true);
     },
     async list({ size, filters = [] }) {
       const names = inventory.scan(inventory.candidates().filter((name) => hasName(filters, name)));

@@ -55,8 +55,8 @@ export const volumeMissing = declareKind({
   example: { volume: "data", node: "node2" },
   title: ({ volume, node }) => `The files of volume ${volume} are missing on ${node}`,
   text: ({ volume }) =>
-    "No command has removed them, so no task starts without them. If they are on another disk, mount it. " +
-    `To restore a snapshot: ${restore(volume)}. To go on with an empty volume: ${accept(volume)}`,
+    "No command has removed them, so no task starts without them. If they are on another disk, mount it. If a disk covers them, unmount it. " +
+    `To restore a snapshot: ${restore(volume)}. To go on with what the folder has now: ${accept(volume)}`,
   remedy: ({ volume }) => commandLine`tsctl volume ls --filter ${`name=${volume}`}`,
   find: (cluster) =>
     (cluster.about?.missingVolumes ?? []).map(({ name, nodeId, since }) => {
