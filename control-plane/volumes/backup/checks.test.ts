@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { changeSeries, updateSeries } from "#control-plane/volumes/series.ts";
 import { savedCluster, using } from "#control-plane/volumes/testing/saved-cluster.ts";
-import { BackupSnapshot } from "#proto/gen/types.ts";
+import { BackupSnapshot, PortConfig } from "#proto/gen/types.ts";
 import { checkJobs } from "./check-job.ts";
 import { createCleanup } from "./cleanup-job.ts";
 import { changeCheck, noteChecked, noteVerified } from "./damage.ts";
@@ -57,6 +57,16 @@ describe("checks of backups", () => {
     expect(problems([ofState(), ofData({ isRewritten: true })])).to.deep.equal(["data outdated"]);
     c.run((tx) => changeCheck(tx, { error: "denied" }));
     expect(problems()).to.deep.equal(["/backups unreadable"]);
+  });
+
+  it("take the state for outdated after a change of ports, but not after scaling or the run of a job", () => {
+    const saved = [ofState({ deployed: deployedDigest(c.state) }), ofData()];
+    const service = c.service("db");
+    c.run((tx) => tx.put("service", { ...service, specVersion: 9, spec: { ...service.spec, replicas: 2 } }));
+    expect(problems(saved)).to.deep.equal([]);
+    const ports = [PortConfig.fromPartial({ targetPort: 80 })];
+    c.run((tx) => tx.put("service", { ...service, meta: c.service("db").meta, spec: { ...service.spec, ports } }));
+    expect(problems(saved)).to.deep.equal(["cluster outdated"]);
   });
 
   it("count an image as saved only if the latest state names it", () => {
