@@ -31,6 +31,19 @@ describe("history of a slot", () => {
     expect(strip(segments)).to.deep.equal(["running 30-20", "failed 20-15", "running 15-5", "failed 5-0"]);
   });
 
+  it("shows a task as running after a backup has stopped it", () => {
+    const events = [event(19, "start", "a"), event(20, "stop", "a"), event(30, "start", "a")];
+    const segments = historyOf(
+      { isUpdating: false, version: 1 },
+      sampleTask(),
+      [],
+      { events, since: 0 },
+      HOUR_AGO,
+      NOW,
+    );
+    expect(strip(segments)).to.deep.equal(["running 30-0"]);
+  });
+
   it("shows no failure after a completed job", () => {
     const events = [event(30, "start", "a"), event(20, "die", "a", { code: "completed" })];
     const segments = historyOf(

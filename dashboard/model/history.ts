@@ -36,7 +36,9 @@ const FAILURES = ["die", "reject"];
 
 const addEvent = (life: Life, event: EventRecord): void => {
   const { action, at } = event;
-  if (action === "start") life.startedAt = at;
+  // A backup stops a task, and starts it again.
+  if (action === "start" && life.endedAt > 0 && !life.hasFailed) life.endedAt = 0;
+  else if (action === "start") life.startedAt ||= at;
   if (FAILURES.includes(action) || action === "stop") life.endedAt = Math.max(life.endedAt, at);
   if (FAILURES.includes(action) && !isCompletion(event)) life.hasFailed = true;
 };
@@ -94,7 +96,8 @@ export const historyOf = (
     lives.set(id, life);
     return life;
   };
-  for (const event of recorded.events) if (event.name === slot.name) addEvent(lifeOf(event.id, event.image), event);
+  for (const event of recorded.events.filter(({ name }) => name === slot.name).sort((a, b) => a.at - b.at))
+    addEvent(lifeOf(event.id, event.image), event);
   for (const [id, task] of tasks) if (task.slot === slot.slot) addRecord(lifeOf(id, task.image), task);
   const ordered = [...lives.values()].sort((a, b) => beginOf(a) - beginOf(b));
   // The page has only the latest events, which a large service can fill. A task that ended without a known start ran before.

@@ -31,6 +31,14 @@ describe("the events of a container", () => {
     expect(actions(running, again)).to.deep.equal(["die", "start"]);
   });
 
+  it("have a stop when a backup stops it", () => {
+    const reason = { nodeRestarted: true, restartInfo: { code: "stopped_for_backup" } };
+    const stopping = { ...running, status: { ...running.status, ...reason, state: TaskState.TASK_STARTING } };
+    const resting = { ...running, status: { ...stopping.status, state: TaskState.TASK_ACCEPTED, pid: 0 } };
+    expect(actions(running, stopping)).to.deep.equal([]);
+    expect(actions(stopping, resting)).to.include.members(["die", "stop"]);
+  });
+
   it("say that it ran out of memory", () => {
     const status = {
       state: TaskState.TASK_FAILED,

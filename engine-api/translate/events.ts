@@ -9,7 +9,7 @@ import { containerHealth, containerState, hasProcess } from "#proto/model/contai
 import { containerId } from "#proto/model/container-id.ts";
 import { eventInfoOf } from "#proto/model/event-info.ts";
 import { dockerNetworkId } from "#proto/model/network.ts";
-import { hasEnded } from "#proto/model/task.ts";
+import { hasEnded, isStoppedForBackup, isWithdrawn } from "#proto/model/task.ts";
 import { isOomKilled } from "#proto/model/task-error.ts";
 import { hasLabel } from "#specs/filters.ts";
 import { withLatest } from "#specs/image-filters.ts";
@@ -138,7 +138,8 @@ export const changesOf = (before: Task | undefined, task: Task, at: number, netw
   const isShutDown = hasEnded(task) && task.desiredState >= TaskState.TASK_SHUTDOWN;
   // A user's restart begins a new run. A restart policy does not.
   const isReplaced = task.run > (before.status?.run ?? 0) && (!hasProcess(task) || isRestarted);
-  if (hasProcess(before) && (isShutDown || isReplaced)) events.push(event("stop"));
+  const isSaved = isStoppedForBackup(before.status) && (!hasProcess(task) || isRestarted) && isWithdrawn(before.status);
+  if (hasProcess(before) && (isShutDown || isReplaced || isSaved)) events.push(event("stop"));
   if (hasProcess(task) && (!hasProcess(before) || isRestarted))
     events.push(...mountEvents("mount", task, at), event("start"));
   const [was, is] = [before, task].map((each) => containerState(each) === "paused");

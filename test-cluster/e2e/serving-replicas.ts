@@ -42,8 +42,9 @@ export const fewestStarted = (events: readonly FlatEvent[], service: string, rep
   const started = new Set<string>();
   const stopped = new Set<string>();
   const counts: number[] = [];
-  for (const { kind, id } of events.filter((event) => event.service === service)) {
+  for (const { kind, id, createReasonCode } of events.filter((event) => event.service === service)) {
     if (kind === "task start") started.add(id!);
+    if (kind === "task start" && createReasonCode === "backup") stopped.delete(id!);
     if (["task stop", "task replace", "task die"].includes(kind!)) stopped.add(id!);
     counts.push([...started].filter((task) => !stopped.has(task)).length);
   }

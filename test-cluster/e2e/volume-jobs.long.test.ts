@@ -7,6 +7,7 @@ import { expect } from "chai";
 import { killBackground, startTsctl } from "#test-cluster/e2e/background-tsctl.ts";
 import { folderStorage, type Storage } from "#test-cluster/e2e/backup-storage.ts";
 import { eventually, exec, list, refused, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
+import { recordedEvents } from "#test-cluster/e2e/serving-replicas.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import { run } from "#test-cluster/netns/system.ts";
 
@@ -112,6 +113,9 @@ describe("the jobs for volumes", function () {
     const [{ ID }] = list(cluster, "node1", "backup", "ls", "c_data");
     expect(String(storage.restic("dump", ID, "/_data/log")).trim()).to.equal("start\nstop\nstart\nstop");
     expect(list(cluster, "node1", "service", "ps", "c_db")).to.have.length(1);
+    const events = recordedEvents(cluster).filter(({ service }) => service === "c_db");
+    expect(events.find(({ kind }) => kind === "task stop").stopReasonCode).to.equal("backup");
+    expect(events.findLast(({ kind }) => kind === "task start").createReasonCode).to.equal("backup");
     writeFileSync(fileOf("c", "go"), "");
   });
 

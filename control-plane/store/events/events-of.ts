@@ -6,6 +6,7 @@ import { Event } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { scopeOf } from "#proto/model/network.ts";
 import { nodeName, nodeNameOr, objectName, specName, stackOf } from "#proto/model/object-names.ts";
+import { isRunning, isStoppedForBackup } from "#proto/model/task.ts";
 import { userName } from "#proto/model/user.ts";
 import { type AppliedCommand, appliedCommand, type Change } from "./command.ts";
 import { EVENT_KINDS, type EventKind } from "./kinds.ts";
@@ -18,10 +19,18 @@ export const aboutTask = (task: Task, command: Pick<AppliedCommand, "state">): P
   return { id, name, serviceId, service, stack, nodeId, node, exitCode, image, createReason, stopReason };
 };
 
+const SAVED = { code: "backup", text: "its volume was saved" };
+
+/** A task that a backup stops and starts again has the events of one that is replaced for it. */
+const withBackupReasons = (task: Task, previous: Task | undefined): Task => {
+  if (isStoppedForBackup(task.status)) return { ...task, stopReason: task.stopReason ?? SAVED };
+  return isStoppedForBackup(previous?.status) && isRunning(task) ? { ...task, createReason: SAVED } : task;
+};
+
 /** What the event says about the changed object. A removed name is taken from the object before the change. */
 const about = ({ table, object, previous }: StateEvent, command: AppliedCommand): Partial<Event> => {
   const { id } = object;
-  if (table === "task") return aboutTask(object, command);
+  if (table === "task") return aboutTask(withBackupReasons(object, previous), command);
   if (table === "node") {
     const name = nodeName(object);
     return { id, name, nodeId: id, node: name };

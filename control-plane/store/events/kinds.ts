@@ -12,7 +12,7 @@ import { eventReason } from "#proto/model/event-info.ts";
 import { isDisconnected, nodeRole, stateOf } from "#proto/model/node.ts";
 import { nodeNameOr, specName, stackOf } from "#proto/model/object-names.ts";
 import { isInProgress, isPaused } from "#proto/model/service.ts";
-import { hasEnded, isUnhealthy, isWanted, observed } from "#proto/model/task.ts";
+import { hasEnded, isStoppedForBackup, isUnhealthy, isWanted, observed } from "#proto/model/task.ts";
 import { errorInfoOf, restartInfoOf, withoutTaskPrefix } from "#proto/model/task-error.ts";
 import { checkText, failedCheck } from "#proto/model/task-progress.ts";
 import type { Change } from "./command.ts";
@@ -319,7 +319,8 @@ const TASK = kindsOf("task", [
     text: "The container is being stopped: by a user, an update, or because fewer replicas are needed.",
     isRoutine: true,
     find: (change) => {
-      const { after, command } = change;
+      const { before, after, command } = change;
+      if (before && !isStoppedForBackup(before.status) && isStoppedForBackup(after?.status)) return "";
       if (after === undefined || !isStopped(change) || replacedBecause(change) !== undefined) return undefined;
       return stopReason(command.state, after);
     },
