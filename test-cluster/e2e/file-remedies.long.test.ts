@@ -87,6 +87,7 @@ describe("the remedy for the files of a volume", function () {
     at("service scale --detach disk=1");
     at(await advised("status", "volume restore --snapshot latest disk"));
     await hasRows("disk.1");
+    at("backup now disk");
   });
 
   it("saves a volume that has the name of a former one", async () => {

@@ -20,7 +20,7 @@ const stackOf = (release) => `
 services:
   db:
     image: localhost/busybox:1
-    command: sleep 100000
+    command: sh -c "ls /data; exec sleep 100000"
     environment: [RELEASE=${release}]
     stop_grace_period: 0s
     volumes: [data:/data]
@@ -116,7 +116,8 @@ describe("tsctl host restore on hosts without tswarm", function () {
     const [, remedy, snapshot] = /tsctl (volume restore --snapshot (\w+) shop_data)/.exec(text);
     await onLaptop(0, remedy);
     expect(await onLaptop(0, command)).to.include(`from snapshot ${snapshot}`);
-    expect(await onLaptop(0, "exec shop_db.1 ls /data")).to.equal("rows\n");
+    // `exec` does not work on these hosts, whose agents run under chroot.
+    expect(await onLaptop(0, "logs shop_db.1")).to.equal("rows\n");
     await eventually("all vote", 60_000, async () => (await onLaptop(0, "cluster status")).includes("can lose 1 of 3"));
   });
 });

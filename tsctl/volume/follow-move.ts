@@ -64,6 +64,6 @@ export const checkMoved = (move: VolumeMove): void => {
   if (move.phase === MovePhase.MOVE_FAILED)
     throw new TswarmError(
       "conflict",
-      `the move of ${volumesText(move)} has failed: ${move.message}. See: tsctl volume ls`,
+      `the move of ${volumesText(move)} has failed: ${move.message.replace(/\.$/, "")}. See: tsctl volume ls`,
     );
 };

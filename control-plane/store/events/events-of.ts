@@ -19,7 +19,7 @@ export const aboutTask = (task: Task, command: Pick<AppliedCommand, "state">): P
   return { id, name, serviceId, service, stack, nodeId, node, exitCode, image, createReason, stopReason };
 };
 
-const SAVED = { code: "backup", text: "its volume was saved" };
+const SAVED = { code: "backup", text: "a backup of its volume" };
 
 /** A task that a backup stops and starts again has the events of one that is replaced for it. */
 const withBackupReasons = (task: Task, previous: Task | undefined): Task => {

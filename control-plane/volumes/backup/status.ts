@@ -6,7 +6,7 @@ import { type Copy, currentCopies, hasLost, policiesIn, servicesWith } from "#co
 import { type NeededImage, neededImages } from "#control-plane/volumes/needed-images.ts";
 import type { Listing } from "#control-plane/volumes/repository.ts";
 import { BackupStatus } from "#proto/gen/control.ts";
-import type { BackupSnapshot } from "#proto/gen/types.ts";
+import type { BackupSeries, BackupSnapshot } from "#proto/gen/types.ts";
 import { isFailing, lateAt, STATE_SERIES } from "#proto/model/backup.ts";
 import { stackOf } from "#proto/model/object-names.ts";
 import { usedImages, withoutDigest } from "#proto/model/used-images.ts";
@@ -25,6 +25,10 @@ type Known = {
 };
 
 const SAVE = "Run `tsctl backup now`";
+
+/** The error may be hours old, and so may the remedy in it. */
+const failureText = ({ volume, failure }: BackupSeries): string =>
+  `Its last backup has failed. Try \`${`tsctl backup now ${volume}`.trim()}\` first. The error was: ${failure!.reason}`;
 
 const problem = (state: string, reason: string): Judged => ({ state, reason, isProblem: true });
 
@@ -46,11 +50,11 @@ const judgeSeries = ({ tx, now, latest, isComplete }: Known, id: string): Judged
   const series = tx.get("backup", id);
   const snapshot = latest.get(id);
   if (snapshot === undefined)
-    return isComplete ? problem("unsaved", series?.failure?.reason ?? SAVE) : problem("unknown", "");
+    return isComplete ? problem("unsaved", series?.failure ? failureText(series) : SAVE) : problem("unknown", "");
   const verified = lastVerified(tx, snapshot);
   const saved = { state: "saved", snapshot, checkedAt: verified?.at ?? 0 };
   if (verified?.damage) return { ...saved, ...problem("damaged", verified.damage) };
-  if (series && isFailing(series)) return { ...saved, ...problem("outdated", series.failure!.reason) };
+  if (series && isFailing(series)) return { ...saved, ...problem("outdated", failureText(series)) };
   if (series && lateAt(series) <= now) return { ...saved, ...problem("outdated", "Its backup is late") };
   if (snapshot.isRewritten)
     return {
