@@ -38,7 +38,7 @@ type Home = SuiteName | "vm";
 /** The first rule that matches decides. */
 const RULES: readonly (readonly [pattern: string, home: Home])[] = [
   ["**/*.vm.test.ts", "vm"],
-  ["control-plane/{controllers/certificates/orders,store/log/etcd/faults}.system.test.ts", "long"],
+  ["control-plane/{controllers/certificates/{orders,local-ca},store/log/etcd/faults}.system.test.ts", "long"],
   ["**/*.{system,kernel}.test.ts", "components"],
   ["test-cluster/{machines,vm}/**", "vm"],
   ["test-cluster/{sim,sim-kit,control-sim,linearizability}/**", "simulators"],
@@ -47,6 +47,7 @@ const RULES: readonly (readonly [pattern: string, home: Home])[] = [
     "test-cluster/e2e/{etcd,events,faults,host-profiles,planted-faults,policy,registry,tutorial,zero-loss}.test.ts",
     "scenarios",
   ],
+  ["test-cluster/e2e/{containers,docker-cluster,lan-addresses}.test.ts", "scenarios"],
   ["test-cluster/{e2e,attacks}/**", "clusters"],
   ["test-cluster/clients/**", "clients"],
   ["test-cluster/mutation-gate/**", "mutants"],

@@ -285,13 +285,19 @@ const SCENARIOS = [
     "control-plane/store/log/* control-plane/store/log/etcd/**",
     "e2e/etcd control-plane/store/log/etcd/faults.system",
   ),
-  area("control-plane/controllers/certificates/**", "control-plane/controllers/certificates/orders.system"),
+  area("control-plane/controllers/certificates/**", "control-plane/controllers/certificates/{orders,local-ca}.system"),
   area("control-plane/{monitoring,store/events}/** node-agent/metrics/**", "e2e/events"),
   area("control-plane/{manager,nodes,orchestrator}/** node-agent/{reconcile,session}/**", "e2e/{faults,zero-loss}"),
   area("net/{plan,exec,firewall}/** node-agent/networking/*", "e2e/{zero-loss,host-profiles}"),
   area("diagnosis/{paths,findings}/** net/{probe,trace}/** test-cluster/planted/**", "e2e/planted-faults"),
   area("{net,node-agent,specs,control-plane/operations}/policy/** test-cluster/policy/**", "e2e/policy"),
   area("node-agent/images/** control-plane/operations/{images,service-images}.ts", "e2e/registry"),
+  area(
+    "{tsctl,control-plane/operations}/container/** node-agent/{reconcile,task}/** node-agent/networking/*",
+    "e2e/containers",
+  ),
+  area("engine-api/{routes,translate}/**", "e2e/docker-cluster"),
+  area("net/dhcp/** node-agent/networking/lan/**", "e2e/lan-addresses"),
   area("docs/tutorial.md tsctl/{net,node,output,service,stack}/**", "e2e/tutorial"),
 ];
 
