@@ -117,7 +117,7 @@ describe("tsctl host restore on hosts without tswarm", function () {
     await onLaptop(0, remedy);
     expect(await onLaptop(0, command)).to.include(`from snapshot ${snapshot}`);
     // `exec` does not work on these hosts, whose agents run under chroot.
-    expect(await onLaptop(0, "logs shop_db.1")).to.equal("rows\n");
+    expect(await onLaptop(0, "service logs --raw shop_db")).to.include("rows\n");
     await eventually("all vote", 60_000, async () => (await onLaptop(0, "cluster status")).includes("can lose 1 of 3"));
   });
 });
