@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { Service, ServiceSpec } from "#proto/gen/types.ts";
+import { Service, ServiceSpec, UpdateState } from "#proto/gen/types.ts";
 import { askedBy, askedWhole, changesBetween, overtakenIn } from "./overtaken.ts";
 
 const service = (specVersion, container, more = {}, task = {}) =>
@@ -43,6 +43,13 @@ describe("a change that others follow", () => {
     expect(overtakenIn(whole, service(2, withSecret("a"), { replicas: 5 }))).to.deep.equal([]);
     expect(overtakenIn(whole, service(3, withSecret("b")))).to.deep.equal([]);
     expect(overtakenIn(whole, service(3, withSecret("a", { env: { W: "1" } })))).to.deep.equal(["environment"]);
+  });
+
+  it("as a deployment of a secret is overtaken by its former version, but not by a later one", () => {
+    const using = (version, id) => service(version, { secrets: [{ id, name: "key", target: "key" }] });
+    const updateStatus = { state: UpdateState.UPDATE_UPDATING, stable: { specVersion: 1, secretIds: ["a"] } };
+    const whole = askedWhole({ ...using(2, "b"), rotated: true, updateStatus });
+    expect(["a", "b", "c"].map((id) => overtakenIn(whole, using(3, id)))).to.deep.equal([["secrets"], [], []]);
   });
 
   it("as a deployment is overtaken before it has read the service", () => {

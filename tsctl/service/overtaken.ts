@@ -3,6 +3,7 @@
 import type { SpecChange, StackAction } from "#proto/gen/control.ts";
 import type { Service, ServiceSpec } from "#proto/gen/types.ts";
 import { isAutoscaled } from "#proto/model/autoscale.ts";
+import { stableSpecOf } from "#proto/model/revision.ts";
 import { serviceChanges, subjectsOf, withoutSecretVersions } from "#specs/spec-changes.ts";
 
 /** What a command has asked of a service. */
@@ -37,6 +38,12 @@ export const askedBy = ({ changes, specVersion }: StackAction, read: Service): A
 const undoes = (later: SpecChange, own: SpecChange): boolean =>
   later.field === own.field && subjectsOf(later).some((subject) => subjectsOf(own).includes(subject));
 
+const secretIds = (spec: ServiceSpec | undefined): string[] => spec?.task?.container?.secrets.map(({ id }) => id) ?? [];
+
+/** A rollback has given it a version that the command has replaced. */
+const hasFormerSecret = (asked: Service, now: Service): boolean =>
+  secretIds(stableSpecOf(asked)).some((id) => !secretIds(asked.spec).includes(id) && secretIds(now.spec).includes(id));
+
 /** The settings in which the service no longer is as asked. */
 export const overtakenIn = ({ service, changes, isWhole, wasMissed }: Asked, now: Service): string[] => {
   if (wasMissed) return ["its tasks"];
@@ -51,5 +58,6 @@ export const overtakenIn = ({ service, changes, isWhole, wasMissed }: Asked, now
     .filter((one) => hasOtherTasks || changes.some((own) => undoes(one, own)))
     .map(({ field }) => field);
   if ((now.spec!.task?.forceUpdate ?? 0) < (service.spec!.task?.forceUpdate ?? 0)) fields.push("--force");
+  if (isWhole && hasFormerSecret(service, now)) fields.push("secrets");
   return [...new Set(fields)];
 };
