@@ -119,6 +119,7 @@ const withNewestFiles = <C extends Candidate>(
   task: Task,
   names: ReadonlySet<string>,
   shared: ReadonlySet<string>,
+  sameUseMs: number,
 ): readonly C[] => {
   const possible = holders.filter(({ node }) => matchesPlacement(node, task.spec?.placement));
   if (possible.length === 0) return holders;
@@ -129,7 +130,7 @@ const withNewestFiles = <C extends Candidate>(
   const dated = possible.map((holder) => ({ holder, at: lastUse(holder) }));
   const newest = Math.max(...dated.map(({ at }) => at));
   // Nodes with an older version don't report the time. Their files may be the newest ones.
-  return dated.flatMap(({ holder, at }) => (at === 0 || at >= newest - SAME_USE_MS ? holder : []));
+  return dated.flatMap(({ holder, at }) => (at === 0 || at >= newest - sameUseMs ? holder : []));
 };
 
 /** The nodes on which these tasks run with one of the volumes. */
@@ -256,6 +257,7 @@ export const nodesWithData = <C extends Candidate>(
   const isPossible = ({ node }: C): boolean => matchesPlacement(node, task.spec?.placement);
   const chosen = choices.find((choice) => choice.some(isPossible)) ?? choices[0];
   if (chosen === undefined) return only(nodes.filter((node) => !hasData(node) && isUnused(node) && fits(node)));
-  const newest = withNewestFiles(tx, chosen, task, names, shared);
+  // One replica has used its copies one after the other, however soon its node was removed.
+  const newest = withNewestFiles(tx, chosen, task, names, shared, chosen === byClaim.get("own") ? 0 : SAME_USE_MS);
   return only(newest.filter((holder) => having("same slot").includes(holder))) ?? only(newest);
 };

@@ -2,17 +2,17 @@
 // node, with an empty volume, if this one is drained or removed soon after its start.
 
 import type { Volumes } from "#node-agent/volumes/volumes.ts";
-import type { Task } from "#proto/gen/types.ts";
+import { type Task, TaskState } from "#proto/gen/types.ts";
 import { isLocalVolume } from "#proto/model/task.ts";
 
 export const localVolumesOf = (tasks: readonly Task[]): Set<string> =>
   new Set(tasks.flatMap(({ spec }) => spec?.container?.mounts.filter(isLocalVolume) ?? []).map(({ source }) => source));
 
 /**
- * Opens the volumes, and lets the preparation of a task with volumes wait for the report of the last change.
+ * Opens the volumes, and lets the preparation and the removal of a task with volumes wait for the report of the last change.
  * @param report resolves when the managers have the volume's change, or can't be told in time
  */
-export const withReports = <Opened extends Pick<Volumes, "prepare">>(
+export const withReports = <Opened extends Pick<Volumes, "prepare" | "stopping">>(
   report: (name: string) => Promise<void>,
   open: (onChange: (name: string) => void) => Opened,
 ): Opened => {
@@ -25,5 +25,10 @@ export const withReports = <Opened extends Pick<Volumes, "prepare">>(
     if (task.spec!.container!.mounts.some(isLocalVolume)) await reported;
     return prepared;
   };
-  return { ...volumes, prepare };
+  const stopping = (task: Task): Promise<void> | undefined => {
+    void volumes.stopping(task);
+    // Once the task is deleted, only the time of this use tells its volume from an old copy.
+    return task.desiredState === TaskState.TASK_REMOVE && localVolumesOf([task]).size > 0 ? reported : undefined;
+  };
+  return { ...volumes, prepare, stopping };
 };

@@ -121,13 +121,14 @@ export const createActions = (options: ActionsOptions): Actions => {
         }
         case "drain":
           return clients.drain(entry);
-        case "stop":
+        case "stop": {
           // A node that was removed from the cluster stops its tasks too, but others may have newer files by then.
-          if (entry.assigned) volumes.stopping(entry.task);
+          const recorded = entry.assigned ? volumes.stopping(entry.task) : undefined;
           entry.exit = await stop(entry);
           entry.container = "exited";
           if (entry.shutdown === "due") entry.shutdown = "stopped";
-          return;
+          return recorded;
+        }
         case "ask":
           return ask(entry);
         case "withdraw":

@@ -53,8 +53,8 @@ export type TaskVolumes = {
    * @param rootfs the root of the container's filesystem, which must be mounted
    */
   prepare(task: Task, taskDir: string, rootfs: string): Promise<PreparedMounts>;
-  /** Records that the cluster stops the task: its files are newer than those of other nodes. */
-  stopping(task: Task): void;
+  /** Records that the cluster stops the task: its files are newer than those of other nodes. Await it before reporting the end. */
+  stopping(task: Task): Promise<void> | void;
   /** Unmounts the filesystems that no task uses any more. The task must no longer be one of `tasks`. */
   release(task: Task): Promise<void>;
 };

@@ -38,6 +38,9 @@ describe("simulated operators", function () {
   it("do not call a node empty whose agent hangs before it has reported a volume", async () =>
     expect([...(await operate(191)).violations]).to.deep.equal([]));
 
+  it("keep the newer copy of a volume if its removed node joins again at once", async () =>
+    expect([...(await operate(221, { skipped: new Set([1, 6, 7, 8, 9, 10]) })).violations]).to.deep.equal([]));
+
   it("do the same for the same seed, and something else for another one", async () => {
     expect((await operate(1)).story).to.deep.equal(runs[0].story);
     expect(new Set(runs.map(({ story }) => story.join())).size).to.equal(SEEDS);
