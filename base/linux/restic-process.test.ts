@@ -1,3 +1,4 @@
+import { execFileSync } from "node:child_process";
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, utimesSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -15,6 +16,9 @@ describe("a run of restic", () => {
   it("removes its cache and that of a killed process, but none that is in use", async () => {
     using cleanup = new DisposableStack();
     const parent = cleanup.adopt(mkdtempSync(join(tmpdir(), "caches-")), (dir) => rmSync(dir, { recursive: true }));
+    // The machine's own folder may lack the room for a cache.
+    execFileSync("mount", ["-t", "tmpfs", "-o", "size=2g", "none", parent]);
+    cleanup.defer(() => execFileSync("umount", ["--lazy", parent]));
     const held = new AsyncDisposableStack();
     const paths = [await temporaryCache(held, parent), join(parent, "tswarm-restic-killed"), join(parent, "other")];
     for (const path of paths) {
