@@ -7,7 +7,7 @@ import { behindProxies, direct, isTrusted, type Scheme } from "./forwarded.ts";
 import { logRules, SAMPLING, SUCCESSOR } from "./request-lines.ts";
 import { answer, field, found, inFolder, mapPath, ofRoute } from "./syntax.ts";
 import type { ProxiedTask } from "./types.ts";
-import { BAD_GATEWAY, LOAD_UNANSWERED, NEEDS_WATCH, unansweredRules, WATCH, WATCH_ACL } from "./unanswered.ts";
+import { BAD_GATEWAY, LOAD_UNANSWERED, type Requests, unansweredRules, WATCH, watchRules } from "./unanswered.ts";
 
 export const CERTIFICATE_LIST = "certificates.list";
 
@@ -33,6 +33,11 @@ export const backendsOf = (pool: number, protocol?: PoolProtocol): string[] =>
   protocol === "tls" ? [`pool${pool}${PASSED}`] : [`pool${pool}`, `pool${pool}${GRPC}`, `pool${pool}${WATCHED}`];
 export const poolOf = (backend: string): number => Number(/^pool(\d+)/.exec(backend)?.[1]);
 export const isPassedThrough = (backend: string): boolean => backend.endsWith(PASSED);
+
+const requestsOf = (backend: string): Requests => {
+  if (backend.endsWith(GRPC)) return "grpc";
+  return backend.endsWith(WATCHED) ? "watched" : "plain";
+};
 
 /**
  * Servers that are added at run time ignore `default-server`. An idle connection lasts three to about ten purge delays. With
@@ -190,10 +195,9 @@ frontend ${scheme} from common
   ${authRules(settings.userLists, client.address)}
   http-response add-header set-cookie ${cookie} if ${found("var(txn.task)")} !{ srv_name,strcmp(txn.task) eq 0 }
   http-response track-sc0 be_name table ${REJECTIONS} if { status 400 421 }
-  ${WATCH_ACL}
 
   use_backend %[var(txn.backend,successor-${scheme})]${GRPC} if { req.fhdr(content-type) -i -m reg '^application/grpc($|[+;])' }
-  use_backend %[var(txn.backend,successor-${scheme})]${WATCHED} if ${NEEDS_WATCH}
+  ${watchRules(`%[var(txn.backend,successor-${scheme})]${WATCHED}`)}
   use_backend %[var(txn.backend,successor-${scheme})]
 ${["", GRPC, WATCHED].map((suffix) => successor(scheme, suffix)).join("\n")}`;
 };
@@ -202,7 +206,7 @@ ${["", GRPC, WATCHED].map((suffix) => successor(scheme, suffix)).join("\n")}`;
 const successor = (scheme: Scheme, suffix: string): string => `
 backend successor-${scheme}${suffix} from common
   http-reuse never
-  ${suffix === "" ? "" : WATCH}
+  ${WATCH[requestsOf(suffix)]}
   server ${SUCCESSOR} abns@${scheme} send-proxy-v2${suffix === GRPC ? " proto h2" : ""}`;
 
 const CONNECTIONS = `
@@ -277,7 +281,7 @@ const FOR_REQUESTS = `
 
 const rulesOf = (backend: string): string => {
   if (isPassedThrough(backend)) return "from connections";
-  return `from common\n  ${unansweredRules(backend.endsWith(GRPC) || backend.endsWith(WATCHED))}${FOR_REQUESTS}`;
+  return `from common\n  ${unansweredRules(requestsOf(backend))}${FOR_REQUESTS}`;
 };
 
 /** `target` is an address with a port. Previews have a second server for a task of the canary, so that they are counted apart. */

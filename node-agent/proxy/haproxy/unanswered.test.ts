@@ -1,13 +1,15 @@
 import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { createServer } from "node:http";
-import { connect, createServer as createHttp2Server } from "node:http2";
+import { type ClientHttp2Session, connect, createServer as createHttp2Server } from "node:http2";
 import type { Socket } from "node:net";
 import { setImmediate } from "node:timers/promises";
 import { connect as connectTls } from "node:tls";
 import { withNetns } from "#net/kernel/netns.ts";
 import { certificate, Site, service, until } from "./testing/site.ts";
+import { CHEAP_PER_SECOND } from "./unanswered.ts";
 
 describe("a request whose task dies", function () {
   this.timeout(120_000);
@@ -21,6 +23,11 @@ describe("a request whose task dies", function () {
       return response
         .setHeader("content-type", "text/html")
         .end("<form method=post action=/close></form><script>document.forms[0].submit()</script>");
+    if (url === "/refuse" || url === "/midway") {
+      runs++;
+      if (url === "/refuse") return response.writeHead(413, { connection: "close" }).end();
+      return request.resume().once("data", () => setTimeout(() => socket.end(), 2));
+    }
     const die = { "/close": () => socket.end(), "/reset": () => socket.resetAndDestroy(), "/early": () => {} }[url];
     if (die) runs++;
     if (url === "/silent") return;
@@ -38,6 +45,10 @@ describe("a request whose task dies", function () {
       if (headers[":path"] === "/grpc/refuse") return stream.on("error", () => {}).close(7);
       runs++;
       stream.on("error", () => {});
+      if (headers[":path"] === "/h2c") {
+        stream.respond();
+        stream.write("abc");
+      }
       setTimeout(() => grpcSocket.resetAndDestroy(), 100);
     });
 
@@ -48,6 +59,7 @@ describe("a request whose task dies", function () {
     const routes = [
       { port: 8100 },
       { path: "/grpc", port: 8101 },
+      { path: "/h2c", port: 8101, backend: "h2c" },
       { host: "echo.test" },
       { host: "echo.test", path: "/closed", allowFrom: ["192.0.2.1/32"] },
     ];
@@ -117,6 +129,13 @@ describe("a request whose task dies", function () {
       assert.equal(runs, 1);
     });
 
+    for (const path of ["/midway", "/refuse"])
+      it(`runs once if the task closes while an upload with ${version} is flowing: ${path}`, async () => {
+        for (let run = 0; run < 20; run++)
+          await secondStatus(`https://a.test${path}`, version, "-HExpect:", "-XPOST", "-T", `${site.parent}/large`);
+        assert.equal(runs, 20);
+      });
+
     for (const header of ["Accept: */*", "Transfer-Encoding: chunked"])
       it(`is not blamed on the task if a client with ${version} and ${header} gives up`, async () => {
         const leaving = new AbortController();
@@ -153,6 +172,70 @@ describe("a request whose task dies", function () {
         await until(logged);
         assert.notEqual(logged().status, 502);
       });
+
+  describe("in an answer without a length", () => {
+    let session: ClientHttp2Session;
+    beforeEach(async () => {
+      const socket = await site.connectTls("a.test", "h2");
+      session = connect("https://a.test", { createConnection: () => socket });
+    });
+    afterEach(() => session.destroy());
+    const get = (path) => session.request({ ":path": path }).on("error", () => {});
+    const isReset = async (call) => {
+      if (!call.destroyed) await new Promise((ended) => call.resume().on("close", ended));
+      return call.rstCode !== 0;
+    };
+    const begin = async (body) => {
+      const call = get("/silent");
+      const [, response] = await once(task, "request");
+      response.writeHead(201).write(body);
+      await once(call, "readable");
+      return { call, response };
+    };
+
+    for (const end of ["end", "resetAndDestroy"])
+      for (const bytes of [3, 150_000, 200_000, 5 << 20])
+        it(`resets only its own stream after ${bytes} unread bytes and ${end}`, async () => {
+          const [other, cut] = [await begin("a"), await begin(Buffer.alloc(bytes))];
+          await site.ask("show version");
+          cut.response.socket[end]();
+          await site.ask("show version");
+          assert.equal(await isReset(cut.call), true);
+          other.response.end("b");
+          assert.equal(await isReset(other.call), false);
+        });
+
+    for (const bytes of [0, 3, 20 << 20])
+      it(`passes ${bytes} bytes whole if the task lives, and leaves no stream behind`, async () => {
+        const [call, body] = [get("/silent"), randomBytes(bytes)];
+        const [, response] = await once(task, "request");
+        response.writeHead(200).end(body);
+        assert.ok(Buffer.concat(await call.toArray()).equals(body));
+        await until(async () => !(await site.ask("show sess")).includes(" be=pool"));
+      });
+
+    it("resets its stream if the task speaks HTTP/2", async () => {
+      assert.equal(await isReset(get("/h2c")), true);
+    });
+
+    it("resets its stream on a busy proxy", async () => {
+      const whole = await begin("a");
+      whole.response.end();
+      await Promise.all(Array.from({ length: CHEAP_PER_SECOND * 3 }, () => isReset(get("/"))));
+      const { call, response } = await begin("a");
+      response.socket.end();
+      assert.equal(await isReset(call), true);
+    });
+
+    it("is logged with the task's status", async () => {
+      const call = get("/silent");
+      const [, response] = await once(task, "request");
+      response.writeHead(410).write("a");
+      await once(call, "data");
+      response.socket.end();
+      await until(() => site.requests.some(({ status }) => status === 410));
+    });
+  });
 
   it("runs once for a form in Chromium", async () => {
     const flags = ["--headless", "--no-sandbox", "--ignore-certificate-errors", "--virtual-time-budget=5000"];
@@ -218,6 +301,7 @@ describe("a request whose task dies", function () {
       "",
       "HTTP/1.1 100 Continue\r\n\r\n",
       "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nx",
+      "HTTP/1.1 500 Error\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n",
       "junk\r\n\r\n",
     ];
     for (const protocol of ["http/1.1", "h2"])
