@@ -14,7 +14,7 @@ CROSS_PACKAGES_arm64 := gcc-aarch64-linux-gnu libc6-dev-arm64-cross
 OWN_ARCH = $(shell dpkg --print-architecture)
 # ufw, firewalld, dockerd and network managers are only unpacked (test-cluster/hosts/programs.ts). The second line has what they need.
 TEST_PACKAGES := apache2-utils chromium tshark pebble python3-dnspython publicsuffix liblmdb0 libedit2 nghttp2-client libnss3-tools musl-tools socat strace clang-19 libbpf-dev bpftool \
-	iptables dbus-daemon dbus-bin python3-dbus python3-gi gir1.2-glib-2.0 python3-nftables libdevmapper1.02.1 libcurl3-gnutls libreadline8
+	iptables dbus-daemon dbus-bin python3-dbus python3-gi gir1.2-glib-2.0 python3-nftables libdevmapper1.02.1 libcurl3-gnutls libreadline8 wireguard-tools wireguard-go
 # Debian 13 has no lexicon, which only the long tests of DNS-01 need.
 TEST_PACKAGES += $(if $(filter 12.%,$(file </etc/debian_version)),lexicon)
 VM_PACKAGES := qemu-system-x86 nbdkit socat openssh-client erofs-utils e2fsprogs mmdebstrap

@@ -3,7 +3,7 @@
 set -eu
 
 usage="Usage: install.sh [PACKAGE]            install tswarm, or upgrade it without stopping containers
-       install.sh --init [--advertise-addr ADDRESS] [PACKAGE]
+       install.sh --init [--advertise-addr ADDRESS] [--tunnel] [PACKAGE]
                                        also create a cluster, unless this host is in one
        install.sh --no-firewall [PACKAGE]
                                        add no rules to ufw, firewalld, Docker or iptables, now or later
@@ -134,11 +134,21 @@ install_package() {
   echo "The agent is running$([ "$before" = 0 ] || echo ", and $running of $before containers kept running")."
 }
 
+prepare_tunnels() {
+  set -- install --no-install-recommends wireguard-tools
+  [ -d /sys/module/wireguard ] || modprobe wireguard 2>/dev/null || set -- "$@" wireguard-go
+  apt "$@" || { apt update && apt "$@"; } || fail "failed to install WireGuard: $(cat "$failed")"
+  tswarm-firewall update --tunnels || warn "failed to open the firewall for tunnels"
+}
+
 # $1 is the advertised address, or empty.
 create_cluster() {
   if [ "$(info '{{.state}}')" = inactive ]; then
+    [ -z "$tunnel" ] || prepare_tunnels
     echo "Creating a cluster"
-    local_tsctl cluster init ${1:+--advertise-addr "$1"}
+    local_tsctl cluster init ${1:+--advertise-addr "$1"} ${tunnel:+--tunnel}
+  elif [ -n "$tunnel" ]; then
+    echo "This host is already in a cluster, which keeps its settings. To add a tunnel: tsctl node update --tunnel NODE"
   else
     echo "This host is already in a cluster."
   fi
@@ -155,6 +165,7 @@ uninstall() {
 purge=remove
 action=install
 init=
+tunnel=
 may_downgrade=yes
 address=
 while [ $# -gt 0 ]; do
@@ -167,6 +178,7 @@ while [ $# -gt 0 ]; do
     --purge) purge=purge ;;
     --no-downgrade) may_downgrade= ;;
     --init) init=yes ;;
+    --tunnel) tunnel=yes ;;
     # The package's script reads this.
     --no-firewall) export TSWARM_FIREWALL=no ;;
     --advertise-addr)
@@ -181,6 +193,7 @@ while [ $# -gt 0 ]; do
 done
 [ $# -le 1 ] || fail "unexpected argument $2. Flags come before the package. See --help"
 [ -z "$address" ] || [ -n "$init" ] || fail "--advertise-addr is the address of a new cluster. Use it with --init"
+[ -z "$tunnel" ] || [ -n "$init" ] || fail "--tunnel is a setting of a new cluster. Use it with --init"
 [ -z "$init" ] || [ $action = install ] || fail "--init can't be combined with --uninstall"
 command -v dpkg >/dev/null || fail "this host does not use Debian packages. tswarm needs Debian 12 or newer"
 [ "$(id -u)" = 0 ] || fail "run this script as root"

@@ -175,7 +175,7 @@ const startNetwork = ({ config, logger, supervisor, descriptionChanges, membersh
     denials,
     clock: realClock,
   });
-  return { network, denials, flowMeter };
+  return { network, networking: network.networking, denials, flowMeter };
 };
 type Traffic = ReturnType<typeof startNetwork>;
 
@@ -308,6 +308,7 @@ const prepareStreams = (
     images,
     registry,
     doctor: withUnfilteredNotices(network.doctor, { view: kept.current, enforcer: network.host.enforcer, runtime }),
+    tunnels: network.tunnels,
     faults: network.host.faults,
     prober,
     tracer,
@@ -397,8 +398,7 @@ const main = async (): Promise<void> => {
   const health = createNodeHealth({ ...reporting, config });
   const floating = createFloating({ ...reporting, hostname: () => config.hostname });
   const traffic = startNetwork(core);
-  const { network, denials } = traffic;
-  const { networking } = network;
+  const { network, denials, networking } = traffic;
   const taskParts = await startTasks(core, imageParts, traffic, health);
   const { runtime, volumes, userNamespaces, tasks, containers, meter } = taskParts;
   const stopFollowing = followHostResolvers(core);
@@ -448,6 +448,7 @@ const main = async (): Promise<void> => {
       onStream: serveStreams(streams, logger),
     },
     onMember: (member) => networking.setSelf(selfOf(config, member)),
+    tunnelConnected: () => network.tunnels.connected(),
     onAccess: floating.setAccess,
     removeTasks: () => removeTasks(core, tasks, networking),
   });

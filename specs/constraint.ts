@@ -44,7 +44,7 @@ export const plainConstraint = (text: string): string => {
 };
 
 const FIXED_KEYS = new Set(
-  ["id", "hostname", "ip", "role", "platform.os", "platform.arch"].map((name) => `node.${name}`),
+  ["id", "hostname", "ip", "role", "site", "platform.os", "platform.arch"].map((name) => `node.${name}`),
 );
 const LABEL_PREFIXES = ["node.labels.", "engine.labels."];
 
@@ -62,7 +62,7 @@ export const checkConstraints = (issues: Issues, at: string, constraints: readon
       parseConstraint(text) !== undefined,
       `${at}[${i}]`,
       isNot(text, "a constraint"),
-      "Write KEY==VALUE or KEY!=VALUE, where KEY is node.id, node.hostname, node.ip, node.role, node.platform.os, " +
+      "Write KEY==VALUE or KEY!=VALUE, where KEY is node.id, node.hostname, node.ip, node.role, node.site, node.platform.os, " +
         "node.platform.arch, node.labels.X or engine.labels.X",
     );
 };
@@ -86,6 +86,8 @@ export const nodeValue = (node: Node, key: string): string => {
       return node.description?.hostname ?? "";
     case "node.ip":
       return node.status?.addr ?? "";
+    case "node.site":
+      return node.spec?.site ?? "";
     case "node.role":
       return nodeRole(node);
     case "node.platform.os":

@@ -86,6 +86,7 @@ import { netFault } from "#tsctl/net/fault.ts";
 import { netFlows } from "#tsctl/net/flows.ts";
 import { netMatrix } from "#tsctl/net/matrix.ts";
 import { netTest } from "#tsctl/net/test.ts";
+import { netTunnels } from "#tsctl/net/tunnels.ts";
 import { netWhy } from "#tsctl/net/why.ts";
 import { networkConnect } from "#tsctl/network/connect.ts";
 import { networkCreate } from "#tsctl/network/create.ts";
@@ -283,7 +284,7 @@ export const NOUNS: readonly Noun[] = [
     name: "net",
     text: "Diagnose and test networks",
     group: "Networks and images:",
-    verbs: [netWhy, netTest, netMatrix, netFault, netFlows, netCapture, netDoctor],
+    verbs: [netWhy, netTest, netMatrix, netFault, netFlows, netCapture, netTunnels, netDoctor],
   },
   {
     name: "route",

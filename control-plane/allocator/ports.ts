@@ -9,7 +9,7 @@ import { meshPorts, portKey } from "#control-plane/state/keys.ts";
 import { countsForCluster } from "#control-plane/state/reports/counts-for-cluster.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { driverProperties } from "#net/model/drivers.ts";
-import { overlayPorts } from "#net/model/encryption.ts";
+import { overlayPorts, tunnelPort } from "#net/model/encryption.ts";
 import type { Route } from "#proto/gen/route.ts";
 import {
   NetworkAttachmentConfig,
@@ -55,8 +55,7 @@ const ownerInCluster = (tx: ReadTx, { protocol, published }: PortConfig): Owner 
   const remedy = "Publish another port";
   if (protocol === PortProtocol.TCP && published === MANAGER_PORT)
     return { reason: `${published}/tcp is the managers' port, and every node may become a manager`, remedy };
-  const dataPathPort = tx.cluster()?.spec?.dataPathPort ?? 0;
-  if (protocol === PortProtocol.UDP && dataPathPort > 0 && overlayPorts(dataPathPort).includes(published))
+  if (protocol === PortProtocol.UDP && dataPathPorts(tx).includes(published))
     return { reason: `${published}/udp is a port on which nodes receive overlay traffic`, remedy };
   return undefined;
 };
@@ -65,7 +64,7 @@ const ownerInCluster = (tx: ReadTx, { protocol, published }: PortConfig): Owner 
 const checkRange = (tx: ReadTx, port: PortConfig, field: string): void => {
   if (port.range === undefined) return;
   const { first, last } = port.range;
-  for (const published of [MANAGER_PORT, ...overlayPorts(tx.cluster()?.spec?.dataPathPort ?? 0)]) {
+  for (const published of [MANAGER_PORT, ...dataPathPorts(tx)]) {
     const owner = first <= published && published <= last ? ownerInCluster(tx, { ...port, published }) : undefined;
     if (owner !== undefined) throw fieldError("conflict", field, owner.reason, "Use a range without it");
   }
@@ -341,4 +340,10 @@ export const canDoWithout = (tx: ReadTx, task: Task, networkId: string): boolean
   return (
     networkId === tx.ingressNetwork()?.id && !needsIngress(tx, task.spec, [...ports, ...portsOfTask(tx, task)], routes)
   );
+};
+
+const dataPathPorts = (tx: ReadTx): readonly number[] => {
+  const { spec, tunnels } = tx.cluster() ?? {};
+  if (!spec?.dataPathPort) return [];
+  return [...overlayPorts(spec.dataPathPort), ...(tunnels ? [tunnelPort(spec.dataPathPort)] : [])];
 };

@@ -23,6 +23,8 @@ const OWN: readonly Taken[] = RESERVED.map((reserved) => ({ ...reserved, isNetwo
  */
 export const takenPrefixes = (tx: ReadTx, node: string): Taken[] => {
   const taken = [...OWN];
+  const prefix = tx.cluster()?.tunnels?.subnet;
+  if (prefix) taken.push({ block: blockOf(prefix), prefix, owner: "the tunnels between nodes", isNetwork: false });
   for (const network of tx.all("network")) {
     const owner = network.spec?.node ?? "";
     if (owner !== "" && owner !== node) continue;

@@ -28,6 +28,7 @@ import { createQuorumService } from "#control-plane/api/quorum/quorum-service.ts
 import { followCertificates } from "#control-plane/controllers/certificates/follow-certificates.ts";
 import { followCaRotation } from "#control-plane/controllers/follow-ca-rotation.ts";
 import { followReleases } from "#control-plane/controllers/follow-releases.ts";
+import { followTunnels } from "#control-plane/controllers/follow-tunnels.ts";
 import { followImages } from "#control-plane/controllers/image-upkeep.ts";
 import { createLeaderLoop } from "#control-plane/controllers/leader-loop.ts";
 import { followRekey } from "#control-plane/controllers/rekey.ts";
@@ -218,6 +219,7 @@ const main = async (): Promise<void> => {
       followCaRotation({ replicated, dispatcher, clock: realClock, logger }),
       followRemovedNodes({ replicated, clock: realClock, logger }),
       followImages({ replicated, dispatcher, clock: realClock, logger }),
+      followTunnels({ replicated, clock: realClock, logger }),
       followRekey({ replicated, dispatcher, clock: realClock, logger }),
       followCertificates({ replicated, dispatcher, clock: realClock, logger }),
       followReleases({ replicated, clock: realClock, logger }),

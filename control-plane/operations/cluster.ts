@@ -12,6 +12,7 @@ import { eventBusIssues } from "#specs/event-bus.ts";
 import { Issues } from "#specs/issues.ts";
 import { DEFAULT_POOLS } from "#specs/network/address-pools.ts";
 import { ingressSubnetIssues } from "#specs/network/address-ranges.ts";
+import { checkTunnelSettings } from "#specs/network/tunnels.ts";
 import { checkChangedPools } from "./address-pools.ts";
 import { checkBackupSettings } from "./backup-settings.ts";
 import { retireFile } from "./files.ts";
@@ -20,6 +21,7 @@ import { checkHistoryLimit } from "./releases/history.ts";
 import { checkAcme } from "./routes/acme.ts";
 import { checkTrustedProxies } from "./routes/trusted-proxies.ts";
 import { removeService } from "./services.ts";
+import { checkFirstTunnel, settleTunnels, withTunnelSettings } from "./tunnels.ts";
 
 export type InitCluster = {
   readonly id: string;
@@ -74,6 +76,7 @@ const withRouteSettings = (tx: Tx, spec: ClusterSpec): ClusterSpec => {
     floating: checkFloating(issues, tx, spec.floating),
     trustedProxies: checkTrustedProxies(issues, spec.trustedProxies),
   };
+  checkTunnelSettings(issues, spec);
   checkBackupSettings(issues, tx, spec.backup);
   throwIfInvalid("The cluster", issues.list);
   return checked;
@@ -138,6 +141,11 @@ export const openCluster = (
   throwIfInvalid("The cluster", [...clusterTimeIssues(spec), ...eventBusIssues(spec.eventBus)]);
   const next = { ...cluster, private: false, spec, ...lockFor(cluster, spec.autolock ? input.freshKey : "") };
   tx.put("cluster", next);
+  if (spec.tunnel) {
+    checkFirstTunnel(tx);
+    for (const node of [...tx.all("node")]) tx.put("node", { ...node, spec: { ...node.spec!, tunnel: true } });
+    settleTunnels(tx);
+  }
   // It may still have tasks from before the cluster was closed.
   const ingress = tx.ingressNetwork();
   if (ingress === undefined) createIngress(tx, ctx, spec);
@@ -176,10 +184,15 @@ export const closeCluster = (
   for (const network of [...tx.all("network")])
     if (driverProperties(network.spec?.driver).spansNodes) tx.put("network", { ...network, pendingDelete: true });
   const annotations = { name: "", labels: {} };
-  tx.put("node", { ...node, spec: { ...node.spec!, annotations, availability: NodeAvailability.ACTIVE } });
+  tx.put("node", {
+    ...node,
+    tunnel: undefined,
+    spec: { role: node.spec!.role, annotations, availability: NodeAvailability.ACTIVE },
+  });
   tx.put("cluster", {
     ...cluster,
     private: true,
+    tunnels: undefined,
     spec: {
       ...cluster.spec!,
       autolock: false,
@@ -187,6 +200,7 @@ export const closeCluster = (
       floating: undefined,
       trustedProxies: undefined,
       backup: undefined,
+      tunnel: undefined,
     },
     joinTokenWorker: tokens.worker,
     joinTokenManager: tokens.manager,
@@ -213,6 +227,9 @@ const CHANGEABLE = [
   "floating",
   "trustedProxies",
   "backup",
+  "tunnel",
+  "tunnelSubnet",
+  "tunnelMtu",
 ] as const;
 
 /**
@@ -227,7 +244,7 @@ export const updateCluster = (
   const cluster = existingCluster(tx);
   checkVersion("cluster", cluster.meta?.version ?? 0, input.version);
   const before = cluster.spec!;
-  const spec = withRouteSettings(tx, input.spec ?? before);
+  const spec = withRouteSettings(tx, withTunnelSettings(cluster, input.spec ?? before));
   const kept = { ...spec };
   for (const field of CHANGEABLE) Object.assign(kept, { [field]: before[field] });
   const wanted = ClusterSpec.encode(kept).finish();
@@ -236,7 +253,7 @@ export const updateCluster = (
       "invalid",
       "spec",
       "ingress subnets and data path port can't be changed after the cluster was initialised",
-      "Change only name, address pools, heartbeat, task and release history, certificate validity, autolock, allow-privileged, userns, ACME, floating addresses, backups and the event bus",
+      "Change only name, address pools, heartbeat, task and release history, certificate validity, autolock, allow-privileged, userns, ACME, floating addresses, backups, tunnels and the event bus",
     );
   for (const field of ["heartbeatMs", "certValidityMs"] as const)
     if (spec[field] === 0) throw fieldError("invalid", field, "it must not be 0", "Give a longer time");

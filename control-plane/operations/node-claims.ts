@@ -4,11 +4,12 @@
 import { fieldError, firstOf } from "#base/errors.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { blockOf, formatBlock } from "#net/ipam/prefix.ts";
-import { splitPrefix } from "#net/model/cidr.ts";
+import { contains, splitPrefix } from "#net/model/cidr.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { type Node, NodeState } from "#proto/gen/types.ts";
 import { isGone, stateOf } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
+import { isBehindNat } from "#proto/model/tunnel.ts";
 
 /**
  * Claims `addr` for a node that opens a session. Another node with this address is set to down: its host was
@@ -23,6 +24,14 @@ export const claimAddress = (
   addr: string,
   mayTake: (nodeId: string) => boolean,
 ): void => {
+  const subnet = tx.cluster()?.tunnels?.subnet;
+  if (subnet && contains(subnet, addr) && tx.get("node", nodeId)?.tunnel?.address !== addr)
+    throw fieldError(
+      "conflict",
+      "addr",
+      `${addr} is in the subnet of the tunnels`,
+      "Choose another one with --advertise-addr",
+    );
   for (const other of tx.nodesByAddress(addr)) {
     if (other.id === nodeId || stateOf(other) === NodeState.NODE_STATE_UNKNOWN || other.status?.left) continue;
     const name = nodeName(other);
@@ -118,7 +127,7 @@ export const claimHostAddresses = (
 ): { readonly addresses: string[]; readonly refused: readonly string[] } => {
   const known = new Set(node.description?.addresses);
   const added = reported.filter((prefix) => !known.has(prefix));
-  if (added.length === 0) return { addresses: reported, refused: [] };
+  if (added.length === 0 || isBehindNat(node)) return { addresses: reported, refused: [] };
   const overlays = [...tx.all("network")].filter(({ spec }) => driverProperties(spec?.driver).spansNodes);
   const blocks = overlays.flatMap(({ subnets }) => subnets.map(({ subnet }) => blockOf(subnet)));
   const reasons = new Map<string, string>();

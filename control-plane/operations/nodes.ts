@@ -28,6 +28,7 @@ import { checkNodeSpec } from "#specs/node.ts";
 import { claimHostAddresses, claimHostname, releaseHostname } from "./node-claims.ts";
 import { resolveNode } from "./references.ts";
 import { withAcceptedHost } from "./second-hosts.ts";
+import { advertising, checkTunnelChange, settleTunnels, translatedSource } from "./tunnels.ts";
 
 export type RegisterNode = {
   readonly id: string;
@@ -35,6 +36,16 @@ export type RegisterNode = {
   readonly role: NodeRole;
   /** The address under which other nodes reach it. */
   readonly addr: string;
+  /** As in `NodeStatus`. */
+  readonly sourceAddr?: string | undefined;
+} & Pick<NodeSpec, "tunnel" | "site">;
+
+/** Stores a node, and gives it a WireGuard link if it needs one. */
+const storeWithTunnel = (tx: Tx, node: Node): Node => {
+  const stored = store(tx, "node", node);
+  if (!node.spec?.tunnel && tx.cluster()?.tunnels === undefined) return stored;
+  settleTunnels(tx);
+  return tx.get("node", node.id)!;
 };
 
 /** Registers a node that joins. A node that joins again with the same id keeps its spec. */
@@ -49,10 +60,12 @@ export const registerNode = (tx: Tx, ctx: WriteContext, input: RegisterNode): No
   // Whoever has a token can claim any address. So pass none here: only a session may take the hostname of a node that
   // is down.
   const { hostname } = claimHostname(tx, input.id, "", input.hostname);
-  return store(tx, "node", {
+  const tunnel = input.tunnel || tx.cluster()?.spec?.tunnel;
+  return storeWithTunnel(tx, {
     ...base,
+    spec: checkNodeSpec({ ...base.spec!, tunnel: tunnel || base.spec?.tunnel, site: input.site ?? base.spec?.site }),
     description: { ...NodeDescription.fromPartial({}), ...base.description, hostname },
-    status: { ...NodeStatus.fromPartial({}), ...base.status, addr: input.addr },
+    status: { ...NodeStatus.fromPartial({}), ...base.status, addr: input.addr, sourceAddr: input.sourceAddr },
   });
 };
 
@@ -89,6 +102,12 @@ export const expireRegistration = (
 const absenceOf = ({ status }: Node): Pick<NodeStatus, "absentSince"> =>
   status?.absentSince === undefined ? {} : { absentSince: status.absentSince };
 
+/** The node with the addresses that follow from a new session. */
+export const withSession = (node: Node, addr: string, source: string, host = node.description): Node => {
+  const status = { ...NodeStatus.fromPartial({}), ...node.status, sourceAddr: translatedSource(source, addr, host) };
+  return advertising({ ...node, status }, addr);
+};
+
 /**
  * Sets a node to ready when it opens a session, and stores its description and address. Also called when the
  * description changes during the session. `refused`: reported values that were dropped from the description, with the
@@ -101,13 +120,17 @@ export const applyNodeSession = (
   session: {
     readonly description: NodeDescription | undefined;
     readonly addr: string | undefined;
+    /** The address from which a new session comes. */
+    readonly source?: string;
     readonly refused?: readonly string[];
   },
 ): Node => {
-  const node = resolveNode(tx, nodeId);
+  const stored = resolveNode(tx, nodeId);
+  const node = session.addr ? withSession(stored, session.addr, session.source ?? "", session.description) : stored;
   const since = stateOf(node) === NodeState.NODE_READY ? (node.status?.since ?? ctx.now) : ctx.now;
-  const addr = session.addr || (node.status?.addr ?? "");
-  const status = { state: NodeState.NODE_READY, message: "", addr, since, left: false, ...absenceOf(node) };
+  const addr = node.status?.addr ?? "";
+  const kept = { ...absenceOf(node), ...(node.status?.sourceAddr && { sourceAddr: node.status.sourceAddr }) };
+  const status = { state: NodeState.NODE_READY, message: "", addr, since, left: false, ...kept };
   let { description, refused } = node;
   if (session.description !== undefined) {
     const claim = claimHostname(tx, nodeId, addr, session.description.hostname);
@@ -116,7 +139,7 @@ export const applyNodeSession = (
     refused = [...claim.refused, ...own.refused, ...(session.refused ?? [])];
   }
   const next = { ...node, description, refused, status, joinKey: "", missingSince: undefined };
-  if (!sameData(next, node)) tx.put("node", next);
+  if (!sameData(next, stored)) tx.put("node", next);
   return next;
 };
 
@@ -242,7 +265,9 @@ export const updateNode = (tx: Tx, ctx: WriteContext, input: UpdateNodeRequest):
   const stored = resolveNode(tx, input.id);
   const node = input.acceptHost === undefined ? stored : withAcceptedHost(stored, input.acceptHost);
   checkVersion("node", node.meta?.version ?? 0, input.version);
-  const spec = checkNodeSpec(input.spec);
+  const { tunnel = node.spec?.tunnel, site = node.spec?.site, publicAddr = node.spec?.publicAddr } = input.spec ?? {};
+  const spec = checkNodeSpec(input.spec && { ...input.spec, tunnel, site, publicAddr });
+  checkTunnelChange(tx, node, { ...node, spec });
   const demoted = isManager(node) && spec.role === NodeRole.WORKER;
   if (demoted && tx.managers().length === 1)
     throw fieldError(
@@ -258,7 +283,7 @@ export const updateNode = (tx: Tx, ctx: WriteContext, input: UpdateNodeRequest):
   const hasNewRole = node.spec?.role !== spec.role;
   const drainDeadline = nextDrainDeadline(node, spec, ctx.now, input.drainDeadlineMs);
   const certificates = hasNewRole && { certificatesSince: nextCertificatesSince(node, ctx.now), certificateDue: true };
-  return store(tx, "node", { ...node, spec, drainDeadline, ...certificates });
+  return storeWithTunnel(tx, { ...node, spec, drainDeadline, ...certificates });
 };
 
 /**

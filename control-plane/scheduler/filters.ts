@@ -20,6 +20,7 @@ import { DEBUG_LABEL } from "#proto/model/container.ts";
 import { isLocalImage } from "#proto/model/image.ts";
 import { isReady } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
+import { awaitsTunnel } from "#proto/model/tunnel.ts";
 import { type UsedImage, usedImages, withoutDigest } from "#proto/model/used-images.ts";
 import { matchesConstraints, matchesPlatforms, platformsText } from "#specs/constraint.ts";
 import { encryptionObstacle, isEncrypted } from "#specs/network/encrypted-network.ts";
@@ -99,6 +100,12 @@ const healthy: Filter = {
     return node.id === home && onlyLacksAddress(node) && !needsAddress;
   },
   explain: (refused) => `the agent has failing components on ${nodes(refused)}: see tsctl node ls`,
+};
+
+const connected: Filter = {
+  name: "tunnel",
+  accepts: ({ node }, { home }) => node.id === home || !awaitsTunnel(node),
+  explain: (refused) => `the tunnel has not worked yet on ${nodes(refused)}: see tsctl net tunnels`,
 };
 
 const image: Filter = {
@@ -320,6 +327,7 @@ export const fixedFilters: readonly Filter[] = [
   available,
   secret,
   healthy,
+  connected,
   image,
   constraint,
   platform,

@@ -108,7 +108,7 @@ export type LinkKind =
       readonly parentIndex: number;
     }
   | { readonly kind: "vlan"; readonly id: number; readonly parentIndex: number }
-  | { readonly kind: "dummy" | "ifb" };
+  | { readonly kind: "dummy" | "ifb" | "wireguard" };
 
 /** Settings of a bridge port. */
 export type BridgePort = { readonly [Setting in keyof typeof BRPORT]?: boolean };
@@ -204,6 +204,7 @@ const writeKindData = (w: MessageWriter, k: LinkKind): void => {
       return;
     case "dummy":
     case "ifb":
+    case "wireguard":
       return;
   }
 };

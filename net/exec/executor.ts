@@ -9,6 +9,7 @@ import { changeBackends, changeSenders, removeTables, writeTables } from "#net/e
 import { createNetns, deleteNetns } from "#net/kernel/netns.ts";
 import type { LinkAdd, NeighOp, RouteSpec } from "#net/kernel/rtnl.ts";
 import { writeSysctl } from "#net/kernel/sysctl.ts";
+import { addWireGuardLink } from "#net/kernel/wireguard.ts";
 import { LOCAL_TABLE } from "#net/model/address-routes.ts";
 import { familyOf, splitPrefix } from "#net/model/cidr.ts";
 import { POLICY_PRIORITY } from "#net/model/encryption.ts";
@@ -53,6 +54,9 @@ const linkAdd = ({ ns, name, link }: Op<"link-add">, kernel: Kernel): void => {
       break;
     case "ifb":
       kernel.rtnl(ns).linkAdd({ ...common, spec: { kind: "ifb" } });
+      break;
+    case "wireguard":
+      addWireGuardLink(kernel.path(ns), common);
       break;
     case "veth": {
       const { peer, master, mtuBytes } = link;
@@ -132,6 +136,7 @@ const EXECUTORS: Executors = {
     if (isGuarded) kernel.rtnl(ns).guardClose(name);
     kernel.rtnl(ns).linkSet(name, { up: true });
   },
+  "wireguard-set": (op, kernel) => kernel.wireguard.change(kernel.path(op.ns), op.link, op),
   "queue-set": ({ ns, link, queue }, kernel) => kernel.rtnl(ns).queueSet(link, queue),
   "queue-del": ({ ns, link }, kernel) => kernel.rtnl(ns).queueDel(link),
   // Programs belong to the whole kernel, which several agents may share.

@@ -24,6 +24,7 @@ import {
   ruleKey,
 } from "#net/model/host-state.ts";
 import { isContainerNs, outerEndName } from "#net/model/ifname.ts";
+import { withWireGuardChange } from "#net/model/wireguard.ts";
 import { sameBackends } from "#net/plan/nat/backend-sets.ts";
 import type { NetOp, Op } from "#net/plan/op.ts";
 import { render } from "#net/plan/render.ts";
@@ -75,6 +76,11 @@ export class KernelModel {
       case "stamp-del": {
         const { stamp: _, ...link } = this.#link(op, op.link);
         this.#ns(op).links.set(op.link, { ...link, inGroup: true, ...(op.op === "stamp-set" && { stamp: "whole" }) });
+        return;
+      }
+      case "wireguard-set": {
+        const link = this.#link(op, op.link);
+        this.#ns(op).links.set(op.link, { ...link, wireguard: withWireGuardChange(op, link.wireguard) });
         return;
       }
       case "dns-filter-set":

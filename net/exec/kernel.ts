@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { attempt } from "#base/attempt.ts";
 import { closeFd } from "#base/linux/descriptors.ts";
 import { unlessMissing } from "#base/node/files.ts";
+import { WireGuardLinks } from "#net/exec/wireguard-links.ts";
 import { openEspSocket } from "#net/kernel/esp-socket.ts";
 import { netnsExists, restoreNetns } from "#net/kernel/netns.ts";
 import { keepDescriptorsForNft, MOST_SESSIONS, NftSession } from "#net/kernel/nft.ts";
@@ -68,6 +69,7 @@ export class Kernel {
    * same.
    */
   readonly tables = new Map<string, KnownTable>();
+  readonly wireguard = new WireGuardLinks();
 
   constructor(place: KernelPlace) {
     this.#place = place;

@@ -43,7 +43,7 @@ import {
   routeKey,
   ruleKey,
 } from "#net/model/host-state.ts";
-import { isContainerNs, LINK_GROUP } from "#net/model/ifname.ts";
+import { isContainerNs, isWireGuardName, LINK_GROUP } from "#net/model/ifname.ts";
 import { STAMPED_GROUP } from "#net/model/stamp.ts";
 import { isOurs } from "#net/plan/diff.ts";
 import { digestOfDump } from "#net/plan/nat/ruleset.ts";
@@ -98,6 +98,7 @@ const observeNamespace = (kernel: Kernel, ns: string, namesOnHost: () => Names):
   const { links, names } = observeLinks(rtnl, ns === "" ? undefined : namesOnHost);
   if (!isContainerNs(ns)) observeLimits(rtnl, ns, links, names);
   else if (rtnl.hasDnsFilter()) observeDnsFilter(links);
+  observeWireGuard(kernel, ns, links);
   const hasVxlan = links.values().some((link) => link.kind === "vxlan");
   const hasPorts = links.values().some((link) => link.master !== "");
   const addresses = observeAddresses(rtnl, names);
@@ -134,13 +135,26 @@ const observeLinks = (
   return { links: new Map(dump.map((link) => [link.name, linkStateOf(link, names, lowerName)])), names };
 };
 
+const kindOf = ({ name, kind }: Link): string => {
+  if (name === "lo") return "loopback";
+  return kind === "tun" && isWireGuardName(name) ? "wireguard" : kind;
+};
+
+const observeWireGuard = (kernel: Kernel, ns: string, links: NamespaceState["links"]): void => {
+  for (const link of links.values()) {
+    if (link.kind !== "wireguard" || !isOurs(ns, link)) continue;
+    const wireguard = kernel.wireguard.read(kernel.path(ns), link.name);
+    if (wireguard !== undefined) links.set(link.name, { ...link, wireguard });
+  }
+};
+
 /** Converts a link as the kernel reports it. `lowerName` is called only for links on top of another one. */
 export const linkStateOf = (link: Link, names: Names, lowerName: (link: Link) => string): LinkState => {
   const { vxlan } = link;
   const mode = link.macvlanMode ?? ipvlanMode(link) ?? link.vlanId?.toString();
   return {
     name: link.name,
-    kind: link.name === "lo" ? "loopback" : link.kind,
+    kind: kindOf(link),
     mac: link.address ?? "",
     mtuBytes: link.mtu,
     up: link.up,

@@ -29,6 +29,7 @@ const hasPassed = ({ fate }: Result): boolean => fate.is === "passed";
 const portOf = ({ port, protocol }: Probe): string => `port ${port}/${protocol}`;
 
 const packetsOf = ({ traffic, protocol, port }: Probe): string => {
+  if (traffic === "tunnel") return `packets of tunnels (UDP port ${port})`;
   if (traffic === "overlay") return `packets of overlays (${protocol === "esp" ? "ESP" : `UDP port ${port}`})`;
   if (traffic === "manager") return `connections of nodes to the manager (TCP port ${port})`;
   if (traffic === "node") return `${protocol === "icmp" ? "pings" : "connections"} of containers to this node`;

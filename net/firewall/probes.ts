@@ -2,6 +2,7 @@
 //
 // Each probe is the first packet of a connection, with the link and the addresses that real traffic has. So rules for certain
 // links or subnets apply to it as they do to that traffic.
+
 import {
   contains,
   type Family,
@@ -15,9 +16,10 @@ import {
 import { bridgeOptions, overlayOptions } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { natPort, overlayPort } from "#net/model/encryption.ts";
-import type { HostNetworks } from "#net/model/host-networks.ts";
-import { bridgeName, egressName } from "#net/model/ifname.ts";
+import type { HostNetworks, NodeDataPath } from "#net/model/host-networks.ts";
+import { bridgeName, egressName, TUNNEL_LINK } from "#net/model/ifname.ts";
 import { FAR_AWAY } from "#net/model/outside-client.ts";
+import { isTunnelled } from "#net/plan/overlay/tunnel.ts";
 
 export type Packet = {
   /** The link by which it arrives. */
@@ -36,10 +38,10 @@ export type Packet = {
  * - "outgoing": from a container to another machine
  * - "published": from another machine to a published port
  * - "node": from a container to its node
- * - "overlay", "manager": from another node
+ * - "overlay", "tunnel", "manager": from another node
  * - "input": from another machine to the host itself, for comparison
  */
-export type Traffic = "outgoing" | "published" | "node" | "overlay" | "manager" | "input";
+export type Traffic = "outgoing" | "published" | "node" | "overlay" | "tunnel" | "manager" | "input";
 export type Probe = Packet & { readonly traffic: Traffic };
 
 export type LinkAddress = { readonly link: string; readonly cidr: string };
@@ -154,7 +156,8 @@ const fromNodes = ({ node, networks, remotes, encrypted = [] }: HostNetworks, ro
   const senders = new Set([...remotes, ...members].map((each) => each.vtep));
   // An encrypted packet passes the input chains again after its decryption.
   const ports = new Set(overlays.map(({ options }) => overlayPort(dataPathPort, overlayOptions(options).cipher)));
-  const managerPort = managers.find(({ address }) => address === vtep)?.port;
+  const outer = node.tunnel?.outerAddress ?? vtep;
+  const managerPort = managers.find(({ address }) => address === outer)?.port;
   const peers = [...new Set([...senders, ...managers.map(({ address }) => address)])];
   return peers
     .filter((peer) => peer !== vtep && familyOf(peer) === familyOf(vtep))
@@ -164,9 +167,9 @@ const fromNodes = ({ node, networks, remotes, encrypted = [] }: HostNetworks, ro
       if (link === undefined) return [];
       const probe = (traffic: Traffic, protocol: Packet["protocol"], port: number): Probe => ({
         traffic,
-        link,
+        link: traffic === "overlay" && isTunnelled(node, source) ? TUNNEL_LINK : link,
         source,
-        destination: vtep,
+        destination: traffic === "overlay" ? vtep : outer,
         protocol,
         port,
       });
@@ -174,9 +177,25 @@ const fromNodes = ({ node, networks, remotes, encrypted = [] }: HostNetworks, ro
       const keys = encrypted.find((peer) => peer.vtep === source && !peer.isFormer);
       if (keys !== undefined)
         probes.push(keys.inUdp ? probe("overlay", "udp", natPort(dataPathPort)) : probe("overlay", "esp", 0));
-      if (managerPort !== undefined) probes.push(probe("manager", "tcp", managerPort));
+      if (managerPort !== undefined && link !== TUNNEL_LINK) probes.push(probe("manager", "tcp", managerPort));
       return probes;
     });
+};
+
+/** Nodes behind NAT dial from any address, and a relay forwards between them. */
+const toTunnel = ({ tunnel }: NodeDataPath, routes: HostRoutes): Probe[] => {
+  if (!tunnel?.mayRelay) return [];
+  const { outerAddress: destination, port, peers } = tunnel;
+  const source = FAR_AWAY[familyOf(destination) === 4 ? 0 : 1];
+  const link = routes.linkTo(source);
+  const [one, other] = peers
+    .filter(({ endpoint }) => endpoint === "")
+    .map(({ allowedIps }) => splitPrefix(allowedIps[0]!).address);
+  const udp = { traffic: "tunnel", protocol: "udp", port } as const;
+  return [
+    ...(one && link ? [{ ...udp, link, source, destination }] : []),
+    ...(one && other ? [{ ...udp, link: TUNNEL_LINK, source: one, destination: other }] : []),
+  ];
 };
 
 /**
@@ -184,7 +203,7 @@ const fromNodes = ({ node, networks, remotes, encrypted = [] }: HostNetworks, ro
  * @param withNotices include those that a well configured firewall drops, and may log
  */
 export const chooseProbes = (desired: HostNetworks, routes: HostRoutes, withNotices: boolean): Probe[] => {
-  const { vtep } = desired.node;
+  const vtep = desired.node.tunnel?.outerAddress ?? desired.node.vtep;
   const gatewayLinks = new Set(gatewayLinksOf(desired));
   const gateways = routes.addresses.filter(({ link }) => gatewayLinks.has(link)).slice(0, MOST);
   const outsides = outsidesOf(vtep, routes, gatewayLinks);
@@ -193,7 +212,13 @@ export const chooseProbes = (desired: HostNetworks, routes: HostRoutes, withNoti
   const pings = outsides
     .filter(({ remote }) => familyOf(remote) === familyOf(vtep))
     .map((outside): Probe => ({ traffic: "input", ...fromOutside(outside), protocol: "icmp", port: 0 }));
-  const probes = [...ofContainers, ...published, ...pings, ...fromNodes(desired, routes)];
+  const probes = [
+    ...ofContainers,
+    ...published,
+    ...pings,
+    ...fromNodes(desired, routes),
+    ...toTunnel(desired.node, routes),
+  ];
   if (!withNotices) return probes.filter(({ traffic, protocol }) => traffic !== "node" || protocol === "icmp");
   return [...probes, ...published.map((probe): Probe => ({ ...probe, traffic: "input", untranslated: true }))];
 };

@@ -6,7 +6,7 @@ import type { Rule } from "#net/codec/nft-trace.ts";
 import type { Probe } from "#net/firewall/probes.ts";
 import type { Fate } from "#net/firewall/trace.ts";
 import { familyOf } from "#net/model/cidr.ts";
-import { DEFAULT_BRIDGE, isNameForRules, isOurHostName } from "#net/model/ifname.ts";
+import { DEFAULT_BRIDGE, isNameForRules, isOurHostName, TUNNEL_LINK } from "#net/model/ifname.ts";
 
 export type Drop = Extract<Fate, { is: "dropped" }>;
 
@@ -57,11 +57,18 @@ const iptablesOf = ({ source }: Probe, { rule }: Drop): string =>
 
 const isFromNode = ({ traffic }: Probe): boolean => traffic === "overlay" || traffic === "manager";
 
+/** A relay's packets and all that WireGuard has authenticated need no rule for their source. */
+const isOfTunnel = ({ traffic, link }: Probe): boolean => traffic === "tunnel" || link === TUNNEL_LINK;
+
 /** The directions in which a chain must accept the links of containers. Answers need the other one. */
 const directionsOf = ({ hook }: Drop): readonly ("i" | "o")[] => (hook === "forward" ? ["i", "o"] : ["i"]);
 
 const nftCommand = (probe: Probe, drop: Drop, context: RemedyContext): string => {
   const { family, table, chain } = drop.rule!;
+  if (isOfTunnel(probe)) {
+    const match = probe.link === TUNNEL_LINK ? `iifname "${TUNNEL_LINK}"` : `udp dport ${probe.port}`;
+    return `nft ${shellWord(`insert rule ${family} ${table} ${chain} ${match} accept`)}`;
+  }
   const names = [...GATEWAY_LINKS, ...context.customLinks.filter(isNameForRules)];
   const links = `{ ${names.map((link) => `"${link}"`).join(", ")} }`;
   const source = `${familyOf(probe.source) === 4 ? "ip" : "ip6"} saddr ${context.subnetOf(probe.source)}`;
@@ -75,6 +82,8 @@ const nftCommand = (probe: Probe, drop: Drop, context: RemedyContext): string =>
 const iptablesCommand = (probe: Probe, drop: Drop, context: RemedyContext): string => {
   const table = drop.rule?.table ?? (drop.hook === "prerouting" ? "raw" : "filter");
   const insert = `${iptablesOf(probe, drop)}${table === "filter" ? "" : ` -t ${table}`} -I ${drop.hook.toUpperCase()}`;
+  if (isOfTunnel(probe))
+    return `${insert} ${probe.link === TUNNEL_LINK ? `-i ${TUNNEL_LINK}` : `-p udp --dport ${probe.port}`} -j ACCEPT`;
   if (isFromNode(probe)) {
     const port = probe.protocol === "esp" ? "" : ` --dport ${probe.port}`;
     return `${insert} -s ${context.subnetOf(probe.source)} -p ${probe.protocol}${port} -j ACCEPT`;
@@ -90,7 +99,8 @@ const forEachLink = (commands: readonly string[], { customLinks }: RemedyContext
 
 const scriptCommand = (probe: Probe, { script, dataPathPort, customLinks }: RemedyContext): string => {
   const flags = customLinks.map((link) => ` --link ${shellWord(link)}`);
-  if (probe.traffic === "overlay") flags.push(` --data-path-port ${dataPathPort}`);
+  if (isOfTunnel(probe)) flags.push(" --tunnels");
+  if (probe.traffic === "overlay" || isOfTunnel(probe)) flags.push(` --data-path-port ${dataPathPort}`);
   if (probe.traffic === "manager" && probe.port !== MANAGER_PORT) flags.push(` --manager-port ${probe.port}`);
   return `${shellWord(script)} add${flags.join("")}`;
 };
@@ -104,7 +114,8 @@ export const remedyFor = (probe: Probe, drop: Drop, context: RemedyContext): str
     probe.traffic !== "node" &&
     hook !== "prerouting" &&
     (rule === undefined || firewall === "firewalld" || rule.table === "filter");
-  const sources = isFromNode(probe) ? ` (its --from must include ${context.subnetOf(probe.source)})` : "";
+  const sources =
+    isFromNode(probe) && !isOfTunnel(probe) ? ` (its --from must include ${context.subnetOf(probe.source)})` : "";
   const script = `run \`${scriptCommand(probe, context)}\`${sources}`;
   if (firewall === "nftables" || (firewall === "Tailscale" && rule?.family === "inet"))
     return `run \`${nftCommand(probe, drop, context)}\`, and add the same to the file of these rules, such as /etc/nftables.conf`;

@@ -76,6 +76,10 @@ export const canonicalAddress = (text: string): string =>
 
 export const isAddress = (text: string): boolean => succeeds(() => parseAddress(text));
 
+/** The prefix of a single address, which may come with the length of its subnet. */
+export const hostPrefix = (address: string): string =>
+  `${address.split("/", 1)[0]}/${familyOf(address) === 4 ? 32 : 128}`;
+
 export const isLoopback = (address: string): boolean => address === "::1" || address.startsWith("127.");
 
 export const isLinkLocal6 = (address: string): boolean => /^fe[89ab]/i.test(address);

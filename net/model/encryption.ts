@@ -30,6 +30,9 @@ const NAT_PORT_OFFSET = 3;
 /** The UDP port for the ESP packets of nodes behind NAT. */
 export const natPort = (dataPathPort: number): number => portAfter(dataPathPort, NAT_PORT_OFFSET);
 
+/** The UDP port of the WireGuard tunnels between nodes. */
+export const tunnelPort = (dataPathPort: number): number => portAfter(dataPathPort, NAT_PORT_OFFSET + 1);
+
 /** All UDP ports on which nodes receive packets of overlays. */
 export const overlayPorts = (dataPathPort: number): readonly number[] => [
   dataPathPort,

@@ -4,6 +4,7 @@ import type { Balancing } from "#net/model/balancing.ts";
 import type { Options } from "#net/model/driver-options.ts";
 import type { Driver } from "#net/model/drivers.ts";
 import type { Cipher } from "#net/model/encryption.ts";
+import type { WireGuardSettings } from "#net/model/wireguard.ts";
 
 export type HostNetworks = {
   readonly node: NodeDataPath;
@@ -94,6 +95,22 @@ export type NodeDataPath = {
   readonly transitRange?: string;
   /** Absent: none. */
   readonly pathLimits?: PathLimits;
+  /** Absent in a cluster without tunnels. */
+  readonly tunnel?: HostTunnel;
+};
+
+/** The host's WireGuard link. If `vtep` is its address, all overlays use it. Otherwise only those to nodes with such a VTEP do. */
+export type HostTunnel = WireGuardSettings & {
+  readonly address: string;
+  readonly subnet: string;
+  readonly mtuBytes: number;
+  /** The VTEPs of other nodes that are not in the subnet. */
+  readonly plainVteps: readonly string[];
+  readonly mayRelay: boolean;
+  /** The host's own address outside of the tunnel. */
+  readonly outerAddress: string;
+  /** The address under which others know `vtep`, if NAT translates it. */
+  readonly publicVtep?: string;
 };
 
 /** The size of the largest packet that reaches a peer, in bytes, for those where it was once measured to be below the route's MTU. */

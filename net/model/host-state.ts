@@ -1,6 +1,8 @@
 // The state of a host's kernel, as far as it matters to tswarm. The namespace "" is the host's own, the others are
 // ours. Each map has a key by which the planner finds an object in one look-up.
 
+import type { WireGuardState } from "#net/model/wireguard.ts";
+
 export type HostState = {
   readonly namespaces: Map<string, NamespaceState>;
   /** Whether br_netfilter is loaded: bridged packets then pass netfilter too, unless a namespace disables that. */
@@ -109,7 +111,7 @@ export type VxlanState = {
 
 export type LinkState = {
   readonly name: string;
-  /** "bridge", "veth", "vxlan", "macvlan", "ipvlan", "vlan", "ifb", "loopback"; other kinds are never ours. */
+  /** "bridge", "veth", "vxlan", "macvlan", "ipvlan", "vlan", "ifb", "wireguard", "loopback"; other kinds are never ours. */
   readonly kind: string;
   readonly mac: string;
   readonly mtuBytes: number;
@@ -120,6 +122,7 @@ export type LinkState = {
   /** Whether the link is in LINK_GROUP or STAMPED_GROUP, the groups of the links that tswarm makes. */
   readonly inGroup: boolean;
   readonly vxlan?: VxlanState;
+  readonly wireguard?: WireGuardState;
   /** macvlan, ipvlan and vlan only. */
   readonly upper?: UpperState;
   /** Limits the rate of what the link sends. */

@@ -23,6 +23,9 @@ export const joinInnerName = (n: number): string => `join${n}`;
 /** The overlay's end of its transit link. */
 export const OVERLAY_UPLINK = "up0";
 export const DEFAULT_BRIDGE = "ts0";
+/** The WireGuard link between nodes. */
+export const TUNNEL_LINK = "tswg0";
+export const isWireGuardName = (name: string): boolean => /^tswg\d$/.test(name);
 
 export const bridgeName = (networkId: string, networkName: string): string =>
   networkName === "bridge" ? DEFAULT_BRIDGE : `ts-${digestBase36(networkId, 12)}`;
@@ -59,7 +62,7 @@ export const outerEndName = (ns: string, name: string): string => {
 };
 
 export const isOurHostName = (name: string): boolean =>
-  /^ts(0|-[0-9a-z]{12}|[vm][0-9a-z]{12}|v-[0-9a-z]{11}|e\d{1,8})$/.test(name);
+  /^ts(0|wg\d|-[0-9a-z]{12}|[vm][0-9a-z]{12}|v-[0-9a-z]{11}|e\d{1,8})$/.test(name);
 
 export const containerNs = (taskId: string): string => `c-${taskId}`;
 export const overlayNs = (vni: number): string => `o-${vni}`;

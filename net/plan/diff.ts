@@ -26,6 +26,7 @@ import {
   sameQueue,
 } from "#net/model/host-state.ts";
 import { isContainerNs, isOurHostName, isOverlayNs, MARK, outerEndName, peerNsOfMark } from "#net/model/ifname.ts";
+import { wireGuardChange } from "#net/model/wireguard.ts";
 import { backendSetChanges } from "#net/plan/nat/backend-sets.ts";
 import { senderChange } from "#net/plan/nat/senders.ts";
 import type { LinkChange, NetOp } from "#net/plan/op.ts";
@@ -92,6 +93,7 @@ const diffNamespace = (pass: Pass): void => {
   diffRules(pass);
   diffLimits(pass, stays);
   diffPolicers(pass, stays);
+  diffWireGuard(pass, stays);
   if (want.hasDnsFilter && !have.links.get("lo")?.hasDnsFilter) ops.push({ op: "dns-filter-set", ns, link: "lo" });
   diffEsp(pass);
   diffEntries(pass, stays, keeps, moved);
@@ -193,6 +195,7 @@ const OUR_KINDS: ReadonlySet<string> = new Set<TargetLink["kind"]>([
   "ipvlan",
   "vlan",
   "ifb",
+  "wireguard",
 ]);
 
 /** Whether tswarm made this link, so that it may be changed and deleted. See the top of this file. */
@@ -253,7 +256,7 @@ const fits = (want: TargetLink, have: LinkState): boolean =>
 
 const addLink = ({ ns, target, ops }: Pass, link: TargetLink): void => {
   const { name, mac, mtuBytes, master } = link;
-  if (link.kind === "bridge" || link.kind === "ifb")
+  if (link.kind === "bridge" || link.kind === "ifb" || link.kind === "wireguard")
     ops.push({ op: "link-add", ns, name, link: { kind: link.kind, mac, mtuBytes } });
   else if (link.kind === "vxlan")
     ops.push({ op: "link-add", ns, name, link: { kind: "vxlan", mac, mtuBytes, master, vxlan: link.vxlan! } });
@@ -335,6 +338,13 @@ const diffPolicers = ({ ns, want, have, ops }: Pass, stays: Stays): void => {
     const existing = stays(link) ? have.links.get(link) : undefined;
     if (policer?.rateBits !== existing?.policedBits)
       ops.push(policer ? { op: "policer-set", ns, link, policer } : { op: "policer-del", ns, link });
+  }
+};
+
+const diffWireGuard = ({ ns, want, have, ops }: Pass, stays: Stays): void => {
+  for (const { name: link, wireguard } of want.links.values()) {
+    const change = wireguard && wireGuardChange(wireguard, stays(link) ? have.links.get(link)?.wireguard : undefined);
+    if (change) ops.push({ op: "wireguard-set", ns, link, ...change });
   }
 };
 

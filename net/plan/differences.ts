@@ -21,7 +21,7 @@ import {
 import { isOverlayNs, peerNsOfMark } from "#net/model/ifname.ts";
 import { backendsOf } from "#net/plan/nat/backend-sets.ts";
 import type { NetOp } from "#net/plan/op.ts";
-import { render, renderQueue, renderRequirement } from "#net/plan/render.ts";
+import { render, renderQueue, renderRequirement, renderWireGuard } from "#net/plan/render.ts";
 import type { Target, TargetLink } from "#net/plan/target.ts";
 
 export type DifferenceKind =
@@ -33,6 +33,7 @@ export type DifferenceKind =
   | "route"
   | "rule"
   | "ipsec"
+  | "wireguard"
   | "neighbour"
   | "fdb"
   | "nftables"
@@ -141,6 +142,10 @@ const differenceOf = (op: NetOp, target: Target, observed: HostState): Found | u
         ? missing("link", op.name, wanted)
         : differs("link", op.name, wanted, describe(existing));
     }
+    case "wireguard-set":
+      return have?.links.has(op.link)
+        ? differs("wireguard", op.link, renderWireGuard(op), "other settings")
+        : undefined;
     case "link-del": {
       const link = have?.links.get(op.name);
       if (want?.links.has(op.name) || link === undefined || isBeingRemoved(link, target, observed)) return undefined;

@@ -16,12 +16,13 @@ import type {
   VxlanState,
 } from "#net/model/host-state.ts";
 import type { Policer, TokenBucket } from "#net/model/token-bucket.ts";
+import type { WireGuardChange } from "#net/model/wireguard.ts";
 import type { BackendSetChange } from "#net/plan/nat/backend-sets.ts";
 import type { SenderChange } from "#net/plan/nat/senders.ts";
 import type { TargetEspState } from "#net/plan/target.ts";
 
 export type NewLink =
-  | { readonly kind: "bridge" | "ifb"; readonly mac: string; readonly mtuBytes: number }
+  | { readonly kind: "bridge" | "ifb" | "wireguard"; readonly mac: string; readonly mtuBytes: number }
   | {
       readonly kind: "veth";
       readonly mtuBytes: number;
@@ -57,6 +58,7 @@ export type NetOp =
   | { readonly op: "netns-add"; readonly ns: string }
   /** Deletes the namespace and its links. */
   | { readonly op: "netns-del"; readonly ns: string }
+  | ({ readonly op: "wireguard-set"; readonly ns: string; readonly link: string } & WireGuardChange)
   | { readonly op: "sysctl-set"; readonly ns: string; readonly key: string; readonly value: string }
   | { readonly op: "link-add"; readonly ns: string; readonly name: string; readonly link: NewLink }
   | { readonly op: "link-del"; readonly ns: string; readonly name: string }

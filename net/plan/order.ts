@@ -51,6 +51,7 @@ const RANK: { readonly [K in OpName]: number } = {
   "link-up": 21,
   "route-restore": 21,
   "redirect-add": 22, // a redirect to a link that is down drops the packets
+  "wireguard-set": 22, // only a link that is up reports a port that is taken
   "route-set": 22,
   "rule-add": 23,
   "fdb-set": 24,
@@ -69,7 +70,7 @@ const POLICY_RANK = { withdrawn: 0, blocks: 7, forNewDevice: 26 } as const;
  * because enabling forwarding drops the routes from router advertisements unless `accept_ra` is set by then.
  */
 const LINK_SYSCTL_RANK = { new: RANK["link-set"], old: RANK["netns-add"] } as const;
-const NEW_LINK_RANK = { bridge: 0, vlan: 0, ifb: 0, vxlan: 1, veth: 2, macvlan: 2, ipvlan: 2 } as const;
+const NEW_LINK_RANK = { bridge: 0, vlan: 0, ifb: 0, wireguard: 0, vxlan: 1, veth: 2, macvlan: 2, ipvlan: 2 } as const;
 
 const HOST_ROUTING_DEL_RANK = 27;
 const ISOLATION_RANK = RANK["sysctl-set"];

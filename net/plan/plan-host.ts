@@ -5,6 +5,7 @@
 import type { Driver } from "#net/model/drivers.ts";
 import type { HostNetwork, HostNetworks, LocalContainer, RemoteEndpoint, Shortcut } from "#net/model/host-networks.ts";
 import { FORWARDING, type HostState, type NamespaceState } from "#net/model/host-state.ts";
+import { TUNNEL_LINK } from "#net/model/ifname.ts";
 import { planContainer } from "#net/plan/container.ts";
 import { diff } from "#net/plan/diff.ts";
 import { planBridge } from "#net/plan/drivers/bridge.ts";
@@ -30,6 +31,7 @@ import { inOrder } from "#net/plan/order.ts";
 import { wantEncryption } from "#net/plan/overlay/encryption.ts";
 import { underlayMtu } from "#net/plan/overlay/mtu.ts";
 import { transitsOf } from "#net/plan/overlay/transit.ts";
+import { tunnelChains, wantTunnel } from "#net/plan/overlay/tunnel.ts";
 import { wantPublishedRouting } from "#net/plan/routing/published.ts";
 import { type Ruleset, type Target, targetNamespace } from "#net/plan/target.ts";
 import { limitToIpv4 } from "#net/plan/without-ipv6.ts";
@@ -92,15 +94,18 @@ export const targetOf = (desired: HostNetworks, observed: HostState, limits: Lim
     withGateway.push(on);
   }
   wantEncryption(host, desired);
+  wantTunnel(host, desired.node, observed);
   planContainers(desired, observed, target);
   if (observed.ipv6 !== "enabled") host.sysctls.delete(FORWARDING[6]);
   const links = gatewayLinks.map(({ link }) => link);
   const routing = wantPublishedRouting(host, desired, gatewayLinks, transits, observed);
-  const guard = forwardingGuard(settleForwarding(host, observed), links, observed.namespaces.get("")!);
+  const forwarding = desired.node.tunnel ? [...links, TUNNEL_LINK] : links;
+  const guard = forwardingGuard(settleForwarding(host, observed), forwarding, observed.namespaces.get("")!);
   const restricted = wantRestrictedPorts(host, desired, withGateway, gatewayLinks, observed.namespaces.get("")!);
   host.ruleset = hostRuleset(
     [
       ...encryptedPortChains(desired),
+      ...tunnelChains(desired.node, links),
       ...guard,
       ...routing,
       ...restricted,

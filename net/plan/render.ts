@@ -1,5 +1,6 @@
 // Renders operations as text that resembles the commands of iproute2, for logs, reports and golden files.
 
+import { firstOf } from "#base/errors.ts";
 import {
   type EspPolicy,
   espPolicyKey,
@@ -10,8 +11,15 @@ import {
   type QueueState,
   type RuleState,
 } from "#net/model/host-state.ts";
+import type { WireGuardChange } from "#net/model/wireguard.ts";
 import { type BackendSetChange, backendsOf } from "#net/plan/nat/backend-sets.ts";
 import type { LinkChange, NetOp, NewLink } from "#net/plan/op.ts";
+
+export const renderWireGuard = ({ device, put, remove }: WireGuardChange): string => {
+  const own = device ? [`key ${device.key.publicKey} and port ${device.port}`] : [];
+  const peers = put.map(({ allowedIps, endpoint }) => `peer ${allowedIps[0]}${endpoint && ` at ${endpoint}`}`);
+  return firstOf([...own, ...peers, ...remove.map((key) => `no peer ${key}`)], "more").join(", ");
+};
 
 /** One operation as one line, without a line break. */
 export const render = (op: NetOp): string => {
@@ -30,6 +38,8 @@ export const render = (op: NetOp): string => {
       return `${where}: link set ${op.name} ${renderChange(op.change)}`;
     case "link-up":
       return `${where}: link set ${op.name} up`;
+    case "wireguard-set":
+      return `${where}: wg set ${op.link} ${renderWireGuard(op)}`;
     case "queue-set":
       return `${where}: queue set dev ${op.link} ${renderQueue(op.queue)}`;
     case "policer-set":

@@ -27,6 +27,7 @@ import {
   type VxlanState,
 } from "#net/model/host-state.ts";
 import type { Policer, TokenBucket } from "#net/model/token-bucket.ts";
+import type { WireGuardSettings } from "#net/model/wireguard.ts";
 
 /** Everything about a backend set except its backends. */
 export type BackendSetSpec = {
@@ -45,13 +46,14 @@ export type BackendSet = BackendSetSpec & {
 
 export type TargetLink = {
   readonly name: string;
-  readonly kind: "bridge" | "veth" | "vxlan" | "macvlan" | "ipvlan" | "vlan" | "ifb";
+  readonly kind: "bridge" | "veth" | "vxlan" | "macvlan" | "ipvlan" | "vlan" | "ifb" | "wireguard";
   /** "": any MAC. */
   readonly mac: string;
   readonly mtuBytes: number;
   readonly master: string;
   readonly alias: string;
   readonly vxlan?: VxlanState;
+  readonly wireguard?: WireGuardSettings;
   readonly upper?: UpperState;
   /** An existing foreign link of this kind is used as it is, and is left in place when the target no longer has it. */
   readonly shared?: boolean;

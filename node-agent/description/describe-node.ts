@@ -3,6 +3,7 @@
 import { arch, availableParallelism, release, totalmem } from "node:os";
 import { VERSION } from "#base/version.ts";
 import { listListeners } from "#net/kernel/listeners.ts";
+import { wireGuardProblem } from "#net/kernel/wireguard.ts";
 import { bridgeOptions } from "#net/model/driver-options.ts";
 import { isOurHostName } from "#net/model/ifname.ts";
 import { appArmorProblem } from "#node-agent/apparmor/profiles.ts";
@@ -52,7 +53,7 @@ export type DescribeNodeOptions = {
   readonly config: Pick<AgentConfig, "hostname" | "labels" | "genericResources" | "transitRange">;
   /** The pid of the first process of each container. */
   readonly containers: readonly number[];
-  readonly network: Pick<NetworkParts, "host" | "proxy" | "capabilities">;
+  readonly network: Pick<NetworkParts, "host" | "proxy" | "capabilities" | "tunnels">;
   readonly health: Pick<NodeHealth, "describe">;
   readonly userNamespaces: { readonly problem: string };
 };
@@ -67,7 +68,7 @@ export const describeNode = ({
   volumes,
   config,
   containers,
-  network: { host, proxy, capabilities },
+  network: { host, proxy, capabilities, tunnels },
   health,
   userNamespaces,
 }: DescribeNodeOptions): SystemDescription => {
@@ -93,10 +94,14 @@ export const describeNode = ({
     addresses: [...host.addresses()],
     capabilities: {
       ...capabilities,
+      wireguard: wireGuardProblem(),
       userns: userNamespaces.problem,
       ...(apparmor !== undefined && { apparmor }),
     },
-    hostPorts: hostPorts(containers),
+    hostPorts: hostPorts(containers).filter(
+      ({ port, protocol }) => protocol !== PortProtocol.UDP || port !== host.desired().node.tunnel?.port,
+    ),
+    tunnel: tunnels.report(),
     portErrors: [...host.ports.errors()],
     proxy: proxy.status(),
     encryptionKeys: host.encryption.published(),

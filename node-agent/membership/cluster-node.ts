@@ -77,6 +77,8 @@ export type NodeOptions = {
   readonly onMember: (member: Member) => void;
   /** Called whenever `access` may have changed. */
   readonly onAccess?: (access: ManagerAccess | undefined) => void;
+  /** Waits for the tunnel of a node that has joined. Resolves to the problem if it does not work. */
+  readonly tunnelConnected?: () => Promise<string | undefined>;
   /** Stops all tasks and removes their resources. */
   readonly removeTasks: () => Promise<void>;
   /** Replaces these functions in tests, so that they start no processes and don't depend on the host's addresses. */
@@ -175,6 +177,7 @@ const createParts = (options: NodeOptions): NodeParts => {
     session,
     certificate,
     removeTasks,
+    describe: options.session.description,
     runRecovery: system.runRecovery,
     hostAddresses: system.hostAddresses,
     linkAddresses: system.linkAddresses,
@@ -231,7 +234,10 @@ export const createClusterNode = (options: NodeOptions): ClusterNode => {
     resume: () => resume(parts),
     followAddress: (source, onChange) => followAddress(parts, options.supervisor, source, onChange),
     init: (request) => initCluster(parts, channel.get, request),
-    join: (request) => enterOther(parts, channel.get, request),
+    async join(request) {
+      const joined = await enterOther(parts, channel.get, request);
+      return joined.tunnel ? { ...joined, tunnelError: await options.tunnelConnected?.() } : joined;
+    },
     leave: (force) => leaveCluster(parts, force),
     restore: (pieces, loadImages) => restoreCluster(parts, pieces, loadImages),
     recover: () => recoverCluster(parts),

@@ -2,7 +2,7 @@
 // manager process creates the cluster from this file.
 
 import { mkdirSync } from "node:fs";
-import { throwIfInvalid } from "#base/errors.ts";
+import { fieldError, throwIfInvalid } from "#base/errors.ts";
 import { newId } from "#base/ids.ts";
 import { MANAGER_PORT } from "#base/manager-port.ts";
 import { writeFileDurably } from "#base/node/files.ts";
@@ -21,8 +21,10 @@ import { ClusterSpec } from "#proto/gen/types.ts";
 import { clusterTimeIssues } from "#proto/model/cluster-times.ts";
 import { recoverySecretOf } from "#proto/model/datastore.ts";
 import { newJoinToken } from "#proto/model/join-token.ts";
+import { Issues } from "#specs/issues.ts";
 import { withCheckedPools } from "#specs/network/address-pools.ts";
 import { ingressSubnetIssues } from "#specs/network/address-ranges.ts";
+import { checkTunnelSettings, tunnelObstacle, tunnelPortOf, tunnelSubnetOf } from "#specs/network/tunnels.ts";
 
 /** The same as the control plane's default for the certificates of other nodes. */
 const DEFAULT_VALIDITY_MS = 90 * 24 * 3_600_000;
@@ -55,6 +57,17 @@ export const checkedSpec = (spec: ClusterSpec): ClusterSpec => {
   return withCheckedPools(spec, used);
 };
 
+/** The manager creates the cluster before it has a description of its node. */
+const checkOwnTunnel = async ({ describe }: NodeParts, spec: ClusterSpec, addr: string): Promise<void> => {
+  const issues = new Issues();
+  checkTunnelSettings(issues, spec);
+  throwIfInvalid("The cluster", issues.list);
+  if (!spec.tunnel) return;
+  const obstacle = tunnelObstacle(await describe(), addr, tunnelSubnetOf(spec, addr), tunnelPortOf(spec));
+  if (obstacle !== "")
+    throw fieldError("conflict", "tunnel", `this host needs WireGuard, but ${obstacle}`, "Then try again");
+};
+
 export const createCluster = (
   parts: NodeParts,
   { spec: requested, name, datastore, ...given }: InitRequest,
@@ -66,6 +79,7 @@ export const createCluster = (
       ? { advertise: PRIVATE_ADDRESS, listen: PRIVATE_ADDRESS }
       : chooseAddresses(parts, given);
     const { advertise } = chosen;
+    await checkOwnTunnel(parts, spec, hostOf(advertise));
     const addresses = { ...chosen, managers: [advertise] };
     manager.prepare(addresses);
     const { ca, identity } = await createIdentity(parts, spec.certValidityMs || DEFAULT_VALIDITY_MS);

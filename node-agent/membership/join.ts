@@ -1,7 +1,10 @@
 // Joins a cluster. A node that is already a member but can't reach its managers gets their new addresses in the same
 // way.
+
+import { attempt } from "#base/attempt.ts";
 import { type ErrorCode, fieldError, TswarmError } from "#base/errors.ts";
 import { certificateDigest } from "#base/node/pki.ts";
+import { Rtnl } from "#net/kernel/rtnl.ts";
 import { hostOf, managerAddress } from "#node-agent/membership/advertise-address.ts";
 import { chooseAddresses, enterCluster } from "#node-agent/membership/enter-cluster.ts";
 import { issuedIdentity } from "#node-agent/membership/identity.ts";
@@ -17,6 +20,7 @@ import type { JoinRequest, JoinResponse } from "#proto/gen/node.ts";
 import { parseJoinToken } from "#proto/model/join-token.ts";
 import { createClient, openChannel } from "#proto/rpc/client.ts";
 import { anonymousCredentials, fetchCa } from "#proto/rpc/security.ts";
+import { tunnelFactsOf } from "#specs/network/tunnels.ts";
 
 const DEADLINE_MS = 15_000;
 /** After these errors it is unknown whether the manager has processed the request. */
@@ -28,7 +32,7 @@ type Registration = { readonly identity: Identity; readonly answer: IssueCertifi
 const registerAt = async (
   parts: NodeParts,
   remote: string,
-  { token, advertiseAddr }: JoinRequest,
+  { token, advertiseAddr, tunnel, site, addrIsDefault = advertiseAddr === "" }: JoinRequest,
   addr: string,
 ): Promise<Registration> => {
   const { caDigest } = parseJoinToken(token);
@@ -36,10 +40,17 @@ const registerAt = async (
   const { nodeId, keyPem, csrPem } = await loadOrCreateJoinAttempt(parts.paths.joinAttempt, caDigest, parts.random);
   const channel = openChannel(remote, anonymousCredentials(caPem));
   const { hostname } = parts.config;
-  const addrIsDefault = advertiseAddr === "";
-  const request = { csrPem: Buffer.from(csrPem), token, nodeId, hostname, addr, addrIsDefault };
+  const host = tunnelFactsOf(await parts.describe());
+  const request = { csrPem: Buffer.from(csrPem), token, nodeId, hostname, addr, addrIsDefault, tunnel, site, host };
   const issue = () => createClient(CaDefinition, channel).issueCertificate(request, { deadlineMs: DEADLINE_MS });
   const answer = await retryJoin(parts.clock, parts.logger, BUSY_MANAGER, issue).finally(() => channel.close());
+  if ((tunnel || site) && answer.spec === undefined)
+    throw fieldError(
+      "unsupported",
+      tunnel ? "tunnel" : "site",
+      "the managers are too old for it",
+      "Run `tsctl cluster upgrade`",
+    );
   return { identity: issuedIdentity(keyPem, answer), answer };
 };
 
@@ -75,13 +86,23 @@ const startFirstManager = async (parts: NodeParts, identity: Identity, managers:
   }
 };
 
+/** With a tunnel, the user need not choose among the host's addresses. Empty if the kernel can't tell. */
+const sourceFor = ({ tunnel, remoteAddrs }: JoinRequest): string => {
+  if (!tunnel) return "";
+  using rtnl = Rtnl.open(null);
+  return attempt(() => rtnl.routeGet(hostOf(remoteAddrs[0]!)).source) ?? "";
+};
+
 const joinNewCluster = (parts: NodeParts, request: JoinRequest): Promise<JoinResponse> =>
   enterCluster(parts, async () => {
     const { clock, logger, paths, store } = parts;
     parseJoinToken(request.token);
     if (request.remoteAddrs.length === 0)
       throw fieldError("invalid", "address", "it is missing", "Use `tsctl cluster join --token TOKEN ADDRESS:2377`");
-    const addresses = chooseAddresses(parts, request);
+    const addresses = chooseAddresses(parts, {
+      ...request,
+      advertiseAddr: request.advertiseAddr || sourceFor(request),
+    });
     const { identity, answer } = await retryJoin(clock, logger, NO_ROUTE, () =>
       register(parts, request, hostOf(addresses.advertise)),
     );
@@ -89,7 +110,7 @@ const joinNewCluster = (parts: NodeParts, request: JoinRequest): Promise<JoinRes
     store.update({ identity, addresses: { ...addresses, managers: managerAddrs } });
     deleteJoinAttempt(paths.joinAttempt);
     if (identity.role === "manager") await startFirstManager(parts, identity, managerAddrs);
-    return { nodeId, clusterId, role };
+    return { nodeId, clusterId, role, ...(answer.spec?.tunnel && { tunnel: true }) };
   });
 
 /** Explains why the manager at `address` can't be used. */

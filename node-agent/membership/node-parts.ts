@@ -1,4 +1,5 @@
 // The parts of a cluster node that its commands and reconcile steps use.
+
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import type { Random } from "#base/random.ts";
@@ -9,6 +10,7 @@ import type { ClusterSession } from "#node-agent/membership/cluster-session.ts";
 import type { AddressSource } from "#node-agent/membership/kernel-addresses.ts";
 import type { NodePaths, NodeStore } from "#node-agent/membership/node-store.ts";
 import type { OwnManager } from "#node-agent/membership/own-manager.ts";
+import type { NodeDescription } from "#proto/gen/types.ts";
 
 export type NodeParts = {
   readonly config: AgentConfig;
@@ -22,6 +24,7 @@ export type NodeParts = {
   readonly certificate: CertificateKeeper;
   /** Stops all tasks and removes their resources. */
   readonly removeTasks: () => Promise<void>;
+  readonly describe: () => Promise<NodeDescription>;
   readonly runRecovery: typeof runRecovery;
   /** Returns the addresses of this host by interface. */
   readonly hostAddresses: () => ReadonlyMap<string, readonly string[]>;

@@ -18,7 +18,7 @@ import type {
 } from "#net/model/host-networks.ts";
 import { containerNs } from "#net/model/ifname.ts";
 import { meshMac } from "#net/model/mac.ts";
-import { balancingOf } from "#node-agent/networking/balancing.ts";
+import { balancingOf, type Here } from "#node-agent/networking/balancing.ts";
 import type { LanPlan } from "#node-agent/networking/lan/lan-attachment.ts";
 import { ingressOf, type View } from "#node-agent/session/view.ts";
 import type { Endpoint, PublishedService, ServiceEndpoint } from "#proto/gen/dispatcher.ts";
@@ -29,7 +29,7 @@ import { isWanted } from "#proto/model/task.ts";
 import { sameHostIp } from "#specs/network/ports.ts";
 
 /** The networking part of the node view. */
-export type NetworkView = Pick<View, "tasks" | "networks" | "endpoints" | "services" | "published"> & {
+export type NetworkView = Pick<View, "tasks" | "site" | "networks" | "endpoints" | "services" | "published"> & {
   /** What the LAN determines for an attachment, by task and network. Undefined unless its addresses come from there. */
   readonly lanPlan?: (taskId: string, networkId: string) => LanPlan | undefined;
   /** Containers reach those of other nodes over the ingress network. */
@@ -67,7 +67,7 @@ export const desiredNetworks = (view: NetworkView, self: Self, taskIds: Readonly
   if (mesh !== undefined && (view.published.size > 0 || view.hasRestrictedPorts)) used.add(ingress!.id);
   const services = Map.groupBy(view.services.values(), (service: ServiceEndpoint) => service.networkId);
   const withServices = (id: string): HostNetwork => {
-    const network = networkOf(view.networks.get(id)!, services.get(id) ?? [], self, view.tasks);
+    const network = networkOf(view.networks.get(id)!, services.get(id) ?? [], self, view);
     return mesh !== undefined && id === ingress!.id ? { ...network, mesh } : network;
   };
   const hostPorts = tasks.flatMap((task) => hostPortsOf(task, view.networks));
@@ -75,12 +75,13 @@ export const desiredNetworks = (view: NetworkView, self: Self, taskIds: Readonly
   // A container of a worker keeps its port when a service of the cluster publishes the same one.
   const isFree = (port: PublishedPort): boolean => !ownPorts.get(port.port)?.some((own) => overlaps(own, port));
   const inMesh = mesh === undefined ? [] : [...view.published.values()];
-  const ingressPorts = inMesh.flatMap((service) => publishedPortsOf(service, view.tasks)).filter(isFree);
+  const ingressPorts = inMesh.flatMap((service) => publishedPortsOf(service, view)).filter(isFree);
   return {
     node: {
       vtep: self.ownVtep,
       dataPathPort: self.dataPathPort,
       managers: self.managers,
+      ...(self.tunnel && { tunnel: self.tunnel }),
       ...(self.transitRange !== undefined && { transitRange: self.transitRange }),
     },
     networks: [...used].map(withServices),
@@ -129,9 +130,9 @@ const publishedPort = (port: PortConfig, backends: PublishedPort["backends"]): P
   backends,
 });
 
-const publishedPortsOf = (service: PublishedService, tasks: View["tasks"]): PublishedPort[] => {
+const publishedPortsOf = (service: PublishedService, here: Here): PublishedPort[] => {
   const backends = service.backends.map(({ ipv4, ipv6 }) => ({ ipv4, ipv6 }));
-  const balancing = balancingOf(service, tasks);
+  const balancing = balancingOf(service, here);
   return service.ports.map((port) => ({ ...publishedPort(port, backends), ...balancing }));
 };
 
@@ -211,12 +212,7 @@ const nextInterfaceName = (used: Set<string>): string => {
   }
 };
 
-const networkOf = (
-  network: Network,
-  services: readonly ServiceEndpoint[],
-  self: Self,
-  tasks: View["tasks"],
-): HostNetwork => {
+const networkOf = (network: Network, services: readonly ServiceEndpoint[], self: Self, here: Here): HostNetwork => {
   const spec = network.spec!;
   return {
     id: network.id,
@@ -227,16 +223,16 @@ const networkOf = (
     parent: parentFor(spec.options, self) ?? "",
     subnets: network.subnets.map(({ subnet, gateway }) => ({ subnet, gateway })),
     internal: spec.internal || (driverProperties(spec.driver).needsParent && parentFor(spec.options, self) === ""),
-    services: services.filter((s) => s.vip4 !== "" || s.vip6 !== "").map((s) => serviceOf(s, tasks)),
+    services: services.filter((s) => s.vip4 !== "" || s.vip6 !== "").map((s) => serviceOf(s, here)),
   };
 };
 
-const serviceOf = (service: ServiceEndpoint, tasks: View["tasks"]): VirtualService => ({
+const serviceOf = (service: ServiceEndpoint, here: Here): VirtualService => ({
   id: service.serviceId,
   ipv4: service.vip4,
   ipv6: service.vip6,
   backends: service.backends.map(({ ipv4, ipv6 }) => ({ ipv4, ipv6 })),
-  ...balancingOf(service, tasks),
+  ...balancingOf(service, here),
 });
 
 const remoteOf = ({ networkId, ipv4, ipv6, mac, vtep }: Endpoint): RemoteEndpoint => ({

@@ -6,7 +6,7 @@ import type { Logger } from "#base/log.ts";
 import { type KernelEvent, watchNetns } from "#net/kernel/events.ts";
 import { Rtnl } from "#net/kernel/rtnl.ts";
 import { familyOf, isLinkLocal6, splitPrefix } from "#net/model/cidr.ts";
-import { isOurHostName } from "#net/model/ifname.ts";
+import { isOurHostName, isWireGuardName } from "#net/model/ifname.ts";
 
 /** Notifications within this time are handled together. */
 const COLLECT_MS = 20;
@@ -16,12 +16,14 @@ const hostLength = (address: string): number => (familyOf(address) === 4 ? 32 : 
 
 /**
  * Returns the prefixes that the host accepts as its own, sorted: each address of a link, and ranges of local routes, such as
- * 127.0.0.0/8. Those of our veths are left out, because they change with the containers.
+ * 127.0.0.0/8. Those of our veths are left out, because they change with the containers, and so are those in tunnels.
  * @param netnsPath null for the namespace of this process
  */
 export const readHostAddresses = (netnsPath: string | null): string[] => {
   using rtnl = Rtnl.open(netnsPath);
-  const ours = rtnl.linkDump().filter(({ name, kind }) => kind === "veth" && isOurHostName(name));
+  const ours = rtnl
+    .linkDump()
+    .filter(({ name, kind }) => isWireGuardName(name) || (kind === "veth" && isOurHostName(name)));
   const ignored = new Set(ours.map(({ index }) => index));
   const found = new Set<string>();
   for (const { cidr, linkIndex, tentative } of rtnl.addrDump({ withFloating: true })) {

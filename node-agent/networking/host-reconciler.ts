@@ -29,7 +29,7 @@ import type { LanAddresses } from "#node-agent/networking/lan/lan-addresses.ts";
 import { createPublishedPorts, type PublishedPorts } from "#node-agent/networking/published-ports.ts";
 import { createSharedErrors } from "#node-agent/networking/shared-errors.ts";
 import { describeError, errorsForTask } from "#node-agent/networking/task-errors.ts";
-import { hasClusterPorts } from "#node-agent/networking/view-changes.ts";
+import { concernsAllNodes } from "#node-agent/networking/view-changes.ts";
 import { Enforcer, type PolicyOptions } from "#node-agent/policy/enforcer.ts";
 import { BOOT_ID } from "#node-agent/runtime/container-record.ts";
 import { emptyView } from "#node-agent/session/view.ts";
@@ -164,7 +164,7 @@ export const startHostReconciler = (options: HostReconcilerOptions): HostReconci
   const acknowledgements = createAcknowledgements();
   const isMember = (): boolean => inputs.self.vtep !== "";
   const isWired = (): boolean =>
-    inputs.tasks.size > 0 || hasClusterPorts(inputs.view) || encryption.hasPeers() || idleBridge.isKept();
+    inputs.tasks.size > 0 || concernsAllNodes(inputs.view) || encryption.hasPeers() || idleBridge.isKept();
   const networking = new HostNetworking(place, {
     supervisor,
     clock: realClock,

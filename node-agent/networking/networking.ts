@@ -8,6 +8,7 @@ import { realClock } from "#base/node/system.ts";
 import { listListeners } from "#net/kernel/listeners.ts";
 import { parentFor } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
+import { withOwnSite } from "#node-agent/networking/balancing.ts";
 import { hostPortOf, type Self, usesNodeInterfaces } from "#node-agent/networking/desired-networks.ts";
 import type { DnsServers } from "#node-agent/networking/dns-servers.ts";
 import { hostGatewayOf } from "#node-agent/networking/host-gateway.ts";
@@ -18,11 +19,12 @@ import type { PeerWatch } from "#node-agent/networking/peers/peer-watch.ts";
 import { containersOn } from "#node-agent/networking/peers/targets.ts";
 import { portInUseError } from "#node-agent/networking/published-ports.ts";
 import { createUsableBackends, isServing } from "#node-agent/networking/usable-backends.ts";
-import { hasClusterPorts, isSameBesidesServices } from "#node-agent/networking/view-changes.ts";
+import { concernsAllNodes, isSameBesidesServices } from "#node-agent/networking/view-changes.ts";
 import { endLostConnections } from "#node-agent/proxy/lost-tasks.ts";
 import type { NodeProxy } from "#node-agent/proxy/node-proxy.ts";
 import type { ContainerSpec } from "#node-agent/runtime/runtime.ts";
 import { emptyView, type View } from "#node-agent/session/view.ts";
+import type { Tunnels } from "#node-agent/tunnels/tunnels.ts";
 import type { LanAddress } from "#proto/gen/dispatcher.ts";
 import type { Network, Task, TaskStatus } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
@@ -70,6 +72,7 @@ type Parts = {
   readonly proxy: NodeProxy;
   readonly paths: Pick<PathProbes, "silent" | "onRound">;
   readonly peerWatch: PeerWatch;
+  readonly tunnels: Tunnels;
   readonly netnsPath: (taskId: string) => string;
 };
 
@@ -104,23 +107,33 @@ const requireFreePorts = (task: Task): void => {
   }
 };
 
-const selfSetters = ({
-  inputs,
-  applyRunner,
-  encryption,
-}: HostReconciler): Pick<Networking, "setSelf" | "setDataPathPort"> => ({
-  setSelf(next) {
-    const self = { ...next, dataPathPort: inputs.self.dataPathPort };
+/** Keeps `inputs.self`, which follows from the node's membership and from the tunnels in its view. */
+const followSelf = ({ host: { inputs, applyRunner, encryption }, tunnels }: Parts) => {
+  let plain = inputs.self;
+  let view = emptyView;
+  const refresh = (): void => {
+    const self = tunnels.follow(view, plain);
     if (!isDeepStrictEqual(self, inputs.self)) applyRunner.markStale();
     inputs.self = self;
-    encryption.setSelf(self);
-  },
-  setDataPathPort(dataPathPort) {
-    if (dataPathPort === 0 || dataPathPort === inputs.self.dataPathPort) return;
-    inputs.self = { ...inputs.self, dataPathPort };
-    applyRunner.markStale();
-  },
-});
+    if (self.nodeId !== "") encryption.setSelf(self);
+  };
+  return {
+    setSelf(next: Omit<Self, "dataPathPort">): void {
+      plain = { ...next, dataPathPort: plain.dataPathPort };
+      refresh();
+    },
+    setDataPathPort(dataPathPort: number): void {
+      if (dataPathPort === 0 || dataPathPort === plain.dataPathPort) return;
+      plain = { ...plain, dataPathPort };
+      refresh();
+    },
+    setView(next: View): void {
+      const before = view;
+      view = next;
+      if (next.tunnels !== before.tunnels || next.tunnelPeers !== before.tunnelPeers) refresh();
+    },
+  };
+};
 
 /**
  * The kernel removes the interfaces of a namespace when its last process has ended. Until then they would answer for addresses
@@ -160,7 +173,7 @@ const followBackends = (
     inputs.view = view;
     dnsServers.update(view);
     if (host.isMember() || view.routes.size === 0) proxy.update(view, inputs.self.nodeId);
-    const isForHost = host.needsNetworking() || hasClusterPorts(before);
+    const isForHost = host.needsNetworking() || concernsAllNodes(before);
     if (host.isMember() && isForHost && needsApply(host, before)) host.applyView();
     else acknowledgements.nothingToDo();
   };
@@ -204,6 +217,7 @@ const followBackends = (
 export const createNetworking = (parts: Parts, options: NetworkingOptions): Networking => {
   const { host, lan, dnsServers, proxy, netnsPath } = parts;
   const { inputs, applyRunner, acknowledgements } = host;
+  const { setView, ...selfSetters } = followSelf(parts);
   const views = followBackends(parts, options);
   /** Adopted tasks whose DNS server starts after the first apply, which restores missing namespaces. */
   const adopted = new Map<string, Task>();
@@ -243,7 +257,10 @@ export const createNetworking = (parts: Parts, options: NetworkingOptions): Netw
       lan.adopt(task.id);
       applyRunner.markStale();
     },
-    resumeDns: (saved) => views.resumeDns(saved, adopted.values()),
+    resumeDns(saved) {
+      setView(saved);
+      views.resumeDns(saved, adopted.values());
+    },
     async detach(taskId, isJoined) {
       adopted.delete(taskId);
       views.taskChanged(taskId);
@@ -256,21 +273,25 @@ export const createNetworking = (parts: Parts, options: NetworkingOptions): Netw
       if (host.isMember() && (wasAttached || !applyRunner.hasApplied())) await host.apply();
     },
     update(view, whenApplied) {
+      setView(view);
       lan.update(view);
       for (const epochs of view.encryption.values()) host.encryption.follow(epochs);
       acknowledgements.add(() => proxy.whenApplied(whenApplied));
-      views.update(view);
+      views.update(withOwnSite(view, inputs.self.nodeId));
       dnsServers.resume(adopted.values());
     },
     taskChanged: views.taskChanged,
-    hostGateway: (task) => hostGatewayOf(task, inputs.view.networks, inputs.self.ownVtep),
+    hostGateway: (task) =>
+      hostGatewayOf(task, inputs.view.networks, inputs.self.tunnel?.outerAddress ?? inputs.self.ownVtep),
     lanAddresses: lan.of,
     lanProblem: lan.problemOf,
-    ...selfSetters(host),
+    ...selfSetters,
     async removeAll() {
       views.forget();
       await Promise.all([dnsServers.stopAll(), proxy.remove()]);
       adopted.clear();
+      setView(emptyView);
+      parts.tunnels.forgetKey();
       await host.removeAll();
     },
     stop: views.forget,

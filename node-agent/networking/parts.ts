@@ -22,6 +22,7 @@ import { proxyOn, proxyReports, withFailingRequests } from "#node-agent/networki
 import { withResolverNotices } from "#node-agent/networking/resolver-notices.ts";
 import { resumeDnsServers } from "#node-agent/networking/resume-dns-servers.ts";
 import { RequestLog } from "#node-agent/proxy/requests/request-log.ts";
+import { Tunnels } from "#node-agent/tunnels/tunnels.ts";
 
 type Options = NetworkingOptions & {
   readonly dataDir: string;
@@ -95,18 +96,19 @@ export const startNetworkParts = (options: Options) => {
     dnsServers.forwarders,
   );
   const proxy = proxyReports(nodeProxy, host, logger);
+  const tunnels = new Tunnels({ keyFile: join(options.dataDir, "tunnel-key"), clock, logger, onChange });
   const networking = createNetworking(
-    { host, lan, dnsServers, proxy: nodeProxy, paths, peerWatch, netnsPath },
+    { host, lan, dnsServers, proxy: nodeProxy, paths, peerWatch, tunnels, netnsPath },
     options,
   );
 
   /** Changes nothing in the kernel. Containers keep their networks, and a stand-in answers their DNS queries. */
   const stop = async (): Promise<void> => {
-    for (const part of [networking, paths, pathLimits, lan, host.doctor]) part.stop();
+    for (const part of [networking, paths, pathLimits, lan, tunnels, host.doctor]) part.stop();
     await Promise.all([dnsServers.suspend(), nodeProxy.stop()]);
     await host.stop();
   };
-  return { capabilities, lan, host, peerWatch, paths, dnsServers, doctor, proxy, requests, networking, stop };
+  return { capabilities, lan, host, peerWatch, paths, dnsServers, doctor, proxy, requests, networking, tunnels, stop };
 };
 
 export type NetworkParts = ReturnType<typeof startNetworkParts>;

@@ -35,7 +35,8 @@ export const proxyOn = (
       await applyFor(task);
       return netnsPath(task.id);
     },
-    aliases: () => transitAliases(ingressOf(inputs.view)?.vni ?? 0, inputs.self.vtep),
+    aliases: () =>
+      transitAliases(ingressOf(inputs.view)?.vni ?? 0, inputs.self.tunnel?.outerAddress ?? inputs.self.vtep),
     onProcess() {
       inputs.proxy = proxy.process();
       if (proxy.isWanted()) applyView();

@@ -42,8 +42,9 @@ const PARTS = [
   "floating",
 ] as const;
 
-/** Whether a node accepts connections even if it has no tasks. */
-export const hasClusterPorts = ({ published, routes }: View): boolean => published.size + routes.size > 0;
+/** Whether a node needs networking even if it has no tasks. */
+export const concernsAllNodes = ({ published, routes, tunnels }: View): boolean =>
+  published.size + routes.size + tunnels.size > 0;
 
 /** Whether two views need the same networking on a host with these tasks, if they have the same services. */
 export const isSameBesidesServices = (a: View, b: View, taskIds: Iterable<string>): boolean =>

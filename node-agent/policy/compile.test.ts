@@ -1,11 +1,10 @@
 import { expect } from "chai";
 import { seededRandom } from "#base/random.ts";
-import { contains, familyOf, splitPrefix } from "#net/model/cidr.ts";
+import { contains, familyOf, hostPrefix, splitPrefix } from "#net/model/cidr.ts";
 import { Workload } from "#proto/gen/policy.ts";
 import { verdictOf } from "#specs/policy/verdict.ts";
 import { compileNetwork } from "./compile.ts";
 import { NODE } from "./identities.ts";
-import { hostPrefix } from "./prefixes.ts";
 import { completeChange, transition } from "./transition.ts";
 
 const OWN = { 4: "10.0.0.2", 6: "fd00::2" };

@@ -1,11 +1,11 @@
 // Divides all addresses, as the containers of one network see them, into classes that no policy tells apart. Pure.
-import { type Family, familyOf, GROUP_PREFIXES } from "#net/model/cidr.ts";
+import { type Family, familyOf, GROUP_PREFIXES, hostPrefix } from "#net/model/cidr.ts";
 import { WORKLOAD_RANGES } from "#net/model/workload-address.ts";
 import type { Identity } from "#net/policy/types.ts";
 import type { Workload } from "#proto/gen/policy.ts";
 import { type Party, PROXY_PARTY } from "#specs/policy/verdict.ts";
 import { hasPrefixes } from "./consent.ts";
-import { hostPrefix, type PrefixFinder, prefixFinder } from "./prefixes.ts";
+import { type PrefixFinder, prefixFinder } from "./prefixes.ts";
 
 export type PublishedServer = {
   readonly protocol: string;

@@ -1,5 +1,5 @@
 // Collects from the node view what the compiler needs for each network with guarded links. Pure.
-import { type Family, familyOf } from "#net/model/cidr.ts";
+import { type Family, familyOf, hostPrefix } from "#net/model/cidr.ts";
 import { digestBase36 } from "#net/model/digest.ts";
 import { DRIVERS } from "#net/model/drivers.ts";
 import type { HostNetwork } from "#net/model/host-networks.ts";
@@ -14,7 +14,6 @@ import type { NetworkInput } from "./compile.ts";
 import { type Classes, clientClasses, NODE, type PeerClass } from "./identities.ts";
 import { identityOfLink, isConfinedOn, type WorkloadLink } from "./links.ts";
 import { ownersOn, prefixesOf } from "./owners.ts";
-import { hostPrefix } from "./prefixes.ts";
 import type { Subject } from "./rules.ts";
 
 type OwnNode = Pick<Self, "nodeId" | "transitRange">;

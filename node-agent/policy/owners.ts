@@ -1,11 +1,12 @@
 // The workloads of the addresses on a network. Pure.
+
 import { sameData } from "#base/same-data.ts";
+import { hostPrefix } from "#net/model/cidr.ts";
 import { DRIVERS } from "#net/model/drivers.ts";
 import type { HostNetwork } from "#net/model/host-networks.ts";
 import type { View } from "#node-agent/session/view.ts";
 import type { Workload } from "#proto/gen/policy.ts";
 import type { AddressOwner } from "#proto/gen/policy_view.ts";
-import { hostPrefix } from "./prefixes.ts";
 import type { Subject } from "./rules.ts";
 
 type Addresses = Pick<AddressOwner, "ipv4" | "ipv6">;

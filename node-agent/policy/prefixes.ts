@@ -1,14 +1,10 @@
 // Finds the prefixes around an address, at a cost that does not depend on their number. Pure.
 import { type Block, blockOf } from "#net/ipam/prefix.ts";
-import { familyOf } from "#net/model/cidr.ts";
 
 const BITS = { 4: 32, 6: 128 } as const;
 
 /** Returns those that contain a prefix or equal it, the longest first. */
 export type PrefixFinder = (prefix: string) => string[];
-
-/** The prefix of a single address, which may come with the length of its subnet. */
-export const hostPrefix = (address: string): string => `${address.split("/", 1)[0]}/${BITS[familyOf(address)]}`;
 
 const keyOf = ({ family, first }: Block, length: number): string =>
   `${family} ${length} ${first >> BigInt(BITS[family] - length)}`;

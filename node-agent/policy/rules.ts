@@ -1,5 +1,5 @@
 // Compiles the verdicts between a workload of this node and one class of addresses to rules of the kernel. Pure.
-import { familyOf } from "#net/model/cidr.ts";
+import { familyOf, hostPrefix } from "#net/model/cidr.ts";
 import { workloadAddress } from "#net/model/workload-address.ts";
 import type { Action, Direction, Rule } from "#net/policy/types.ts";
 import { PolicyMode, type PolicyPorts, type PolicyRule, type Workload } from "#proto/gen/policy.ts";
@@ -9,7 +9,6 @@ import { type Party, PROXY_PARTY } from "#specs/policy/verdict.ts";
 import { matchingRules } from "./consent.ts";
 import type { PeerClass } from "./identities.ts";
 import { hasPort, type PortSet, piecesOf, portSet } from "./port-ranges.ts";
-import { hostPrefix } from "./prefixes.ts";
 
 /** The tasks of one workload on one network of this node. `addresses`: theirs, as prefixes. */
 export type Subject = {

@@ -4,7 +4,9 @@ import { attempt } from "#base/attempt.ts";
 import { contains, familyOf } from "#net/model/cidr.ts";
 import type { ProxiedService, ProxyChanges, ProxySettings } from "#node-agent/proxy/haproxy/types.ts";
 import { backendsKey, type View } from "#node-agent/session/view.ts";
+import type { Backend } from "#proto/gen/dispatcher.ts";
 import type { RoutedService } from "#proto/gen/route_view.ts";
+import { isOfCanary } from "#proto/model/canary.ts";
 import { fullKey, routesKey, TRUSTED_KEY } from "#proto/node-view/keys.ts";
 
 /** Views share what has not changed, so references are compared. */
@@ -31,10 +33,18 @@ export const proxySettings = (view: View, aliases: readonly Alias[], isLeaving: 
   return { trusted: withAliases(sources, aliases), proxyProtocol, isLeaving };
 };
 
+/** A canary keeps its share, wherever its tasks are. */
+const siteFirst = (backends: readonly Backend[], site: string | undefined): Backend[] =>
+  [...Map.groupBy(backends, isOfCanary).values()].flatMap((version) => {
+    const near = version.filter((backend) => backend.site === site);
+    return near.length > 0 ? near : version;
+  });
+
 const proxied = (view: View, networkId: string, routed: RoutedService, aliases: readonly Alias[]): ProxiedService => {
   const { serviceId, name } = routed;
   const routes = routed.routes.map((route) => ({ ...route, allowFrom: withAliases(route.allowFrom, aliases) }));
-  const backends = [...(view.backends.get(backendsKey(networkId, serviceId)) ?? NONE).values()];
+  const all = [...(view.backends.get(backendsKey(networkId, serviceId)) ?? NONE).values()];
+  const backends = routed.prefersSite ? siteFirst(all, view.site) : all;
   const tasks = backends.map(({ taskId, taskName, ipv4, ipv6, canaryShare }) => ({
     taskId,
     name: taskName,
@@ -57,7 +67,8 @@ export const proxyChanges = (
 ): ProxyChanges | undefined => {
   const services = new Map<string, ProxiedService | undefined>();
   const routedOf = (id: string): RoutedService | undefined => after.routes.get(fullKey(networkId, routesKey(id)));
-  for (const key of changedKeys(before?.routes ?? NONE, after.routes)) {
+  const moved = before?.site === after.site ? [] : after.routes.keys();
+  for (const key of new Set([...changedKeys(before?.routes ?? NONE, after.routes), ...moved])) {
     const { serviceId } = (after.routes.get(key) ?? before?.routes.get(key))!;
     const routed = routedOf(serviceId);
     services.set(serviceId, routed && proxied(after, networkId, routed, aliases));

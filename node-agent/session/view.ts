@@ -1,5 +1,6 @@
 // The node view: the desired state of this node and everything that the agent needs to know for it. It is stored on
 // disk as one COMPLETE message, so that a restarted agent can continue while no manager is reachable.
+
 import { crc32 } from "node:zlib";
 import { TswarmError } from "#base/errors.ts";
 import { readReplacedFile, replaceFile } from "#base/node/replaced-file.ts";
@@ -22,6 +23,7 @@ import type { Workload } from "#proto/gen/policy.ts";
 import type { AddressOwner, GuardedNetwork, NodeAddresses, PortOwner } from "#proto/gen/policy_view.ts";
 import type { TrustedProxies } from "#proto/gen/route.ts";
 import type { RoutedService, ServedCertificate } from "#proto/gen/route_view.ts";
+import type { TunnelPeer, TunnelSettings } from "#proto/gen/tunnel.ts";
 import type { Network, Task } from "#proto/gen/types.ts";
 import type { ViewKey } from "#proto/node-view/keys.ts";
 import { changesOf } from "#proto/node-view/network-items.ts";
@@ -69,10 +71,16 @@ export type View = {
   readonly floating: ReadonlyMap<ViewKey<"floating">, FloatingAddresses>;
   /** Has one item at most. */
   readonly trusted: ReadonlyMap<ViewKey<"trusted">, TrustedProxies>;
+  /** Has one item while the cluster has tunnels. */
+  readonly tunnels: ReadonlyMap<ViewKey<"tunnels">, TunnelSettings>;
+  /** While the cluster has tunnels: all nodes, by id. */
+  readonly tunnelPeers: ReadonlyMap<string, TunnelPeer>;
   /** Sequence number of the last message. */
   readonly sequence: number;
   /** The view is from the agent's previous process, and no manager has confirmed it. */
   readonly isSaved?: true;
+  /** That of this node. Only `withOwnSite` sets it. */
+  readonly site?: string;
 };
 
 export const emptyView: View = {
@@ -98,6 +106,8 @@ export const emptyView: View = {
   certificates: new Map(),
   floating: new Map(),
   trusted: new Map(),
+  tunnels: new Map(),
+  tunnelPeers: new Map(),
   sequence: 0,
 };
 
@@ -124,7 +134,7 @@ export const applyAssignments = (view: View, message: Assignments): View => {
   const changed = { backends: new Set<string>(), unready: new Set<string>() };
   const setBackend = (item: Item | undefined, present: boolean): void => {
     if (item?.$case !== "endpoint") return;
-    const { networkId, serviceId, unreadyFor, taskId, slot, taskName, ipv4, ipv6, canaryShare } = item.value;
+    const { networkId, serviceId, unreadyFor, taskId, slot, taskName, ipv4, ipv6, canaryShare, site } = item.value;
     if (!serviceId && !unreadyFor) return;
     const kind = serviceId ? "backends" : "unready";
     const key = backendsKey(networkId, serviceId || unreadyFor!);
@@ -135,7 +145,15 @@ export const applyAssignments = (view: View, message: Assignments): View => {
     const backends = isCopy ? (previous as Map<string, Backend>) : new Map(previous);
     changed[kind].add(key);
     if (present)
-      backends.set(taskId, { taskId, slot, taskName, ipv4, ipv6, ...(canaryShare !== undefined && { canaryShare }) });
+      backends.set(taskId, {
+        taskId,
+        slot,
+        taskName,
+        ipv4,
+        ipv6,
+        ...(canaryShare !== undefined && { canaryShare }),
+        ...(site && { site }),
+      });
     else backends.delete(taskId);
     if (backends.size > 0) byService.set(key, backends);
     else byService.delete(key);
@@ -207,6 +225,8 @@ const PARTS = {
   certificate: "certificates",
   floating: "floating",
   trusted: "trusted",
+  tunnels: "tunnels",
+  tunnel: "tunnelPeers",
 } as const;
 
 const keyIn = (key: string, item: Item): string => {
@@ -220,6 +240,7 @@ const keyIn = (key: string, item: Item): string => {
     case "guarded":
       return item.value.networkId;
     case "node":
+    case "tunnel":
       return item.value.nodeId;
     case "drained":
       return item.value.taskId;

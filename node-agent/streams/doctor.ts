@@ -11,8 +11,8 @@ const MAX_UNREAD_BYTES = 8 << 20;
 
 /** Sends the current state. With `watch`, also sends each repair until `signal` is aborted. */
 export const examineNode = async (
-  { repair, watch, notices = false }: DoctorRequest,
-  { nodeId, doctor }: StreamContext,
+  { repair, watch, notices = false, tunnels: onlyTunnels }: DoctorRequest,
+  { nodeId, doctor, tunnels, describe }: StreamContext,
   out: Queue<AgentFrame>,
   signal: AbortSignal,
 ): Promise<void> => {
@@ -21,6 +21,10 @@ export const examineNode = async (
     if (out.size > MAX_UNREAD_BYTES) out.abort(new TswarmError("unavailable", "the client does not read the repairs"));
     out.push({ frame: { $case: "doctor", value: DoctorResponse.fromPartial({ ...report, nodeId: nodeId() }) } });
   };
+  if (onlyTunnels) {
+    const [paths] = await Promise.all([tunnels.measure(), describe()]);
+    return send({ tunnels: paths });
+  }
   const stop = watch ? doctor.follow((findings) => send({ findings: [...findings] })) : () => {};
   try {
     send(await doctor.examine({ repair, notices }));

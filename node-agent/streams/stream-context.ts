@@ -12,6 +12,7 @@ import type { RequestLog } from "#node-agent/proxy/requests/request-log.ts";
 import type { TaskRunner } from "#node-agent/reconcile/task-runner.ts";
 import type { Runtime } from "#node-agent/runtime/runtime.ts";
 import type { Tracer } from "#node-agent/streams/tracer.ts";
+import type { Tunnels } from "#node-agent/tunnels/tunnels.ts";
 import type { DiskOptions } from "#node-agent/usage/disk.ts";
 import type { LoadSources } from "#node-agent/usage/load.ts";
 import type { Meter } from "#node-agent/usage/meter.ts";
@@ -43,6 +44,7 @@ export type StreamContext = {
   readonly tags: Pick<TagReports, "named">;
   readonly supplyImage: ImageSupply;
   readonly registry: Pick<Registry, "describe">;
+  readonly tunnels: Pick<Tunnels, "measure">;
   readonly doctor: Pick<Doctor, "examine" | "follow">;
   readonly faults: Pick<FaultInjector, "confirm">;
   readonly prober: Prober;

@@ -6,7 +6,7 @@
 
 /* eslint-disable */
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
-import { NodeRole } from "./types.ts";
+import { NodeDescription, NodeRole, NodeSpec } from "./types.ts";
 
 export const protobufPackage = "tswarm.v1";
 
@@ -45,6 +45,13 @@ export interface IssueCertificateRequest {
   addr: string;
   /** the host has no other address, and the user has not chosen it */
   addrIsDefault: boolean;
+  /** as in NodeSpec */
+  tunnel?: boolean | undefined;
+  site?:
+    | string
+    | undefined;
+  /** only what decides whether it can have a tunnel */
+  host?: NodeDescription | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -59,6 +66,7 @@ export interface IssueCertificateResponse {
   certificatePem: Buffer;
   caCertificatePem: Buffer;
   managerAddrs: string[];
+  spec?: NodeSpec | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -299,6 +307,15 @@ export const IssueCertificateRequest: MessageFns<IssueCertificateRequest> = {
     if (message.addrIsDefault !== false) {
       writer.uint32(48).bool(message.addrIsDefault);
     }
+    if (message.tunnel !== undefined) {
+      writer.uint32(56).bool(message.tunnel);
+    }
+    if (message.site !== undefined) {
+      writer.uint32(66).string(message.site);
+    }
+    if (message.host !== undefined) {
+      NodeDescription.encode(message.host, writer.uint32(74).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -371,6 +388,30 @@ export const IssueCertificateRequest: MessageFns<IssueCertificateRequest> = {
             message.addrIsDefault = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.tunnel = reader.bool();
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.site = reader.string();
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.host = NodeDescription.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -406,6 +447,11 @@ export const IssueCertificateRequest: MessageFns<IssueCertificateRequest> = {
     message.hostname = object.hostname ?? "";
     message.addr = object.addr ?? "";
     message.addrIsDefault = object.addrIsDefault ?? false;
+    message.tunnel = object.tunnel ?? undefined;
+    message.site = object.site ?? undefined;
+    message.host = (object.host !== undefined && object.host !== null)
+      ? NodeDescription.fromPartial(object.host)
+      : undefined;
     return message;
   },
 };
@@ -440,6 +486,9 @@ export const IssueCertificateResponse: MessageFns<IssueCertificateResponse> = {
     }
     for (const v of message.managerAddrs) {
       writer.uint32(50).string(v!);
+    }
+    if (message.spec !== undefined) {
+      NodeSpec.encode(message.spec, writer.uint32(58).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -513,6 +562,14 @@ export const IssueCertificateResponse: MessageFns<IssueCertificateResponse> = {
             message.managerAddrs.push(reader.string());
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.spec = NodeSpec.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -548,6 +605,7 @@ export const IssueCertificateResponse: MessageFns<IssueCertificateResponse> = {
     message.certificatePem = object.certificatePem ?? Buffer.alloc(0);
     message.caCertificatePem = object.caCertificatePem ?? Buffer.alloc(0);
     message.managerAddrs = object.managerAddrs?.map((e) => e) || [];
+    message.spec = (object.spec !== undefined && object.spec !== null) ? NodeSpec.fromPartial(object.spec) : undefined;
     return message;
   },
 };

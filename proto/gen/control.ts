@@ -23,6 +23,7 @@ import { StationQuery, StationState } from "./station.ts";
 import { CaptureInput, CaptureOutput, DebugRequest, DebugResponse, TunnelInput, TunnelOutput } from "./tools.ts";
 import { TraceInput, TraceOutput } from "./trace.ts";
 import { RequestLogsRequest, RequestLogsResponse, RouteStatsRequest, RouteStatsResponse } from "./traffic.ts";
+import { TunnelPath } from "./tunnel.ts";
 import {
   BackupSeries,
   BackupSnapshot,
@@ -1287,6 +1288,8 @@ export interface GetJoinTokensResponse {
   worker: string;
   manager: string;
   managerAddrs: string[];
+  /** further addresses of managers, for nodes with a tunnel at other sites */
+  publicAddrs: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1780,7 +1783,11 @@ export interface DoctorRequest {
   repair: boolean;
   watch: boolean;
   /** also return notices. Their test packets may appear in the logs of firewalls */
-  notices?: boolean | undefined;
+  notices?:
+    | boolean
+    | undefined;
+  /** only measure the tunnels. The node first tells the managers whether it can have one */
+  tunnels?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1799,6 +1806,7 @@ export interface DoctorResponse {
   /** by network id: the smallest MTU of the interfaces of this node's containers */
   mtus: { [key: string]: number };
   failingRequests: FailingRequests[];
+  tunnels: TunnelPath[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1870,7 +1878,7 @@ export interface Finding {
   action: string;
   /** ms; of the action */
   at: number;
-  /** what a firewall blocks: outgoing, published, node, overlay, manager */
+  /** what a firewall blocks: outgoing, published, node, overlay, tunnel, manager */
   traffic?:
     | string
     | undefined;
@@ -16055,7 +16063,7 @@ export const GetJoinTokensRequest: MessageFns<GetJoinTokensRequest> = {
 };
 
 function createBaseGetJoinTokensResponse(): GetJoinTokensResponse {
-  return { worker: "", manager: "", managerAddrs: [] };
+  return { worker: "", manager: "", managerAddrs: [], publicAddrs: [] };
 }
 
 export const GetJoinTokensResponse: MessageFns<GetJoinTokensResponse> = {
@@ -16068,6 +16076,9 @@ export const GetJoinTokensResponse: MessageFns<GetJoinTokensResponse> = {
     }
     for (const v of message.managerAddrs) {
       writer.uint32(26).string(v!);
+    }
+    for (const v of message.publicAddrs) {
+      writer.uint32(82).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -16117,6 +16128,14 @@ export const GetJoinTokensResponse: MessageFns<GetJoinTokensResponse> = {
             message.managerAddrs.push(reader.string());
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.publicAddrs.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -16149,6 +16168,7 @@ export const GetJoinTokensResponse: MessageFns<GetJoinTokensResponse> = {
     message.worker = object.worker ?? "";
     message.manager = object.manager ?? "";
     message.managerAddrs = object.managerAddrs?.map((e) => e) || [];
+    message.publicAddrs = object.publicAddrs?.map((e) => e) || [];
     return message;
   },
 };
@@ -21538,6 +21558,9 @@ export const DoctorRequest: MessageFns<DoctorRequest> = {
     if (message.notices !== undefined) {
       writer.uint32(32).bool(message.notices);
     }
+    if (message.tunnels !== undefined) {
+      writer.uint32(40).bool(message.tunnels);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -21594,6 +21617,14 @@ export const DoctorRequest: MessageFns<DoctorRequest> = {
             message.notices = reader.bool();
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.tunnels = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -21627,6 +21658,7 @@ export const DoctorRequest: MessageFns<DoctorRequest> = {
     message.repair = object.repair ?? false;
     message.watch = object.watch ?? false;
     message.notices = object.notices ?? undefined;
+    message.tunnels = object.tunnels ?? undefined;
     return message;
   },
 };
@@ -21644,6 +21676,7 @@ function createBaseDoctorResponse(): DoctorResponse {
     notices: [],
     mtus: {},
     failingRequests: [],
+    tunnels: [],
   };
 }
 
@@ -21681,6 +21714,9 @@ export const DoctorResponse: MessageFns<DoctorResponse> = {
     });
     for (const v of message.failingRequests) {
       FailingRequests.encode(v!, writer.uint32(130).fork()).join();
+    }
+    for (const v of message.tunnels) {
+      TunnelPath.encode(v!, writer.uint32(138).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -21800,6 +21836,14 @@ export const DoctorResponse: MessageFns<DoctorResponse> = {
             message.failingRequests.push(FailingRequests.decode(reader, reader.uint32()));
             continue;
           }
+          case 17: {
+            if (tag !== 138) {
+              break;
+            }
+
+            message.tunnels.push(TunnelPath.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -21856,6 +21900,7 @@ export const DoctorResponse: MessageFns<DoctorResponse> = {
       {},
     );
     message.failingRequests = object.failingRequests?.map((e) => FailingRequests.fromPartial(e)) || [];
+    message.tunnels = object.tunnels?.map((e) => TunnelPath.fromPartial(e)) || [];
     return message;
   },
 };

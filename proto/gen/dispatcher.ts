@@ -58,6 +58,7 @@ import {
   RequestLogsResponse,
   RouteStatsRequest,
 } from "./traffic.ts";
+import { TunnelPeer, TunnelSettings } from "./tunnel.ts";
 import {
   BackupSnapshot,
   EncryptionKey,
@@ -372,6 +373,12 @@ export interface Assignment {
     | //
     /** "trusted" */
     { $case: "trusted"; value: TrustedProxies }
+    | //
+    /** "tunnels" */
+    { $case: "tunnels"; value: TunnelSettings }
+    | //
+    /** sent like the items of a network with the id "tunnels" */
+    { $case: "tunnel"; value: TunnelPeer }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -448,7 +455,11 @@ export interface Endpoint {
     | string
     | undefined;
   /** Of the task of a canary: the percentage of the service's traffic that all these tasks get together */
-  canaryShare?: number | undefined;
+  canaryShare?:
+    | number
+    | undefined;
+  /** of its node */
+  site?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -489,6 +500,7 @@ export interface Backend {
   taskName: string;
   /** as in Endpoint */
   canaryShare?: number | undefined;
+  site?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3035,6 +3047,12 @@ export const Assignment: MessageFns<Assignment> = {
       case "trusted":
         TrustedProxies.encode(message.item.value, writer.uint32(170).fork()).join();
         break;
+      case "tunnels":
+        TunnelSettings.encode(message.item.value, writer.uint32(178).fork()).join();
+        break;
+      case "tunnel":
+        TunnelPeer.encode(message.item.value, writer.uint32(186).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3220,6 +3238,22 @@ export const Assignment: MessageFns<Assignment> = {
             message.item = { $case: "trusted", value: TrustedProxies.decode(reader, reader.uint32()) };
             continue;
           }
+          case 22: {
+            if (tag !== 178) {
+              break;
+            }
+
+            message.item = { $case: "tunnels", value: TunnelSettings.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 23: {
+            if (tag !== 186) {
+              break;
+            }
+
+            message.item = { $case: "tunnel", value: TunnelPeer.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3362,6 +3396,18 @@ export const Assignment: MessageFns<Assignment> = {
       case "trusted": {
         if (object.item?.value !== undefined && object.item?.value !== null) {
           message.item = { $case: "trusted", value: TrustedProxies.fromPartial(object.item.value) };
+        }
+        break;
+      }
+      case "tunnels": {
+        if (object.item?.value !== undefined && object.item?.value !== null) {
+          message.item = { $case: "tunnels", value: TunnelSettings.fromPartial(object.item.value) };
+        }
+        break;
+      }
+      case "tunnel": {
+        if (object.item?.value !== undefined && object.item?.value !== null) {
+          message.item = { $case: "tunnel", value: TunnelPeer.fromPartial(object.item.value) };
         }
         break;
       }
@@ -3957,6 +4003,9 @@ export const Endpoint: MessageFns<Endpoint> = {
     if (message.canaryShare !== undefined) {
       writer.uint32(104).uint32(message.canaryShare);
     }
+    if (message.site !== undefined) {
+      writer.uint32(114).string(message.site);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -4085,6 +4134,14 @@ export const Endpoint: MessageFns<Endpoint> = {
             message.canaryShare = reader.uint32();
             continue;
           }
+          case 14: {
+            if (tag !== 114) {
+              break;
+            }
+
+            message.site = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4127,6 +4184,7 @@ export const Endpoint: MessageFns<Endpoint> = {
     message.drained = object.drained ?? undefined;
     message.unreadyFor = object.unreadyFor ?? undefined;
     message.canaryShare = object.canaryShare ?? undefined;
+    message.site = object.site ?? undefined;
     return message;
   },
 };
@@ -4372,6 +4430,9 @@ export const Backend: MessageFns<Backend> = {
     if (message.canaryShare !== undefined) {
       writer.uint32(48).uint32(message.canaryShare);
     }
+    if (message.site !== undefined) {
+      writer.uint32(58).string(message.site);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -4444,6 +4505,14 @@ export const Backend: MessageFns<Backend> = {
             message.canaryShare = reader.uint32();
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.site = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4479,6 +4548,7 @@ export const Backend: MessageFns<Backend> = {
     message.ipv6 = object.ipv6 ?? "";
     message.taskName = object.taskName ?? "";
     message.canaryShare = object.canaryShare ?? undefined;
+    message.site = object.site ?? undefined;
     return message;
   },
 };

@@ -70,6 +70,13 @@ export interface JoinRequest {
   remoteAddrs: string[];
   advertiseAddr: string;
   listenAddr: string;
+  /** as in NodeSpec */
+  tunnel?: boolean | undefined;
+  site?:
+    | string
+    | undefined;
+  /** a program has chosen `advertise_addr`, so NAT is an error */
+  addrIsDefault?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -77,6 +84,11 @@ export interface JoinResponse {
   nodeId: string;
   clusterId: string;
   role: NodeRole;
+  tunnel?:
+    | boolean
+    | undefined;
+  /** the node has joined, but its tunnel does not work yet */
+  tunnelError?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -980,6 +992,15 @@ export const JoinRequest: MessageFns<JoinRequest> = {
     if (message.listenAddr !== "") {
       writer.uint32(34).string(message.listenAddr);
     }
+    if (message.tunnel !== undefined) {
+      writer.uint32(40).bool(message.tunnel);
+    }
+    if (message.site !== undefined) {
+      writer.uint32(50).string(message.site);
+    }
+    if (message.addrIsDefault !== undefined) {
+      writer.uint32(56).bool(message.addrIsDefault);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -1036,6 +1057,30 @@ export const JoinRequest: MessageFns<JoinRequest> = {
             message.listenAddr = reader.string();
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.tunnel = reader.bool();
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.site = reader.string();
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.addrIsDefault = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1069,6 +1114,9 @@ export const JoinRequest: MessageFns<JoinRequest> = {
     message.remoteAddrs = object.remoteAddrs?.map((e) => e) || [];
     message.advertiseAddr = object.advertiseAddr ?? "";
     message.listenAddr = object.listenAddr ?? "";
+    message.tunnel = object.tunnel ?? undefined;
+    message.site = object.site ?? undefined;
+    message.addrIsDefault = object.addrIsDefault ?? undefined;
     return message;
   },
 };
@@ -1087,6 +1135,12 @@ export const JoinResponse: MessageFns<JoinResponse> = {
     }
     if (message.role !== 0) {
       writer.uint32(24).int32(message.role);
+    }
+    if (message.tunnel !== undefined) {
+      writer.uint32(32).bool(message.tunnel);
+    }
+    if (message.tunnelError !== undefined) {
+      writer.uint32(42).string(message.tunnelError);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1136,6 +1190,22 @@ export const JoinResponse: MessageFns<JoinResponse> = {
             message.role = reader.int32() as any;
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.tunnel = reader.bool();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.tunnelError = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1168,6 +1238,8 @@ export const JoinResponse: MessageFns<JoinResponse> = {
     message.nodeId = object.nodeId ?? "";
     message.clusterId = object.clusterId ?? "";
     message.role = object.role ?? 0;
+    message.tunnel = object.tunnel ?? undefined;
+    message.tunnelError = object.tunnelError ?? undefined;
     return message;
   },
 };

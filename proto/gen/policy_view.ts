@@ -45,6 +45,8 @@ export interface PortOwner {
 export interface NodeAddresses {
   nodeId: string;
   addresses: string[];
+  /** behind NAT. They count only on the node itself, because other LANs may have them too */
+  lanAddresses: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -370,7 +372,7 @@ export const PortOwner: MessageFns<PortOwner> = {
 };
 
 function createBaseNodeAddresses(): NodeAddresses {
-  return { nodeId: "", addresses: [] };
+  return { nodeId: "", addresses: [], lanAddresses: [] };
 }
 
 export const NodeAddresses: MessageFns<NodeAddresses> = {
@@ -380,6 +382,9 @@ export const NodeAddresses: MessageFns<NodeAddresses> = {
     }
     for (const v of message.addresses) {
       writer.uint32(18).string(v!);
+    }
+    for (const v of message.lanAddresses) {
+      writer.uint32(26).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -421,6 +426,14 @@ export const NodeAddresses: MessageFns<NodeAddresses> = {
             message.addresses.push(reader.string());
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.lanAddresses.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -452,6 +465,7 @@ export const NodeAddresses: MessageFns<NodeAddresses> = {
     const message = createBaseNodeAddresses();
     message.nodeId = object.nodeId ?? "";
     message.addresses = object.addresses?.map((e) => e) || [];
+    message.lanAddresses = object.lanAddresses?.map((e) => e) || [];
     return message;
   },
 };

@@ -22,7 +22,11 @@ export interface RoutedService {
   name: string;
   routes: Route[];
   stack?: string | undefined;
-  forwarding?: RequestForwarding | undefined;
+  forwarding?:
+    | RequestForwarding
+    | undefined;
+  /** its load balancing is site-first */
+  prefersSite?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -75,6 +79,9 @@ export const RoutedService: MessageFns<RoutedService> = {
     }
     if (message.forwarding !== undefined) {
       RequestForwarding.encode(message.forwarding, writer.uint32(42).fork()).join();
+    }
+    if (message.prefersSite !== undefined) {
+      writer.uint32(48).bool(message.prefersSite);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -140,6 +147,14 @@ export const RoutedService: MessageFns<RoutedService> = {
             message.forwarding = RequestForwarding.decode(reader, reader.uint32());
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.prefersSite = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -176,6 +191,7 @@ export const RoutedService: MessageFns<RoutedService> = {
     message.forwarding = (object.forwarding !== undefined && object.forwarding !== null)
       ? RequestForwarding.fromPartial(object.forwarding)
       : undefined;
+    message.prefersSite = object.prefersSite ?? undefined;
     return message;
   },
 };

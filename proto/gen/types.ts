@@ -14,6 +14,7 @@ import { FloatingAddresses, FloatingStatus } from "./floating.ts";
 import { Policy } from "./policy.ts";
 import { AcmeConfig, Route, TrustedProxies } from "./route.ts";
 import { AutoscaleConfig, AutoscaleStatus, CanaryConfig, CanaryStatus } from "./traffic.ts";
+import { NodeTunnel, TunnelReport, Tunnels } from "./tunnel.ts";
 import { TokenDigest, UserSpec } from "./user.ts";
 
 export const protobufPackage = "tswarm.v1";
@@ -350,6 +351,16 @@ export interface NodeSpec {
   annotations: Annotations | undefined;
   role: NodeRole;
   availability: NodeAvailability;
+  /** An update that lacks one of these keeps it. */
+  tunnel?:
+    | boolean
+    | undefined;
+  /** nodes of one site share a LAN */
+  site?:
+    | string
+    | undefined;
+  /** where nodes of other sites reach it, if it advertises a private address */
+  publicAddr?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -417,6 +428,7 @@ export interface NodeDescription {
   volumesWithOptions: string[];
   /** that don't fit into these lists; absent: none, or a version before 20 */
   volumesLeftOut?: number | undefined;
+  tunnel?: TunnelReport | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -622,7 +634,7 @@ export interface VolumeLoss {
 export interface NodeStatus {
   state: NodeState;
   message: string;
-  /** address under which other nodes reach this node; also its VTEP address */
+  /** address under which other nodes reach this node; without a tunnel also its VTEP address */
   addr: string;
   /** ms; last change of state */
   since: number;
@@ -637,7 +649,11 @@ export interface NodeStatus {
     | number
     | undefined;
   /** ms; when its host was found lost, if the node was silent before */
-  goneSince?: number | undefined;
+  goneSince?:
+    | number
+    | undefined;
+  /** its last session came from there, which is neither advertised nor an address of the host */
+  sourceAddr?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -702,7 +718,11 @@ export interface Node {
     | number
     | undefined;
   /** its VolumeRecords are complete, so the lists of its description decide nothing */
-  hasVolumeRecords?: boolean | undefined;
+  hasVolumeRecords?:
+    | boolean
+    | undefined;
+  /** while the cluster has tunnels */
+  tunnel?: NodeTunnel | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1324,7 +1344,7 @@ export interface ServiceSpec {
   /** JSON: the form in which a client of the Engine API has written fields, see engine-api/translate/written-forms.ts */
   dockerSettings?: string | undefined;
   routes: Route[];
-  /** how virtual IPs and published ports choose a task: "client-ip" or "local-first"; absent: at random */
+  /** how virtual IPs and published ports choose a task: "client-ip", "local-first" or "site-first"; absent: at random */
   loadBalancing?:
     | string
     | undefined;
@@ -2005,7 +2025,13 @@ export interface ClusterSpec {
     | BackupSettings
     | undefined;
   /** number of releases to keep for each stack; absent: 10 */
-  releaseHistory?: number | undefined;
+  releaseHistory?:
+    | number
+    | undefined;
+  /** An update that lacks one of these keeps it. */
+  tunnel?: boolean | undefined;
+  tunnelSubnet?: string | undefined;
+  tunnelMtu?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2057,6 +2083,7 @@ export interface Cluster {
   injected?: Faults | undefined;
   lastCapture?: CaptureRecord | undefined;
   issuers?: Issuers | undefined;
+  tunnels?: Tunnels | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3117,6 +3144,15 @@ export const NodeSpec: MessageFns<NodeSpec> = {
     if (message.availability !== 0) {
       writer.uint32(24).int32(message.availability);
     }
+    if (message.tunnel !== undefined) {
+      writer.uint32(32).bool(message.tunnel);
+    }
+    if (message.site !== undefined) {
+      writer.uint32(42).string(message.site);
+    }
+    if (message.publicAddr !== undefined) {
+      writer.uint32(50).string(message.publicAddr);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -3165,6 +3201,30 @@ export const NodeSpec: MessageFns<NodeSpec> = {
             message.availability = reader.int32() as any;
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.tunnel = reader.bool();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.site = reader.string();
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.publicAddr = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3199,6 +3259,9 @@ export const NodeSpec: MessageFns<NodeSpec> = {
       : undefined;
     message.role = object.role ?? 0;
     message.availability = object.availability ?? 0;
+    message.tunnel = object.tunnel ?? undefined;
+    message.site = object.site ?? undefined;
+    message.publicAddr = object.publicAddr ?? undefined;
     return message;
   },
 };
@@ -3313,6 +3376,9 @@ export const NodeDescription: MessageFns<NodeDescription> = {
     }
     if (message.volumesLeftOut !== undefined) {
       writer.uint32(280).uint32(message.volumesLeftOut);
+    }
+    if (message.tunnel !== undefined) {
+      TunnelReport.encode(message.tunnel, writer.uint32(322).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3574,6 +3640,14 @@ export const NodeDescription: MessageFns<NodeDescription> = {
             message.volumesLeftOut = reader.uint32();
             continue;
           }
+          case 40: {
+            if (tag !== 322) {
+              break;
+            }
+
+            message.tunnel = TunnelReport.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3673,6 +3747,9 @@ export const NodeDescription: MessageFns<NodeDescription> = {
     );
     message.volumesWithOptions = object.volumesWithOptions?.map((e) => e) || [];
     message.volumesLeftOut = object.volumesLeftOut ?? undefined;
+    message.tunnel = (object.tunnel !== undefined && object.tunnel !== null)
+      ? TunnelReport.fromPartial(object.tunnel)
+      : undefined;
     return message;
   },
 };
@@ -5839,6 +5916,9 @@ export const NodeStatus: MessageFns<NodeStatus> = {
     if (message.goneSince !== undefined) {
       writer.uint32(176).uint64(message.goneSince);
     }
+    if (message.sourceAddr !== undefined) {
+      writer.uint32(186).string(message.sourceAddr);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -5927,6 +6007,14 @@ export const NodeStatus: MessageFns<NodeStatus> = {
             message.goneSince = longToNumber(reader.uint64());
             continue;
           }
+          case 23: {
+            if (tag !== 186) {
+              break;
+            }
+
+            message.sourceAddr = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5966,6 +6054,7 @@ export const NodeStatus: MessageFns<NodeStatus> = {
       : undefined;
     message.absentSince = object.absentSince ?? undefined;
     message.goneSince = object.goneSince ?? undefined;
+    message.sourceAddr = object.sourceAddr ?? undefined;
     return message;
   },
 };
@@ -6268,6 +6357,9 @@ export const Node: MessageFns<Node> = {
     if (message.hasVolumeRecords !== undefined) {
       writer.uint32(160).bool(message.hasVolumeRecords);
     }
+    if (message.tunnel !== undefined) {
+      NodeTunnel.encode(message.tunnel, writer.uint32(202).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -6436,6 +6528,14 @@ export const Node: MessageFns<Node> = {
             message.hasVolumeRecords = reader.bool();
             continue;
           }
+          case 25: {
+            if (tag !== 202) {
+              break;
+            }
+
+            message.tunnel = NodeTunnel.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6493,6 +6593,9 @@ export const Node: MessageFns<Node> = {
     message.secondHosts = object.secondHosts?.map((e) => SecondHost.fromPartial(e)) || [];
     message.missingSince = object.missingSince ?? undefined;
     message.hasVolumeRecords = object.hasVolumeRecords ?? undefined;
+    message.tunnel = (object.tunnel !== undefined && object.tunnel !== null)
+      ? NodeTunnel.fromPartial(object.tunnel)
+      : undefined;
     return message;
   },
 };
@@ -17748,6 +17851,15 @@ export const ClusterSpec: MessageFns<ClusterSpec> = {
     if (message.releaseHistory !== undefined) {
       writer.uint32(160).uint32(message.releaseHistory);
     }
+    if (message.tunnel !== undefined) {
+      writer.uint32(168).bool(message.tunnel);
+    }
+    if (message.tunnelSubnet !== undefined) {
+      writer.uint32(178).string(message.tunnelSubnet);
+    }
+    if (message.tunnelMtu !== undefined) {
+      writer.uint32(184).uint32(message.tunnelMtu);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -17932,6 +18044,30 @@ export const ClusterSpec: MessageFns<ClusterSpec> = {
             message.releaseHistory = reader.uint32();
             continue;
           }
+          case 21: {
+            if (tag !== 168) {
+              break;
+            }
+
+            message.tunnel = reader.bool();
+            continue;
+          }
+          case 22: {
+            if (tag !== 178) {
+              break;
+            }
+
+            message.tunnelSubnet = reader.string();
+            continue;
+          }
+          case 23: {
+            if (tag !== 184) {
+              break;
+            }
+
+            message.tunnelMtu = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -17991,6 +18127,9 @@ export const ClusterSpec: MessageFns<ClusterSpec> = {
       ? BackupSettings.fromPartial(object.backup)
       : undefined;
     message.releaseHistory = object.releaseHistory ?? undefined;
+    message.tunnel = object.tunnel ?? undefined;
+    message.tunnelSubnet = object.tunnelSubnet ?? undefined;
+    message.tunnelMtu = object.tunnelMtu ?? undefined;
     return message;
   },
 };
@@ -18173,6 +18312,9 @@ export const Cluster: MessageFns<Cluster> = {
     if (message.issuers !== undefined) {
       Issuers.encode(message.issuers, writer.uint32(146).fork()).join();
     }
+    if (message.tunnels !== undefined) {
+      Tunnels.encode(message.tunnels, writer.uint32(282).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -18349,6 +18491,14 @@ export const Cluster: MessageFns<Cluster> = {
             message.issuers = Issuers.decode(reader, reader.uint32());
             continue;
           }
+          case 35: {
+            if (tag !== 282) {
+              break;
+            }
+
+            message.tunnels = Tunnels.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -18408,6 +18558,9 @@ export const Cluster: MessageFns<Cluster> = {
       : undefined;
     message.issuers = (object.issuers !== undefined && object.issuers !== null)
       ? Issuers.fromPartial(object.issuers)
+      : undefined;
+    message.tunnels = (object.tunnels !== undefined && object.tunnels !== null)
+      ? Tunnels.fromPartial(object.tunnels)
       : undefined;
     return message;
   },

@@ -25,6 +25,7 @@ export const drainedKey = idKey("drained");
 export const ENCRYPTION_KEY = "encryption" as ViewKey<"encryption">;
 export const FLOATING_KEY = "floating" as ViewKey<"floating">;
 export const TRUSTED_KEY = "trusted" as ViewKey<"trusted">;
+export const TUNNELS_KEY = "tunnels" as ViewKey<"tunnels">;
 /** The key under which a leader of format 1 sends the ports of a service. @param id of the service */
 export const format1PublishKey = idKey("publish");
 
@@ -48,6 +49,8 @@ export const ownerKey = shortKey("owner");
 export const workloadKey = shortKey("workload");
 /** @param id of the task */
 export const portsKey = shortKey("ports");
+/** @param id of the node */
+export const tunnelKey = shortKey("tunnel");
 export const nodeKey = shortKey("node");
 /** @param id of the service */
 export const routesKey = shortKey("routes");

@@ -18,6 +18,7 @@ import {
   routesKey,
   type ShortKey,
   serviceKey,
+  tunnelKey,
   type ViewItem,
   type ViewKey,
   workloadKey,
@@ -44,6 +45,8 @@ export const keyOf = ({ item }: Assignment): ShortKey => {
       return portsKey(item.value.taskId);
     case "node":
       return nodeKey(item.value.nodeId);
+    case "tunnel":
+      return tunnelKey(item.value.nodeId);
     case "routes":
       return routesKey(item.value.serviceId);
     case "certificate":

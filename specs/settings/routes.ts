@@ -26,7 +26,12 @@ const routeList: List<Route[], Route> = {
   render: renderRoute,
 };
 
-const METHODS = { random: "random", "client-ip": "client-ip", "local-first": "local-first" };
+const METHODS = {
+  random: "random",
+  "client-ip": "client-ip",
+  "local-first": "local-first",
+  "site-first": "site-first",
+};
 
 export const routing: readonly Setting[] = [
   setting("routes", routeList, {

@@ -8,7 +8,7 @@ import { type Cell, gridOf, ROWS, type Row } from "#test-cluster/hosts/grid.ts";
 import { OUTSIDE_NAME, ROUTER, runAt } from "#test-cluster/hosts/outside.ts";
 import { type Failures, holdConnections, probeCells } from "#test-cluster/hosts/probes.ts";
 import { has, type Profile } from "#test-cluster/hosts/profiles.ts";
-import { firewallRules, type Site, startSites, tswarmFirewall } from "#test-cluster/hosts/site.ts";
+import { firewallRules, type Site, startSites, type Topology, tswarmFirewall } from "#test-cluster/hosts/site.ts";
 import { usualArchives } from "#test-cluster/images/images.ts";
 import {
   type ClusterOptions,
@@ -20,10 +20,11 @@ import {
 
 const PING_HEADER_BYTES = 28;
 
-type Options = Pick<ClusterOptions, "name" | "number"> & {
-  /** The profiles of each node. */
-  readonly profiles: readonly (readonly Profile[])[];
-};
+type Options = Pick<ClusterOptions, "name" | "number"> &
+  Topology & {
+    /** The profiles of each node. */
+    readonly profiles: readonly (readonly Profile[])[];
+  };
 
 type Finding = Readonly<Record<"kind" | "object" | "problem" | "found" | "action", string>>;
 
@@ -81,7 +82,7 @@ export const describeHosts = (title: string, { profiles, ...options }: Options):
     before(async () => {
       await findCluster(options.name)?.down();
       cluster = await createCluster({ ...options, nodes: profiles.length, images: await usualArchives() });
-      sites = await startSites(cluster, profiles);
+      sites = await startSites(cluster, profiles, options);
       grids = sites.map((site, i) => gridOf(site, sites[(i + 1) % sites.length]!, sites));
       failures = await probeCells(cellsOf(ROWS));
     });

@@ -120,7 +120,9 @@ export const gridOf = (site: Site, other: Site, all: readonly Site[]): Record<Ro
       answer: INTERNET[family],
     }));
   const fromPeers = (targets: (at: Addresses) => Target[]): Cell[] =>
-    peers.flatMap((peer) => targets(peer.node).flatMap((target) => open(outside(peer), target)));
+    peers
+      .filter(({ isBeyondNat }) => !isBeyondNat)
+      .flatMap((peer) => targets(peer.node).flatMap((target) => open(outside(peer), target)));
   const fromInside = (targets: readonly Target[]): Cell[] =>
     [host, overlay, bridge].flatMap((from) => targets.flatMap((target) => open(from, target)));
   const fromNeighbour = (targets: readonly Omit<Target, "server">[]): Cell[] =>

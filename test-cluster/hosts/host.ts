@@ -9,6 +9,8 @@ import { startInNode } from "#test-cluster/netns/namespace-hosts.ts";
 
 export type Host = NodeLayout & {
   readonly cluster: TestCluster;
+  /** The NAT router in front of it (homes.ts). */
+  readonly home?: { readonly site: string; readonly enter: (...command: string[]) => string[] };
   /** Runs a shell script that ends at its first error, and returns its stdout. `args` are its $1, $2, … */
   sh(script: string, ...args: string[]): Promise<string>;
   /** Starts a program that ends with the host. Its output goes to the file `log` in the node's folder. */

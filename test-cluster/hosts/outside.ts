@@ -29,6 +29,8 @@ export type Peer = Place & {
   readonly needsSource?: true;
   /** The host's own rules translate its address when they forward its packets. */
   readonly isMasqueraded?: true;
+  /** It can't connect to the node. */
+  readonly isBeyondNat?: true;
 };
 
 /** The port of all servers. Firewalls of hosts allow it. */
@@ -59,7 +61,7 @@ export const runAt = async ({ enter }: Pick<Place, "enter">, ...command: string[
   return (await promisify(execFile)(program!, args)).stdout;
 };
 
-const inNamespace =
+export const inNamespace =
   (path: string): Place["enter"] =>
   (...command) => ["nsenter", `--net=${path}`, ...command];
 
@@ -112,20 +114,21 @@ export const startRouter = (cluster: TestCluster): void => {
 export const behindRouter = async (host: Host, name: string, addresses: Addresses): Promise<Peer> => {
   const router = routerOf(host.cluster);
   for (const address of Object.values(addresses)) await runAt(router, "ip", "addr", "replace", address, "dev", "lo");
-  return { ...router, name, server: ROUTER, addresses, node: { 4: host.ipv4, 6: host.ipv6 } };
+  const peer = { ...router, name, server: ROUTER, addresses, node: { 4: host.ipv4, 6: host.ipv6 } };
+  return host.home ? { ...peer, addresses: { 4: addresses[4] }, isBeyondNat: true } : peer;
 };
 
 /** Gives the host its default routes and its DNS server, and the settings of a new Debian. */
 export const connectToRouter = async (host: Host, hasIpv6: boolean): Promise<void> => {
   const router = gatewayOf(host);
   await host.sh(`sysctl -q net.ipv4.ip_forward=0 net.ipv4.conf.all.rp_filter=2
-    ip route add default via ${router[4]}
+    ip route replace default via ${router[4]}
     ${hasIpv6 ? `ip route add default via ${router[6]}` : ""}
     rm -f /etc/resolv.conf; echo nameserver ${INTERNET[4]} >/etc/resolv.conf`);
 };
 
 /** Creates a network namespace, and returns the process that holds it. */
-const createNamespace = async ({ layout }: TestCluster): Promise<number> => {
+export const createNamespace = async ({ layout }: TestCluster): Promise<number> => {
   const holder = spawn("unshare", ["--net", "sh", "-c", "echo; exec sleep infinity"], {
     stdio: ["ignore", "pipe", "ignore"],
   });
@@ -156,7 +159,7 @@ export const createNeighbour = async (host: Host): Promise<Peer> => {
   const holder = await createNamespace(host.cluster);
   const port = `${host.port}n`;
   const plug = `ip link add ${port} type veth peer name eth0 netns ${holder}; ip link set ${port} master br0 up`;
-  await runAt(routerOf(host.cluster), "sh", "-ec", plug);
+  await runAt(host.home ?? routerOf(host.cluster), "sh", "-ec", plug);
   const addresses = lanAddresses(host, FIRST_NEIGHBOUR + Number(host.ipv4.split(".")[3]));
   const machine = { name: "neighbour", addresses, node: { 4: host.ipv4, 6: host.ipv6 } };
   return startMachine(host, holder, machine, "sysctl -q net.ipv4.conf.eth0.route_localnet=1");

@@ -1,7 +1,9 @@
 // Starts a cluster whose hosts have profiles, with the machines around it and the services of the grid.
+
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { allOf, eventually, list, tsctl } from "#test-cluster/e2e/fixture.ts";
+import { formOptionsOf, type Location, placeHosts } from "#test-cluster/hosts/homes.ts";
 import { type Host, hostOf, makeFilesPrivate } from "#test-cluster/hosts/host.ts";
 import {
   behindRouter,
@@ -40,10 +42,13 @@ export type Site = Host & {
   readonly originalRules: readonly string[];
 };
 
+/** For clusters with tunnels. */
+export type Topology = { readonly locations?: readonly Location[]; readonly initFlags?: readonly string[] };
+
 type Prepared = Omit<Site, "containers" | "originalRules">;
 
-export const tswarmFirewall = (host: Host, verb: "add" | "remove"): Promise<string> =>
-  host.sh('"$@"', join(ROOT, "bin/tswarm-firewall"), verb);
+export const tswarmFirewall = (host: Host, verb: "add" | "remove", ...flags: string[]): Promise<string> =>
+  host.sh('"$@"', join(ROOT, "bin/tswarm-firewall"), verb, ...flags);
 
 // Without what has no effect: counters, comments, and built-in chains that accept.
 const FIREWALL_RULES = `
@@ -129,18 +134,26 @@ const deploy = async (cluster: TestCluster, sites: readonly Prepared[]): Promise
  * Gives each host of a new cluster its profiles, and sets it up as an installation does. The first node is the manager.
  * @param profiles those of each node
  */
-export const startSites = async (cluster: TestCluster, profiles: readonly (readonly Profile[])[]): Promise<Site[]> => {
+export const startSites = async (
+  cluster: TestCluster,
+  profiles: readonly (readonly Profile[])[],
+  { locations, initFlags }: Topology = {},
+): Promise<Site[]> => {
   await createRouter(cluster);
+  const hosts = locations
+    ? await placeHosts(cluster, locations)
+    : cluster.layout.nodes.map(({ name }) => hostOf(cluster, name));
   const prepared = await Promise.all(
-    cluster.layout.nodes.map(async ({ name }, i) => {
-      const site = await prepare(hostOf(cluster, name), profiles[i]!);
+    hosts.map(async (host, i) => {
+      const site = await prepare(host, profiles[i]!);
       const originalRules = has(site.profiles, "blocksContainers") ? await firewallRules(site) : [];
-      if (has(site.profiles, "blocksContainers")) await tswarmFirewall(site, "add");
+      if (has(site.profiles, "blocksContainers"))
+        await tswarmFirewall(site, "add", ...(locations ? ["--tunnels"] : []));
       return { ...site, originalRules };
     }),
   );
   startRouter(cluster);
-  await formCluster(cluster, 1);
+  await formCluster(cluster, 1, initFlags, formOptionsOf(hosts));
   await deploy(cluster, prepared);
   const tasks = list(cluster, "node1", "stack", "ps", STACK).filter((task) => task.CurrentState!.startsWith("Running"));
   return Promise.all(

@@ -52,6 +52,8 @@ export type FormOptions = {
   readonly family?: 4 | 6;
   /** "etcd" starts three members, which `findEtcd` returns. The default is the variable DATASTORE. */
   readonly datastore?: DatastoreKind;
+  /** Replaces those of the layout, for hosts with other addresses. */
+  readonly nodes?: readonly (NodeLayout & { readonly joinFlags?: readonly string[] })[];
 };
 
 /**
@@ -62,9 +64,9 @@ export const formCluster = async (
   cluster: TestCluster,
   managers: number,
   initFlags: readonly string[] = [],
-  { family = 4, datastore = datastoreFromEnvironment() }: FormOptions = {},
+  { family = 4, datastore = datastoreFromEnvironment(), nodes = cluster.layout.nodes }: FormOptions = {},
 ): Promise<void> => {
-  const [first, ...others] = cluster.layout.nodes;
+  const [first, ...others] = nodes;
   const address = (node: NodeLayout): string => node[`ipv${family}`];
   const manager = endpointOf(first!, family, 2377);
   const etcdFlags = datastore === "etcd" ? (await startEtcd(cluster, { family })).flags : [];
@@ -72,7 +74,7 @@ export const formCluster = async (
   tsctl(first!, "cluster", "init", "--advertise-addr", address(first!), ...etcdFlags, ...initFlags);
   for (const [i, node] of others.entries()) {
     const secret = token(cluster, i + 1 < managers ? "manager" : "worker");
-    join(node, "--advertise-addr", address(node), "--token", secret, manager);
+    join(node, "--advertise-addr", address(node), "--token", secret, ...(node.joinFlags ?? []), manager);
   }
   await untilReady(cluster, managers);
 };

@@ -20,6 +20,8 @@ mount --make-rprivate /
 mkdir -p "$2/cgroup"
 mount --rbind /sys/fs/cgroup "$2/cgroup"
 if [ ! -e /sys/fs/cgroup/cgroup.procs ] && [ -e /sys/fs/cgroup/unified/cgroup.procs ]; then umount "$2/cgroup/unified"; fi
+mkdir -p /run/wireguard
+mount -t tmpfs tmpfs /run/wireguard
 umount -l /sys
 mount -t sysfs sysfs /sys
 mount --rbind "$2/cgroup" /sys/fs/cgroup

@@ -7,10 +7,11 @@ import {
 } from "#tsctl/cluster/datastore-flags.ts";
 import { joinCommand, unlockHelp } from "#tsctl/cluster/help-texts.ts";
 import { clusterSpec, type InitFlags } from "#tsctl/cluster/spec.ts";
+import { tunnelSettingOptions } from "#tsctl/flags/tunnels.ts";
 import { collect } from "#tsctl/output/list.ts";
 
 export const clusterInit: Verb = (noun, cli) =>
-  newDatastoreOptions(noun.command("init"))
+  newDatastoreOptions(tunnelSettingOptions(noun.command("init")))
     .description("Create a cluster with this node as its first manager")
     .option("--advertise-addr <address>", "advertised address, at which other nodes reach this one: address[:port]")
     .option(
@@ -36,6 +37,7 @@ export const clusterInit: Verb = (noun, cli) =>
     .option("--task-history-limit <n>", "number of ended tasks to keep for each slot")
     .option("--cert-expiry <duration>", "validity period of node certificates")
     .option("--autolock", "lock managers after a restart until the unlock key is entered")
+    .option("--tunnel", "connect this node and all that join through WireGuard")
     .option("--userns <auto|host>", "default for new containers: their own range of user ids, or those of the node")
     .action(async (flags: InitFlags & DatastoreFlags) => {
       const spec = clusterSpec(flags);

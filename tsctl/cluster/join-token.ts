@@ -19,4 +19,6 @@ export const clusterJoinToken: Verb = (noun, cli) =>
       if (options.quiet) return cli.out.write(`${token}\n`);
       if (rotate) cli.out.write(`Rotated the ${role} token.\n\n`);
       cli.out.write(`To add a ${role}, run on its host:\n\n    ${joinCommand(token, tokens.managerAddrs)}\n`);
+      if (role === "worker" && tokens.publicAddrs.length > 0)
+        cli.out.write(`\nAt another site:\n\n    ${joinCommand(token, tokens.publicAddrs)} --tunnel\n`);
     });

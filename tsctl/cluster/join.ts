@@ -1,12 +1,13 @@
 import { NodeRole } from "#proto/gen/types.ts";
 import type { Verb } from "#tsctl/cli.ts";
+import { type JoinFlags, joinOptions } from "#tsctl/flags/tunnels.ts";
+import { requireTunnel } from "#tsctl/node/tunnel.ts";
 import { enumName } from "#tsctl/output/plain.ts";
 
-type Flags = { token: string; advertiseAddr?: string; listenAddr?: string };
+type Flags = JoinFlags & { token: string; advertiseAddr?: string; listenAddr?: string };
 
 export const clusterJoin: Verb = (noun, cli) =>
-  noun
-    .command("join")
+  joinOptions(noun.command("join"))
     .description("Join this node to a cluster")
     .argument("<manager...>", "addresses of one or more managers: address[:port] (default port: 2377)")
     .requiredOption("--token <token>", "join token, as shown by `tsctl cluster join-token worker|manager`")
@@ -16,11 +17,14 @@ export const clusterJoin: Verb = (noun, cli) =>
       "listen address if this node is a manager: address[:port] (default: the advertised address; needed behind NAT)",
     )
     .action(async (remoteAddrs: string[], flags: Flags) => {
-      const { nodeId, role } = await (await cli.local()).join({
+      const joined = await (await cli.local()).join({
         token: flags.token,
         remoteAddrs,
         advertiseAddr: flags.advertiseAddr ?? "",
         listenAddr: flags.listenAddr ?? "",
+        tunnel: flags.tunnel,
+        site: flags.site,
       });
-      cli.out.write(`This node joined the cluster as a ${enumName(NodeRole, role)}: ${nodeId}\n`);
+      cli.out.write(`This node joined the cluster as a ${enumName(NodeRole, joined.role)}: ${joined.nodeId}\n`);
+      requireTunnel(flags, joined);
     });

@@ -15,6 +15,9 @@ export type InitFlags = {
   readonly taskHistoryLimit?: string;
   readonly certExpiry?: string;
   readonly autolock?: true;
+  readonly tunnel?: true | undefined;
+  readonly tunnelSubnet?: string;
+  readonly tunnelMtu?: string;
   readonly userns?: string;
 };
 
@@ -40,6 +43,9 @@ export const clusterSpec = (flags: InitFlags): ClusterSpec => {
     dataPathPort: read.count("--data-path-port", flags.dataPathPort) ?? 0,
     certValidityMs: read.duration("--cert-expiry", flags.certExpiry) ?? 0,
     autolock: flags.autolock ?? false,
+    tunnel: flags.tunnel,
+    tunnelSubnet: flags.tunnelSubnet,
+    tunnelMtu: read.count("--tunnel-mtu", flags.tunnelMtu),
     usernsMode: read.choice("--userns", flags.userns, { auto: "auto", host: "host" }),
   });
   throwIfInvalid("The command", issues);

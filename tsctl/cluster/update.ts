@@ -20,6 +20,7 @@ import {
   warnOfTrust,
 } from "#tsctl/cluster/route-flags.ts";
 import type { InitFlags } from "#tsctl/cluster/spec.ts";
+import { tunnelSettingOptions } from "#tsctl/flags/tunnels.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 import { collect } from "#tsctl/output/list.ts";
 
@@ -30,8 +31,12 @@ type Flags = RouteFlags &
   BackupFlags &
   DatastoreFlags &
   PoolFlags &
-  Pick<InitFlags, "certExpiry" | "dispatcherHeartbeat" | "taskHistoryLimit" | "userns"> & {
+  Pick<
+    InitFlags,
+    "certExpiry" | "dispatcherHeartbeat" | "taskHistoryLimit" | "userns" | "tunnelSubnet" | "tunnelMtu"
+  > & {
     readonly allowPrivileged?: Switch;
+    readonly tunnel?: Switch;
     readonly autolock?: Switch;
     readonly releaseHistoryLimit?: string;
     readonly eventBus?: string;
@@ -63,6 +68,9 @@ const changesOf = (flags: Flags): Partial<ClusterSpec> => {
     heartbeatMs: read.duration("--dispatcher-heartbeat", flags.dispatcherHeartbeat),
     releaseHistory: read.count("--release-history-limit", flags.releaseHistoryLimit),
     taskHistory: read.count("--task-history-limit", flags.taskHistoryLimit),
+    tunnel: readSwitch(read, "--tunnel", flags.tunnel),
+    tunnelMtu: read.count("--tunnel-mtu", flags.tunnelMtu),
+    tunnelSubnet: flags.tunnelSubnet,
     usernsMode: read.choice("--userns", flags.userns, { auto: "auto", host: "host" }),
   }));
   const given = Object.entries(changes).filter(([, value]) => value !== undefined);
@@ -85,7 +93,10 @@ const updateDatastore = async (cli: Cli, flags: Flags): Promise<void> => {
 };
 
 export const clusterUpdate: Verb = (noun, cli) =>
-  datastoreOptions(backupOptions(noun.command("update")), "new addresses of the etcd that has the cluster's state")
+  datastoreOptions(
+    backupOptions(tunnelSettingOptions(noun.command("update"))),
+    "new addresses of the etcd that has the cluster's state",
+  )
     .description("Change settings of the cluster")
     .option(
       "--acme-ca <file>",
@@ -143,6 +154,7 @@ export const clusterUpdate: Verb = (noun, cli) =>
       'believe this CDN or load balancer about the clients of routes; replaces the former ones. "none" removes all and ends --proxy-protocol (repeatable)',
       collect,
     )
+    .option("--tunnel [true|false]", "give each node that joins from now on a tunnel")
     .option("--userns <auto|host>", "default for new containers: their own range of user ids, or those of the node")
     .action(async (flags: Flags) => {
       if (Object.keys(flags).some(isDatastoreFlag)) return updateDatastore(cli, flags);

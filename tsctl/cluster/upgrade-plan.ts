@@ -1,6 +1,7 @@
 // The decisions of `tsctl cluster upgrade`: which nodes are left and in which order, how their hosts are reached, and what
 // keeps the upgrade from going on. They only depend on what the cluster reports now, so a repeated command continues an
 // interrupted one. No I/O.
+
 import { isIP } from "node:net";
 import { fieldError, type Issue } from "#base/errors.ts";
 import { hostText } from "#base/text/host-port.ts";
@@ -9,6 +10,7 @@ import type { QuorumManager, QuorumStatusResponse } from "#proto/gen/quorum.ts";
 import { type Node, type Task, TaskState } from "#proto/gen/types.ts";
 import { isReady, nodeRole } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
+import { isBehindNat } from "#proto/model/tunnel.ts";
 import { SSH_LABEL } from "#tsctl/host/ssh-host.ts";
 
 export type ClusterState = { readonly nodes: readonly Node[]; readonly quorum: QuorumStatusResponse };
@@ -83,7 +85,7 @@ export const sshHostOf = (node: Node, { hosts, user, context }: SshChoices): str
   const label = node.spec?.annotations?.labels[SSH_LABEL];
   if (label) return withUser(user ?? splitUser(label).user, splitUser(label).rest);
   const address = node.status?.addr ?? "";
-  if (!isIP(address)) return undefined;
+  if (!isIP(address) || isBehindNat(node)) return undefined;
   return withUser(user ?? (context && splitUser(context.host).user), hostText(address));
 };
 

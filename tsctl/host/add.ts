@@ -1,9 +1,11 @@
 import { Option } from "commander";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { ClusterSpec } from "#proto/gen/types.ts";
+import { checkSite } from "#specs/node.ts";
 import type { Cli, NodeLocal, RemoteHost, Verb } from "#tsctl/cli.ts";
 import { clusterSpec } from "#tsctl/cluster/spec.ts";
 import { type ContextChoice, DEFAULT_HOST, type Resolved, resolveContext } from "#tsctl/context.ts";
+import { type JoinFlags, joinOptions } from "#tsctl/flags/tunnels.ts";
 import { checkClock } from "#tsctl/host/checks.ts";
 import { closeFirewalls, openFirewalls } from "#tsctl/host/firewalls.ts";
 import { untilInterrupted } from "#tsctl/host/interrupt.ts";
@@ -19,12 +21,16 @@ import {
   rememberHost,
   useHost,
 } from "#tsctl/host/steps.ts";
+import { prepareForTunnels, prepareOtherNodes } from "#tsctl/host/tunnels.ts";
+import { changeNode } from "#tsctl/node/change.ts";
+import { measureTunnels, untilTunnelWorks } from "#tsctl/node/tunnel.ts";
 
-type Options = InstallOptions & {
-  role: "worker" | "manager";
-  advertiseAddr?: string;
-  dataPathPort?: string;
-};
+type Options = InstallOptions &
+  JoinFlags & {
+    role: "worker" | "manager";
+    advertiseAddr?: string;
+    dataPathPort?: string;
+  };
 
 /**
  * Whether tsctl connects to a cluster that new hosts should join. The test cluster of `make up` only counts if the user has
@@ -79,21 +85,34 @@ const addHost = async (
   if (!options.firewall) await closeFirewalls(remote, progress);
   const local = await remote.local();
   const membership = await checkMembership(local);
+  const cluster = context && (await (await cli.control()).getCluster({})).view!.cluster!;
+  if (options.tunnel || cluster?.tunnels || cluster?.spec?.tunnel) {
+    if (cluster && !cluster.tunnels) await prepareOtherNodes(cli, progress);
+    await prepareForTunnels(remote, progress);
+  }
+  /** Gives a member the tunnel and the site of the flags. */
+  const changeOver = async (nodeId: string): Promise<void> => {
+    const { tunnel, site } = options;
+    if (!tunnel && !site) return;
+    const via = context ? cli : { ...cli, control: remote.control };
+    if (tunnel) await measureTunnels(via, nodeId);
+    await changeNode(via, nodeId, (before) => ({ ...before, tunnel, site }));
+    if (tunnel) await untilTunnelWorks(via, nodeId, {});
+  };
   if (membership) {
     progress.step(`The host is already in a cluster, as node ${membership.nodeId}.`);
     if (!context) useHost(cli, host);
-    return remember(membership.nodeId);
+    await remember(membership.nodeId);
+    return changeOver(membership.nodeId);
   }
   const advertiseAddr = options.advertiseAddr ?? (await ownAddress(remote));
-  if (options.firewall) {
-    const cluster = context ? (await (await cli.control()).getCluster({})).view!.cluster!.spec! : spec;
-    await openFirewalls(remote, cluster.dataPathPort, advertiseAddr, progress);
-  }
+  if (options.firewall) await openFirewalls(remote, (cluster?.spec ?? spec).dataPathPort, advertiseAddr, progress);
   if (context) return remember(await joinCluster(cli, context, remote, options, advertiseAddr, progress));
   const { nodeId } = await local.init({ advertiseAddr, listenAddr: "", name: "", spec });
   progress.step(`Created a cluster with the manager ${nodeId}.`);
   useHost(cli, host);
   await remember(nodeId);
+  await changeOver(nodeId);
 };
 
 /** The cluster's own port is accepted, so that the command for the first host can be repeated. */
@@ -105,8 +124,7 @@ const requireDataPathPort = async (cli: Cli, port: number): Promise<void> => {
 };
 
 export const hostAdd: Verb = (noun, cli) =>
-  noun
-    .command("add")
+  joinOptions(noun.command("add"))
     .description("Install tswarm on a host over SSH, and add it to the cluster, or create a cluster if there is none")
     .argument("<host>", "host as for ssh: [user@]host; users other than root need sudo without a password")
     .addOption(
@@ -126,7 +144,12 @@ export const hostAdd: Verb = (noun, cli) =>
     .action(async (given: string, options: Options) => {
       const host = sshHost(given);
       const { dataPathPort } = options;
-      const spec = clusterSpec({ defaultAddrPool: [], ...(dataPathPort === undefined ? {} : { dataPathPort }) });
+      const spec = clusterSpec({
+        defaultAddrPool: [],
+        tunnel: options.tunnel,
+        ...(dataPathPort === undefined ? {} : { dataPathPort }),
+      });
+      checkSite(options.site);
       if (options.package !== undefined) await readPackageData(cli, options.package);
       const context = resolveContext(noun.parent!.opts<ContextChoice>(), cli.env, cli.contexts);
       const joins = await hasCluster(cli, context);

@@ -31,6 +31,9 @@ export const openFirewalls = (
   return run(remote, `update --data-path-port ${dataPathPort || 4789} --manager-port ${managerPort}`, progress);
 };
 
+export const openForTunnels = (remote: RemoteHost, progress: Progress): Promise<void> =>
+  run(remote, "update --tunnels", progress);
+
 /** Removes tswarm's rules, and keeps upgrades from adding them. */
 export const closeFirewalls = (remote: RemoteHost, progress: Progress): Promise<void> =>
   run(remote, "remove", progress);

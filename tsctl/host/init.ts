@@ -5,6 +5,7 @@ import { OWN_ARCHITECTURE } from "#tsctl/deb/architectures.ts";
 
 type Options = {
   readonly advertiseAddr?: string;
+  readonly tunnel?: true;
   readonly firewall: boolean;
   readonly package?: string;
   readonly allowDowngrade?: boolean;
@@ -18,6 +19,7 @@ export const hostInit: Verb = (noun, cli) =>
       "--advertise-addr <address>",
       "address or interface at which other nodes reach this machine, if it has several",
     )
+    .option("--tunnel", "connect this node and all that join through WireGuard")
     .option("--package <file>", "Debian package to install (default: the version of tsctl)")
     .option("--allow-downgrade", "install the package even if this machine has a newer version")
     .option("--no-firewall", "add no rules to ufw, firewalld, Docker or iptables")
@@ -25,7 +27,7 @@ export const hostInit: Verb = (noun, cli) =>
       "after",
       "\nThe command uses sudo unless you are root. A second run installs the version of tsctl, and keeps the cluster.",
     )
-    .action(async ({ advertiseAddr, firewall, package: given, allowDowngrade }: Options) => {
+    .action(async ({ advertiseAddr, tunnel, firewall, package: given, allowDowngrade }: Options) => {
       if (process.platform !== "linux" || OWN_ARCHITECTURE === undefined)
         throw new TswarmError(
           "unsupported",
@@ -33,6 +35,7 @@ export const hostInit: Verb = (noun, cli) =>
         );
       const flags = [
         ...(advertiseAddr ? ["--advertise-addr", advertiseAddr] : []),
+        ...(tunnel ? ["--tunnel"] : []),
         ...(firewall ? [] : ["--no-firewall"]),
         ...(allowDowngrade ? [] : ["--no-downgrade"]),
       ];

@@ -124,6 +124,15 @@ export const installRestic = async (remote: RemoteHost, url: string, onLine: (li
     ...(sftpServerOf(url) && { ssh: "openssh-client" }),
     ...(url.startsWith("rclone:") && { rclone: "rclone" }),
   };
+  await installPrograms(remote, packages, onLine);
+};
+
+/** @param packages by the name of their program */
+export const installPrograms = async (
+  remote: RemoteHost,
+  packages: Readonly<Record<string, string>>,
+  onLine: (line: string) => void,
+): Promise<void> => {
   const apt = "DEBIAN_FRONTEND=noninteractive apt-get -y -q -o DPkg::Lock::Timeout=300";
   for (const [program, name] of Object.entries(packages)) {
     if ((await remote.run(`command -v ${program} || true`)) !== "") continue;

@@ -2,15 +2,18 @@
 
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { compareVersions } from "#base/version.ts";
+import { isPrivate } from "#net/model/private-addresses.ts";
 import { specName } from "#proto/model/object-names.ts";
 import type { Cli, RemoteHost } from "#tsctl/cli.ts";
 import { isSshHost, type Resolved } from "#tsctl/context.ts";
+import type { JoinFlags } from "#tsctl/flags/tunnels.ts";
 import { checkedAddress, checkOverlayPort, unreachableManagers } from "#tsctl/host/checks.ts";
 import type { Progress } from "#tsctl/host/firewalls.ts";
 import { install, installationOf, type Unlock, unlockOf } from "#tsctl/host/install.ts";
 import { packageOfHost, readPackage } from "#tsctl/host/package-file.ts";
 import { SSH_LABEL } from "#tsctl/host/ssh-host.ts";
 import { changeNode } from "#tsctl/node/change.ts";
+import { requireTunnel } from "#tsctl/node/tunnel.ts";
 
 export type InstallOptions = { package?: string; allowDowngrade?: true; firewall: boolean };
 
@@ -45,7 +48,9 @@ const checkOverlays = async (
 ): Promise<string[]> => {
   if (!isSshHost(context.host)) return [];
   const { view } = await (await cli.control()).getCluster({});
-  const { advertiseAddr } = await (await cli.local()).info({});
+  const { advertiseAddr, nodeId } = await (await cli.local()).info({});
+  const near = view!.cluster!.tunnels && (await (await cli.control()).getNode({ ref: nodeId })).node?.node;
+  if (near?.spec?.tunnel) return [];
   const other = await cli.remote(context.host);
   try {
     const port = view!.cluster!.spec!.dataPathPort;
@@ -116,27 +121,39 @@ export const joinCluster = async (
   cli: Cli,
   context: Pick<Resolved, "host">,
   remote: RemoteHost,
-  options: { readonly role: "worker" | "manager" },
+  options: JoinFlags & { readonly role: "worker" | "manager"; readonly advertiseAddr?: string },
   advertiseAddr: string,
   { step, warn }: Progress,
 ): Promise<string> => {
   const tokens = await (await cli.control()).getJoinTokens({ rotateWorker: false, rotateManager: false });
-  const blocked = await unreachableManagers(remote, tokens.managerAddrs);
+  const addresses = [...tokens.managerAddrs, ...tokens.publicAddrs];
+  const blocked = await unreachableManagers(remote, addresses);
+  const open = addresses.filter((address) => !blocked.includes(address));
   const problem = `it can't connect to the managers at ${blocked.join(", ")}`;
   const remedy = "Open TCP port 2377 in the firewalls";
-  if (blocked.length === tokens.managerAddrs.length) throw new TswarmError("unavailable", `${problem}. ${remedy}.`);
-  if (blocked.length > 0) warn(`${problem}. ${remedy}`);
+  if (open.length === 0) throw new TswarmError("unavailable", `${problem}. ${remedy}.`);
+  if (open.length < tokens.managerAddrs.length) warn(`${problem}. ${remedy}`);
   step("Joining the cluster");
   const local = await remote.local();
   const joined = await local.join({
     token: tokens[options.role],
-    remoteAddrs: tokens.managerAddrs,
+    remoteAddrs: [...open, ...blocked],
+    tunnel: options.tunnel,
+    site: options.site,
+    addrIsDefault: options.advertiseAddr === undefined,
     advertiseAddr,
     listenAddr: "",
   });
   const info = await local.info({});
-  for (const warning of await checkOverlays(cli, context, remote, checkedAddress(info.advertiseAddr).host))
-    warn(warning);
+  const own = checkedAddress(info.advertiseAddr).host;
+  if (!joined.tunnel) {
+    for (const warning of await checkOverlays(cli, context, remote, own)) warn(warning);
+    if (!isPrivate(own))
+      warn(
+        `${own} is a public address, and overlays send plain text to it unless they are encrypted. To encrypt all of them, repeat this command with --tunnel for each host`,
+      );
+  }
   cli.out.write(`Node ${joined.nodeId} joined the cluster as a ${options.role}.\n`);
+  requireTunnel(options, joined);
   return joined.nodeId;
 };

@@ -37,6 +37,11 @@ const pretty = (view: NodeView, now: number): string => {
     ["Drain deadline", deadlineText(node?.drainDeadline ?? 0, now)],
     ["State", `${nodeState(node)} ${node?.status?.message ?? ""}`.trim()],
     ["Address", node?.status?.addr],
+    ["Site", node?.spec?.site],
+    ["Public address", node?.spec?.publicAddr],
+    ["Tunnel address", node?.tunnel?.carriesOverlays ? node.tunnel.address : undefined],
+    ["Behind NAT", node?.tunnel?.lanAddr || undefined],
+    ["Connects from", node?.status?.sourceAddr],
     ["Manager", node?.manager ? `${node.manager.addr} ${view.leader ? "leader" : view.reachability}` : undefined],
     ...hostFields(description),
     [

@@ -15,6 +15,7 @@ const DESCRIPTIONS: Readonly<Record<string, string>> = {
   "nft-nat": "published ports and virtual IPs (need the kernel module nft_chain_nat)",
   "nft-bridge": "nftables rules on bridges",
   esp: "encrypted overlays (need the kernel module esp4)",
+  wireguard: "tunnels (need the package wireguard-tools, and the kernel module wireguard or the package wireguard-go)",
   netem: "simulated delay and loss (need the kernel module sch_netem)",
   policy: "network policies (need Linux 5.11 with eBPF, and the kernel modules sch_ingress and cls_bpf)",
   bandwidth: "bandwidth limits (need the kernel modules sch_tbf, sch_ingress, cls_u32, cls_bpf, act_mirred and ifb)",

@@ -8,9 +8,11 @@ import { labelPairs } from "#specs/flags/pairs.ts";
 import type { Missing } from "#specs/settings/setting.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { withoutLabels } from "#tsctl/flags/removals.ts";
+import { SITE_HELP } from "#tsctl/flags/tunnels.ts";
 import { changeNode } from "#tsctl/node/change.ts";
 import { followDrain } from "#tsctl/node/drain.ts";
 import { withMovedVolumes } from "#tsctl/node/move-volumes.ts";
+import { measureTunnels, untilTunnelWorks } from "#tsctl/node/tunnel.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 import { collect } from "#tsctl/output/list.ts";
 import { type TimeoutOption, timeoutOption } from "#tsctl/waiting.ts";
@@ -22,6 +24,9 @@ type Options = TimeoutOption & {
   moveVolumes?: true;
   deadline?: number;
   acceptHost?: string;
+  tunnel?: boolean;
+  site?: string;
+  publicAddr?: string;
   labelAdd: string[];
   labelRm: string[];
 };
@@ -29,8 +34,10 @@ type Options = TimeoutOption & {
 const parseDeadline = (written: string): number | undefined =>
   readFlags((read) => read.duration("--deadline", written));
 
+const emptyIfNone = (given: string | undefined): string | undefined => (given === "none" ? "" : given);
+
 /** Refuses flags that have no effect without others. */
-const checkOptions = ({ availability, wait, timeout, deadline, moveVolumes: moves }: Options): void => {
+const checkOptions = ({ availability, wait, timeout, deadline, moveVolumes: moves, tunnel }: Options): void => {
   for (const [flag, isGiven] of [
     ["--wait", wait],
     ["--move-volumes", moves],
@@ -38,13 +45,13 @@ const checkOptions = ({ availability, wait, timeout, deadline, moveVolumes: move
   ] as const)
     if (isGiven && availability !== "drain")
       throw fieldError("invalid", flag, "it is only supported when a node is drained", "Add --availability drain");
-  if (timeout !== undefined && !wait && !moves)
+  if (timeout !== undefined && !wait && !moves && !tunnel)
     throw fieldError("invalid", "--timeout", "it limits the time of --wait, which is missing", "Add --wait");
 };
 
 export const nodeUpdate: Verb = (noun, cli) =>
   timeoutOption(noun.command("update"))
-    .description("Change a node's availability, role or labels")
+    .description("Change a node's availability, role, labels, site or tunnel")
     .argument("<node>", "name, id or unique prefix of an id")
     .addOption(
       new Option(
@@ -61,6 +68,13 @@ export const nodeUpdate: Verb = (noun, cli) =>
     .option("--move-volumes", "with --availability drain: first move the node's volumes and their tasks to other nodes")
     .addOption(new Option("--role <role>", "promote or demote the node").choices(["worker", "manager"]))
     .option("--accept-host <address>", "let the refused host with a copy of the node's disk become the node")
+    .option("--tunnel", "move the node's overlays into WireGuard, as soon as all nodes answer there")
+    .option("--no-tunnel", "let the node's overlays use its advertised address again")
+    .option("--site <name>", `${SITE_HELP}. "none" removes it`)
+    .option(
+      "--public-addr <address>",
+      'address for tunnels from other sites, if the advertised one is private. "none" removes it',
+    )
     .option("--label-add <key=value>", "add or change a label (repeatable)", collect, [])
     .option("--label-rm <key>", "remove a label (repeatable)", collect, [])
     .action(async (ref: string, options: Options) => {
@@ -77,6 +91,9 @@ export const nodeUpdate: Verb = (noun, cli) =>
           annotations: { name: specName(spec), labels: { ...kept, ...labels } },
           availability: options.availability ? NODE_AVAILABILITIES[options.availability] : spec.availability,
           role: options.role ? NODE_ROLES[options.role] : spec.role,
+          tunnel: options.tunnel ?? spec.tunnel,
+          site: emptyIfNone(options.site) ?? spec.site,
+          publicAddr: emptyIfNone(options.publicAddr) ?? spec.publicAddr,
         };
       };
       const { deadline, acceptHost } = options;
@@ -87,9 +104,11 @@ export const nodeUpdate: Verb = (noun, cli) =>
       });
       const update = (leftMs = deadline): Promise<boolean> =>
         changeNode(cli, ref, change, further(leftMs), (warnings) => warn(cli, ...warnings));
+      if (options.tunnel) await measureTunnels(cli);
       const changed = await (options.moveVolumes ? withMovedVolumes(cli, ref, options, update) : update());
       if (changed === undefined) return;
       cli.out.write(`${ref}\n`);
+      if (options.tunnel) await untilTunnelWorks(cli, ref, options);
       if (options.availability === "drain") await followDrain(cli, ref, options);
       if (options.availability === "active" && changed)
         cli.err.write(`${ref} accepts new tasks. To move running tasks there: tsctl cluster rebalance\n`);

@@ -47,6 +47,7 @@ const seenDrift = ({ view, scope, state }: Asking, answer: DoctorResponse): Doct
     findings: answer.findings.filter(({ network }) => isOwn(network)),
     notices: [],
     encrypted: [],
+    tunnels: [],
     mtus: Object.fromEntries(Object.entries(answer.mtus).filter(([id]) => view.state.get("network", id))),
     failingRequests: answer.failingRequests.filter(({ serviceId }) => view.hasEnd(serviceId)),
   };

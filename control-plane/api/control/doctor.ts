@@ -20,8 +20,8 @@ const shorten = (whole: DoctorResponse): DoctorResponse => {
   const failingRequests = messageBytes(whole.failingRequests) > MAX_ANSWER_BYTES ? [] : whole.failingRequests;
   const mtus = messageBytes(whole.mtus) > MAX_ANSWER_BYTES ? {} : whole.mtus;
   const error = whole.error.slice(0, MAX_ERROR_LENGTH);
-  const isTooLong = messageBytes([whole.encrypted, whole.ipsecErrors]) > MAX_CONNECTIONS_BYTES;
-  const encryption = isTooLong ? { encrypted: [], ipsecErrors: {} } : {};
+  const isTooLong = messageBytes([whole.encrypted, whole.ipsecErrors, whole.tunnels]) > MAX_CONNECTIONS_BYTES;
+  const encryption = isTooLong ? { encrypted: [], ipsecErrors: {}, tunnels: [] } : {};
   const answer = { ...whole, notices, failingRequests, mtus, ...encryption, error };
   const { findings } = answer;
   let bytes = 0;

@@ -1,19 +1,6 @@
 // Combines an authority's reason for a failed HTTP-01 challenge with what the leader has seen. Pure.
-import { contains } from "#net/model/cidr.ts";
+import { isPrivate } from "#net/model/private-addresses.ts";
 import type { Failure } from "./failure.ts";
-
-/** Public authorities ignore these in DNS. */
-const PRIVATE_RANGES = [
-  "10.0.0.0/8",
-  "100.64.0.0/10",
-  "127.0.0.0/8",
-  "169.254.0.0/16",
-  "172.16.0.0/12",
-  "192.168.0.0/16",
-  "::1/128",
-  "fc00::/7",
-  "fe80::/10",
-];
 
 export type Observed = {
   /** Of the host, as the leader resolves it. */
@@ -22,8 +9,6 @@ export type Observed = {
   readonly selfCheck: Failure | undefined;
   isOwn(address: string): boolean;
 };
-
-const isPrivate = (address: string): boolean => PRIVATE_RANGES.some((range) => contains(range, address));
 
 /** The authority's text always stays: only it says whether a connection has timed out or was refused. */
 export const explainRejection = (rejection: Failure, { addresses, selfCheck, isOwn }: Observed): Failure => {

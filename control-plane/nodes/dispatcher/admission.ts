@@ -12,12 +12,18 @@ import { isVoid } from "#control-plane/nodes/identity/present-peer.ts";
 import type { Refusals } from "#control-plane/nodes/identity/refusals.ts";
 import { checkNodeVersion } from "#control-plane/operations/cluster-version.ts";
 import { claimAddress } from "#control-plane/operations/node-claims.ts";
-import { applyNodeSession, applyTaskStatuses, recordCertificate } from "#control-plane/operations/nodes.ts";
+import {
+  applyNodeSession,
+  applyTaskStatuses,
+  recordCertificate,
+  withSession,
+} from "#control-plane/operations/nodes.ts";
 import { checkVolumeRecords } from "#control-plane/operations/record-volumes.ts";
 import {
   type AcceptedDescription,
   acceptDescription,
   acceptStatuses,
+  callerAddress,
   checkNodeAddress,
   comesFrom,
   MOST_STATUSES,
@@ -88,12 +94,14 @@ export const createAdmission = ({
 
   /** Writes the data of a new session. Returns the description if it was not written because of the rate limit. */
   const register = async (
-    addr: string,
+    advertised: string,
     start: SessionStart,
     { peer, address }: RpcContext,
   ): Promise<AcceptedDescription | undefined> => {
     const { nodeId, certificate } = peer!;
     const sender = { nodeId, address };
+    const [known, source] = [replicated.state.get("node", nodeId), callerAddress(address)];
+    const addr = known ? withSession(known, advertised, source, start.description).status!.addr : advertised;
     // A node can take over an address from another node only if it connects from that address.
     const mayTake = (other: string): boolean => comesFrom(address, addr) && !connections.isAt(other, addr);
     // Check first, so that a refused node writes nothing.
@@ -106,7 +114,7 @@ export const createAdmission = ({
     const described = isWritten ? accepted : { description: undefined };
     const describe: Operation = (tx, ctx) => {
       claimAddress(tx, ctx, nodeId, addr, mayTake);
-      const node = applyNodeSession(tx, ctx, nodeId, { ...described, addr });
+      const node = applyNodeSession(tx, ctx, nodeId, { ...described, addr: advertised, source });
       if (isWritten) checkVolumeRecords(tx, node);
       // The certificate of this session may have been replaced in the meantime.
       if (certificate && !isVoid(tx, peer!)) recordCertificate(tx, nodeId, certificate);

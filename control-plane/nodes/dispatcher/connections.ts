@@ -27,7 +27,9 @@ import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";
 import type { ManagerAddr, ManagerMessage } from "#proto/gen/dispatcher.ts";
 import { NodeState } from "#proto/gen/types.ts";
 import { isDisconnected, isReady } from "#proto/model/node.ts";
+import { isBehindNat } from "#proto/model/tunnel.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
+import { managerAddressFor } from "#specs/network/tunnels.ts";
 
 /** The session of an agent with more unread data than this is ended. The next one begins with a complete view. */
 const MAX_UNREAD_BYTES = 32 << 20;
@@ -41,6 +43,9 @@ const RESET_MS = 1_000;
  * several times what a renewal costs the leader.
  */
 const RENEWAL_MS = 20;
+
+/** A home connection is often away for some seconds, and its agent then needs a while to notice that its session is dead. */
+const NAT_GRACE_MS = 45_000;
 
 const nodeRemoved = (): TswarmError =>
   fieldError("removed", "node", "it was removed from the cluster", "Join it again with a token");
@@ -106,6 +111,7 @@ export class Connections {
       clock: this.#options.clock,
       periodMs: () => heartbeatPeriodMs(this.#state),
       waitingSince,
+      graceMs: (nodeId) => (isBehindNat(this.#state.get("node", nodeId)) ? NAT_GRACE_MS : 0),
       onLate: (nodeId, silentMs) => this.#onLate(nodeId, silentMs),
       onSilent: (nodeId, silentMs) => this.#onSilent(nodeId, silentMs),
     });
@@ -324,7 +330,10 @@ export class Connections {
     out.put("managers", () => {
       const [cluster, node] = [this.#state.cluster(), this.#state.get("node", nodeId)];
       const value = {
-        managers: this.#options.managers(),
+        managers: this.#options.managers().map((manager) => ({
+          ...manager,
+          addr: managerAddressFor(node, this.#state.get("node", manager.nodeId), manager.addr),
+        })),
         node: node?.spec,
         caCertificatesPem: Buffer.from(cluster ? trustedRoots(cluster) : ""),
         certificatesSince: node?.certificatesSince ?? 0,

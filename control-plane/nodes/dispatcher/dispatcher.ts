@@ -25,7 +25,7 @@ import { createSessionBudgets } from "#control-plane/nodes/dispatcher/session-bu
 import { shareBarriers } from "#control-plane/nodes/dispatcher/shared-barrier.ts";
 import { ViewSender } from "#control-plane/nodes/dispatcher/view-sender.ts";
 import { createFaultExpiry, type FaultExpiry } from "#control-plane/nodes/faults/expiry.ts";
-import type { StateBatch } from "#control-plane/state/types.ts";
+import type { StateBatch, StateEvent } from "#control-plane/state/types.ts";
 import type { AgentMessage, DispatcherDefinition, ManagerMessage, StreamRequest } from "#proto/gen/dispatcher.ts";
 import { nodeState } from "#proto/model/node.ts";
 import { nodeNameOr } from "#proto/model/object-names.ts";
@@ -195,6 +195,10 @@ export const createDispatcher = (options: DispatcherOptions): Dispatcher => {
     }
   });
 
+  const announceManagers = (): void => {
+    for (const nodeId of connections.sessions.keys()) connections.nodeChanged(nodeId);
+  };
+
   const onBatch = (batch: StateBatch): void => {
     views.update(batch);
     for (const { table, action, object } of batch.events) {
@@ -205,6 +209,7 @@ export const createDispatcher = (options: DispatcherOptions): Dispatcher => {
         connections.nodeRemoved(object.id);
       } else connections.nodeChanged(object.id);
     }
+    if (batch.events.some(movesPublicAddress)) announceManagers();
   };
 
   return {
@@ -250,8 +255,9 @@ export const createDispatcher = (options: DispatcherOptions): Dispatcher => {
     caughtUp: (nodeId, limitMs) => views.caughtUp(nodeId, limitMs),
     sessions: () => connections.sessions.size,
     silenceOf: (nodeId) => connections.silenceOf(nodeId),
-    announceManagers() {
-      for (const nodeId of connections.sessions.keys()) connections.nodeChanged(nodeId);
-    },
+    announceManagers,
   };
 };
+
+const movesPublicAddress = ({ table, object, previous }: StateEvent): boolean =>
+  table === "node" && object.manager !== undefined && object.spec?.publicAddr !== previous?.spec?.publicAddr;

@@ -59,6 +59,8 @@ export type HeartbeatOptions = ListeningOptions & {
   onSilent(nodeId: string, silentMs: number): void;
   /** Called shortly before `onSilent`. */
   onLate?(nodeId: string, silentMs: number): void;
+  /** How much longer than others a node may be silent. */
+  graceMs?(nodeId: string): number;
 };
 
 /** The node is late at `at`, and silent at `endsAt`. All are listening times, except `heardAt` of the monotonic clock. */
@@ -86,7 +88,7 @@ export const createHeartbeats = (options: HeartbeatOptions): Heartbeats => {
 
   const extend = (nodeId: string, timeMs: number): void => {
     const silentSince = listening.now();
-    const endsAt = silentSince + timeMs;
+    const endsAt = silentSince + timeMs + (options.graceMs?.(nodeId) ?? 0);
     const at = endsAt - Math.min(LATE_MS, timeMs / MISSED_PERIODS / 2);
     deadlines.set(nodeId, { at, endsAt, silentSince, heardAt: clock.monotonic() });
     // Heartbeats never postpone the alarm. If it fires too early, `check` finds no silent node and sets it again.

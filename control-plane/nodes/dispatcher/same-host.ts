@@ -1,9 +1,11 @@
 // Decides whether a session comes from the node's own host, or from one with a copy of its disk. Both have the node's key, so
 // only what is not on the disk can tell them apart (docs/design/identity.md). Pure.
+
 import { callerAddress } from "#control-plane/state/reports/node-report.ts";
 import type { SessionStart } from "#proto/gen/dispatcher.ts";
 import type { Node, NodeDescription, SecondHost } from "#proto/gen/types.ts";
 import { nodeState } from "#proto/model/node.ts";
+import { advertisedAddress } from "#proto/model/tunnel.ts";
 
 export type Claim = {
   readonly node: Node;
@@ -32,7 +34,7 @@ const lists = (description: NodeDescription | undefined, addr: string): boolean 
 
 /** A copy advertises the original's address until it has moved to its own. */
 const hasNodeAddress = ({ node, start: { addr, description }, source, leadsAt }: Claim): boolean => {
-  const known = node.status?.addr ?? "";
+  const known = advertisedAddress(node);
   if (lists(description, known)) return true;
   if (addr !== known && addr !== leadsAt) return false;
   // Earlier versions can't show that they are the same host behind a NAT gateway.

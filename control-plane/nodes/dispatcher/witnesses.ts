@@ -1,4 +1,5 @@
 // Tells agents which hosts to watch (witness-ring.ts), and passes their reports on (suspects.ts). It lasts for one leadership.
+
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import { sameData } from "#base/same-data.ts";
@@ -10,6 +11,7 @@ import type { State } from "#control-plane/state/types.ts";
 import type { ManagerAddr, SilentHosts, WatchHosts } from "#proto/gen/dispatcher.ts";
 import { isLost } from "#proto/model/node.ts";
 import { nodeNameOr } from "#proto/model/object-names.ts";
+import { isBehindNat } from "#proto/model/tunnel.ts";
 
 /** Agents of earlier cluster versions don't answer when asked, so their silence proves nothing. */
 const SINCE_VERSION = 9;
@@ -60,7 +62,8 @@ export class Witnesses {
   /** Must also be called when the node is removed, or begins a session. */
   nodeChanged(nodeId: string): void {
     const node = this.#options.state.get("node", nodeId);
-    const takesPart = this.#isEnabled && !isLost(node) && (node?.description?.clusterVersion ?? 0) >= SINCE_VERSION;
+    const isSteady = !isLost(node) && !isBehindNat(node);
+    const takesPart = this.#isEnabled && isSteady && (node?.description?.clusterVersion ?? 0) >= SINCE_VERSION;
     if (takesPart) this.#ring.add(nodeId);
     const affected = [nodeId, ...this.#ring.witnessesOf(nodeId)];
     if (!takesPart) {
@@ -95,10 +98,13 @@ export class Witnesses {
 
   /** Empty if the node need not watch the leader. With fewer than three managers, none could take over. */
   #leaderAddrFor(nodeId: string): string {
-    if (!this.#ring.has(nodeId) || this.#ring.size > MOST_LEADER_WATCHERS) return "";
+    const { state } = this.#options;
+    const isHidden = this.#isEnabled && isBehindNat(state.get("node", nodeId));
+    if (!(isHidden || this.#ring.has(nodeId)) || this.#ring.size > MOST_LEADER_WATCHERS) return "";
     const managers = this.#options.managers();
     const leader = managers.find((manager) => manager.leader)?.nodeId;
-    return managers.length < 3 || leader === undefined || leader === nodeId ? "" : this.#addressOf(leader);
+    if (managers.length < 3 || leader === undefined || leader === nodeId) return "";
+    return (isHidden && state.get("node", leader)?.spec?.publicAddr) || this.#addressOf(leader);
   }
 
   /** Sends the node its hosts if they have changed, or with a new sequence number. */

@@ -1,6 +1,7 @@
 // Issues certificates to nodes. A joining node authenticates with a join token, a known node with its current
 // certificate. The token determines the role of a new node, and the node object that of a known one. The subject in the
 // request is ignored.
+
 import { timingSafeEqual } from "node:crypto";
 import { isIP } from "node:net";
 import type { Clock } from "#base/clock.ts";
@@ -11,6 +12,7 @@ import { requestKeyDigest } from "#base/node/x509-thread.ts";
 import { issueNodeCertificate, issuingCa, trustedRoots } from "#control-plane/nodes/identity/issuing-ca.ts";
 import { claimAddress } from "#control-plane/operations/node-claims.ts";
 import { joinNode } from "#control-plane/operations/nodes.ts";
+import { checkFirstTunnel, checkTunnelHost, translatedSource } from "#control-plane/operations/tunnels.ts";
 import {
   acceptDescription,
   callerAddress,
@@ -21,7 +23,9 @@ import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";
 import type { CaDefinition, IssueCertificateRequest } from "#proto/gen/ca.ts";
 import { type Cluster, type Node, NodeDescription, NodeRole } from "#proto/gen/types.ts";
 import { parseJoinToken } from "#proto/model/join-token.ts";
+import { isManager } from "#proto/model/node.ts";
 import type { Handlers } from "#proto/rpc/server.ts";
+import { managerAddressFor } from "#specs/network/tunnels.ts";
 
 /** Compares in constant time. */
 export const sameSecret = (a: string, b: string): boolean => {
@@ -74,8 +78,8 @@ export const checkNat = ({ addr, addrIsDefault }: NodeAddress, caller: string): 
     "invalid",
     "advertise-addr",
     `this host has the address ${addr}, but a NAT gateway translates it to ${from}`,
-    `Join with \`--advertise-addr ${from} --listen-addr ${addr}\` if the gateway forwards the ports of this host, ` +
-      "else with an address of a VPN",
+    `Join as a worker with --tunnel. If the gateway forwards the ports of this host, \`tsctl cluster join\` ` +
+      `can have \`--advertise-addr ${from} --listen-addr ${addr}\` instead`,
   );
 };
 
@@ -100,15 +104,30 @@ export const createCaService = (
     if (!found) throw new TswarmError("unavailable", "the cluster is being initialised. Try again in a moment.");
     return found;
   };
+  const managerAt = (addr: string): Node | undefined =>
+    replicated.state.nodesByAddress(callerAddress(addr)).find(isManager);
   const register = async (role: NodeRole, request: IssueCertificateRequest, caller: string): Promise<Node> => {
     const joiner = checkJoiner(request);
-    checkNat(request, caller);
+    const host = request.host && acceptDescription(request.host).description;
+    const sourceAddr = translatedSource(callerAddress(caller), joiner.addr, host);
+    const tunnel = request.tunnel || cluster().spec?.tunnel;
+    const isBehindNat = tunnel && sourceAddr !== undefined;
+    if (!tunnel && (sourceAddr !== undefined || !host?.addresses.length)) checkNat(request, caller);
+    else if (isBehindNat && role === NodeRole.MANAGER) checkNat({ ...joiner, addrIsDefault: true }, caller);
     // The dispatcher would refuse its sessions for the same reason, but only the log of the node would say so. Sessions
     // may use the other address family.
     const isOther = isIP(callerAddress(caller)) === isIP(joiner.addr) && !comesFrom(caller, joiner.addr);
-    claimAddress(replicated.state.begin(), replicated.context(), joiner.id, joiner.addr, () => !isOther);
+    if (!isBehindNat)
+      claimAddress(replicated.state.begin(), replicated.context(), joiner.id, joiner.addr, () => !isOther);
     const joinKey = await requestKeyDigest(request.csrPem.toString());
-    return (await replicated.write((tx, ctx) => joinNode(tx, ctx, { ...joiner, role, joinKey }))).value;
+    const { value } = await replicated.write((tx, ctx) => {
+      if (tunnel || tx.cluster()?.tunnels) {
+        checkTunnelHost(tx, "this host", host, joiner.addr);
+        checkFirstTunnel(tx);
+      }
+      return joinNode(tx, ctx, { ...joiner, role, joinKey, sourceAddr, tunnel, site: request.site });
+    });
+    return value;
   };
   return {
     getRootCa: async () => ({ certificatePem: Buffer.from(issuingCa(cluster()).certificatePem) }),
@@ -133,7 +152,8 @@ export const createCaService = (
         role,
         certificatePem: Buffer.from(certificatePem),
         caCertificatePem: Buffer.from(caPem),
-        managerAddrs: managerAddrs(),
+        managerAddrs: managerAddrs().map((addr) => managerAddressFor(node, managerAt(addr), addr)),
+        spec: node.spec,
       };
     },
   };

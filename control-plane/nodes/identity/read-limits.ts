@@ -7,8 +7,8 @@ import { sleepWith } from "#base/sleep.ts";
 import { CountingReader, noReadLimit, type ReadLimit } from "#proto/rpc/read-limit.ts";
 import type { Peer } from "#proto/rpc/server.ts";
 
-/** A request for a certificate takes 12 reads. */
-const ANONYMOUS_READS = 100;
+/** A request for a certificate takes up to 800 reads, most of them for the facts about its host. */
+const ANONYMOUS_READS = 1_000;
 /** The largest message of an agent has 10,000 flows, and takes about 300,000 reads. These last some 50 ms. */
 const WORKER_READS = 400_000;
 /** A worker can use about a fifth of the manager's time. That is enough for more than 100,000 log lines per second. */

@@ -26,7 +26,8 @@ const addressesAt = (state: ReadTx, end: FaultEnd): FaultPeer[] => {
   const everywhere = (address = ""): FaultPeer => ({ address, networkId: "", nodeId: "" });
   if (end.prefix !== "") return [everywhere(end.prefix)];
   const peers = tasksAt(state, end).flatMap((task) => addressesOfTask(state, task));
-  if (isNodeEnd(end)) peers.push(everywhere(state.get("node", end.nodeId)?.status?.addr));
+  const node = isNodeEnd(end) ? state.get("node", end.nodeId) : undefined;
+  for (const address of new Set([node?.status?.addr, node?.tunnel?.address])) peers.push(everywhere(address));
   return peers.filter(({ address }) => isAddress(address)).sort((a, b) => (a.address < b.address ? -1 : 1));
 };
 

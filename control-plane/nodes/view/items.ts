@@ -5,7 +5,14 @@ import { isOnMesh, meshPorts, withoutLength } from "#control-plane/state/keys.ts
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { Assignment, Endpoint } from "#proto/gen/dispatcher.ts";
-import { EndpointMode, type NetworkAttachment, type Service, type Task, type TaskSpec } from "#proto/gen/types.ts";
+import {
+  EndpointMode,
+  type NetworkAttachment,
+  type Node,
+  type Service,
+  type Task,
+  type TaskSpec,
+} from "#proto/gen/types.ts";
 import { shareOfTask } from "#proto/model/canary.ts";
 import { listedAddress } from "#proto/model/listed-addresses.ts";
 import { isGone, isReady, isTakenForDead } from "#proto/model/node.ts";
@@ -20,9 +27,19 @@ import {
   isStandalone,
   isWanted,
 } from "#proto/model/task.ts";
-import { ENCRYPTION_KEY, FLOATING_KEY, fileKey, TRUSTED_KEY, taskKey, type ViewItem } from "#proto/node-view/keys.ts";
+import { dataPathAddress } from "#proto/model/tunnel.ts";
+import {
+  ENCRYPTION_KEY,
+  FLOATING_KEY,
+  fileKey,
+  TRUSTED_KEY,
+  TUNNELS_KEY,
+  taskKey,
+  type ViewItem,
+} from "#proto/node-view/keys.ts";
 import { usualMac } from "#proto/node-view/network-items.ts";
 import { encryptionObstacle, isEncrypted } from "#specs/network/encrypted-network.ts";
+import { tunnelPeerOf, tunnelSettingsOf } from "#specs/network/tunnels.ts";
 
 export const networksOfTask = (task: Task): string[] =>
   isAttached(task) ? task.attachments.map((attachment) => attachment.networkId) : [];
@@ -101,7 +118,7 @@ export const endpointItem = (state: ReadTx, networkId: string, taskId: string): 
   const task = isReady(node) && !hasExited(stored) ? beforeReplacement(stored) : stored;
   const network = state.get("network", networkId)?.spec;
   const { spansNodes } = driverProperties(network?.driver);
-  const vtep = spansNodes ? (node?.status?.addr ?? "") : "";
+  const vtep = spansNodes ? dataPathAddress(node) : "";
   const accepts = network?.ingress ? isRunning(task) : acceptsByName(task, state.get("service", task.serviceId));
   const roleOf = accepts ? servedBy : unreadyFor;
   const served = isTakenForDead(node, taskId) ? undefined : roleOf(state, networkId, task);
@@ -109,8 +126,10 @@ export const endpointItem = (state: ReadTx, networkId: string, taskId: string): 
   const [ipv4, ipv6] = [withoutLength(attachment.ipv4), withoutLength(attachment.ipv6)];
   const endpoint = { networkId: "", taskId, nodeId: "", vtep, ipv4, ipv6, ...(served ?? NONE_SERVED) };
   const mac = vtep === "" || attachment.mac === usualMac(networkId, { ...endpoint, mac: "" }) ? "" : attachment.mac;
-  return shared({ $case: "endpoint", value: { ...endpoint, mac } });
+  return shared({ $case: "endpoint", value: { ...endpoint, mac, ...siteOf(node) } });
 };
+
+const siteOf = (node: Node | undefined): Pick<Endpoint, "site"> => (node?.spec?.site ? { site: node.spec.site } : {});
 
 type Served = Pick<Endpoint, "serviceId" | "slot" | "taskName" | "unreadyFor" | "canaryShare">;
 const NONE_SERVED: Served = { serviceId: "", slot: 0, taskName: "" };
@@ -138,14 +157,14 @@ const unreadyFor = (state: ReadTx, networkId: string, task: Task): Served | unde
  */
 export const memberItem = (state: ReadTx, networkId: string, nodeId: string): Assignment | undefined => {
   const node = state.get("node", nodeId);
-  const vtep = node?.status?.addr ?? "";
+  const vtep = dataPathAddress(node);
   const network = state.get("network", networkId);
   // A new leader sends its first views before the allocator has moved the addresses of format 1.
   const address = node?.ingress ?? (network && listedAddress(network, nodeId));
   if (node === undefined || address?.networkId !== networkId || isGone(node) || vtep === "") return undefined;
   if (network !== undefined && isEncrypted(network) && encryptionObstacle(node.description) !== "") return undefined;
   const { ipv4, ipv6 } = address;
-  const value = { networkId: "", taskId: "", nodeId, vtep, ipv4, ipv6, mac: "", ...NONE_SERVED };
+  const value = { networkId: "", taskId: "", nodeId, vtep, ipv4, ipv6, mac: "", ...NONE_SERVED, ...siteOf(node) };
   return shared({ $case: "endpoint", value });
 };
 
@@ -168,16 +187,32 @@ const trustedItem = (state: ReadTx): ViewItem | undefined => {
   return value && { key: TRUSTED_KEY, item: { $case: "trusted", value } };
 };
 
+const tunnelsItem = (state: ReadTx): ViewItem | undefined => {
+  const cluster = state.cluster();
+  const value = cluster && tunnelSettingsOf(cluster);
+  return value && { key: TUNNELS_KEY, item: { $case: "tunnels", value } };
+};
+
+/** The WireGuard links of all nodes are sent like the items of a network with this id. */
+export const TUNNEL_TABLE = "tunnels";
+
+export const tunnelItem = (state: ReadTx, nodeId: string): Assignment | undefined => {
+  const value = tunnelPeerOf(state.get("node", nodeId));
+  return value && shared({ $case: "tunnel", value });
+};
+
 /** The items that all nodes get from the cluster object. */
 export const clusterItems = (state: ReadTx): ViewItem[] =>
-  [encryptionItem(state), floatingItem(state), trustedItem(state)].filter((item) => item !== undefined);
+  [encryptionItem(state), floatingItem(state), trustedItem(state), tunnelsItem(state)].filter(
+    (item) => item !== undefined,
+  );
 
 /** The public keys of a node on an encrypted network: one that has tasks there, or forwards to published ports. */
 export const peerItem = (state: ReadTx, networkId: string, nodeId: string): Assignment | undefined => {
   const network = state.get("network", networkId);
   if (network === undefined || !isEncrypted(network)) return undefined;
   const node = state.get("node", nodeId);
-  const vtep = node?.status?.addr ?? "";
+  const vtep = dataPathAddress(node);
   if (isGone(node) || vtep === "") return undefined;
   const hasTasks = state.tasksOfNode(nodeId).some((task) => networksOfTask(task).includes(networkId));
   if (!hasTasks && memberItem(state, networkId, nodeId) === undefined) return undefined;

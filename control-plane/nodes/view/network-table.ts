@@ -20,10 +20,21 @@ import {
   routesKey,
   type ShortKey,
   serviceKey,
+  tunnelKey,
   workloadKey,
 } from "#proto/node-view/keys.ts";
 import { isEncrypted } from "#specs/network/encrypted-network.ts";
-import { endpointItem, memberItem, networkItem, peerItem, publishItem, serviceItem, taskNameItem } from "./items.ts";
+import {
+  endpointItem,
+  memberItem,
+  networkItem,
+  peerItem,
+  publishItem,
+  serviceItem,
+  TUNNEL_TABLE,
+  taskNameItem,
+  tunnelItem,
+} from "./items.ts";
 import { PolicyIndex } from "./policy-index.ts";
 import { guardedItem, nodeItem, ownerItem, POLICY_TABLE, portsItem, workloadItem } from "./policy-items.ts";
 import { certificateItem, certificatesOf, proxyItem, routesItem } from "./route-items.ts";
@@ -73,8 +84,8 @@ export class NetworkTable {
     this.#state = state;
     this.#id = id;
     this.#policies = policies;
-    if (id === POLICY_TABLE) {
-      this.#unbuilt = policies.tasksWithPorts();
+    if (id === POLICY_TABLE || id === TUNNEL_TABLE) {
+      this.#unbuilt = id === POLICY_TABLE ? policies.tasksWithPorts() : [];
       const nodes = [...state.all("node")].map((node) => node.id);
       this.#compute({ network: false, nodes, tasks: [], services: policies.workloadIds() });
       return;
@@ -195,6 +206,10 @@ export class NetworkTable {
         changed.add(key);
       }
     };
+    if (this.#id === TUNNEL_TABLE) {
+      for (const id of what.nodes) set(tunnelKey(id), tunnelItem(state, id));
+      return changed;
+    }
     if (this.#id === POLICY_TABLE) {
       for (const id of what.nodes) set(nodeKey(id), nodeItem(state, id));
       for (const id of what.tasks) set(portsKey(id), portsItem(state, id));

@@ -12,7 +12,8 @@ import type { Node, Service, Task } from "#proto/gen/types.ts";
 import { canaryShare } from "#proto/model/canary.ts";
 import { isGone, isReady } from "#proto/model/node.ts";
 import { isForAgent } from "#proto/model/task.ts";
-import { fileKey, type ShortKey, taskKey, type ViewItem, type ViewKey } from "#proto/node-view/keys.ts";
+import { dataPathAddress } from "#proto/model/tunnel.ts";
+import { fileKey, type ShortKey, TUNNELS_KEY, taskKey, type ViewItem, type ViewKey } from "#proto/node-view/keys.ts";
 import { createFaultItems, type RemainingMs } from "./fault-items.ts";
 import {
   bandwidthOf,
@@ -22,6 +23,7 @@ import {
   meshOf,
   networksOfService,
   networksOfTask,
+  TUNNEL_TABLE,
   taskItem,
 } from "./items.ts";
 import { NetworkTable, NOTHING } from "./network-table.ts";
@@ -131,6 +133,12 @@ export const createNodeViews = (state: ReadTx, faultRemainingMs: RemainingMs = (
     };
   };
 
+  /** The tables that all nodes get. */
+  const commonTables = (): string[] => [
+    ...(policies.isActive ? [POLICY_TABLE] : []),
+    ...(common.some(({ key }) => key === TUNNELS_KEY) ? [TUNNEL_TABLE] : []),
+  ];
+
   const enter = (seen: Seen, nodeId: string, networkId: string): void => {
     const network = seenNetworks.get(networkId) ?? {
       table: new NetworkTable(state, networkId, policies),
@@ -189,7 +197,7 @@ export const createNodeViews = (state: ReadTx, faultRemainingMs: RemainingMs = (
     subscribed.set(nodeId, seen);
     const tasks = state.tasksOfNode(nodeId).flatMap(({ id }) => see(seen, nodeId, id) ?? []);
     seeMesh(seen, nodeId);
-    if (policies.isActive) seen.networks.add(POLICY_TABLE);
+    for (const id of commonTables()) seen.networks.add(id);
     const put = [...tasks, ...filesIn(seen.files.changes().added), ...faults.all(), ...common];
     for (const networkId of seen.networks.changes().added) enter(seen, nodeId, networkId);
     return { put, remove: [] };
@@ -205,6 +213,7 @@ export const createNodeViews = (state: ReadTx, faultRemainingMs: RemainingMs = (
   const update = (batch: StateBatch): ViewUpdate => {
     if (batch.restored) return { nodes: resubscribeAll(), networks: new Map() };
     const touched = touchedBy(state, batch.events);
+    const hadTables = commonTables();
     const result = new Map<string, ViewChanges>();
     const changesFor = (nodeId: string): ViewChanges => {
       const known = result.get(nodeId) ?? noChanges();
@@ -224,8 +233,10 @@ export const createNodeViews = (state: ReadTx, faultRemainingMs: RemainingMs = (
     const hadPolicies = policies.isActive;
     const policyChanges = policies.update(batch.events);
     if (hadPolicies || policies.isActive) touchPolicyItems(state, touched, batch.events, policyChanges);
-    for (const [nodeId, seen] of hadPolicies === policies.isActive ? [] : subscribed) {
-      seen.networks[hadPolicies ? "remove" : "add"](POLICY_TABLE);
+    const tables = commonTables();
+    for (const [nodeId, seen] of sameData(tables, hadTables) ? [] : subscribed) {
+      for (const id of tables) seen.networks.add(id);
+      for (const id of hadTables) seen.networks.remove(id);
       moved.set(nodeId, seen);
     }
     const oldMesh = mesh;
@@ -426,6 +437,7 @@ const touchedBy = (state: ReadTx, events: readonly StateEvent[]): Touched => {
       const node = event.action === "remove" ? undefined : event.object;
       for (const address of [event.previous?.ingress, node?.ingress, event.previous?.proxy, node?.proxy])
         if (address !== undefined) network(address.networkId).nodes.add(event.object.id);
+      if (event.object.tunnel) network(TUNNEL_TABLE).nodes.add(event.object.id);
       if (changesKeys(node, event.previous))
         for (const task of state.tasksOfNode(event.object.id))
           for (const { networkId } of task.attachments) network(networkId).nodes.add(event.object.id);
@@ -454,5 +466,6 @@ const changesKeys = (node: Node | undefined, previous: Node | undefined): boolea
 const changesEndpoints = (node: Node | undefined, previous: Node | undefined): boolean =>
   isGone(node) !== isGone(previous) ||
   isReady(node) !== isReady(previous) ||
-  node?.status?.addr !== previous?.status?.addr ||
+  dataPathAddress(node) !== dataPathAddress(previous) ||
+  node?.spec?.site !== previous?.spec?.site ||
   !sameData(node?.status?.silence, previous?.status?.silence);

@@ -1,10 +1,12 @@
 // The items with which nodes enforce network policies. As in items.ts, undefined means that there is none.
+
 import { withoutLength } from "#control-plane/state/keys.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { contains, familyOf, isAddress } from "#net/model/cidr.ts";
 import type { Assignment } from "#proto/gen/dispatcher.ts";
 import { isLost } from "#proto/model/node.ts";
 import { isAttached } from "#proto/model/task.ts";
+import { isBehindNat } from "#proto/model/tunnel.ts";
 import { workloadIdOf } from "#specs/policy/workload.ts";
 import { attachmentTo, shared } from "./items.ts";
 import type { PolicyIndex } from "./policy-index.ts";
@@ -49,8 +51,10 @@ export const nodeItem = (state: ReadTx, nodeId: string): Assignment | undefined 
   const floating = node.description?.floating?.addresses ?? [];
   // The last report of a lost node still has the floating addresses that another one has taken over.
   const held = isLost(node) ? reported.filter((address) => !floating.includes(address)) : [...reported, ...floating];
-  const addresses = [...new Set([node.status?.addr ?? "", ...held])]
-    .filter((address) => isAddress(address) && !LOCAL.some((prefix) => contains(prefix, address)))
-    .sort();
-  return shared({ $case: "node", value: { nodeId, addresses } });
+  const valid = (all: readonly string[]): string[] =>
+    [...new Set(all)]
+      .filter((address) => isAddress(address) && !LOCAL.some((prefix) => contains(prefix, address)))
+      .sort();
+  const addresses = valid([node.status?.addr ?? "", node.tunnel?.address ?? "", ...(isBehindNat(node) ? [] : held)]);
+  return shared({ $case: "node", value: { nodeId, addresses, lanAddresses: isBehindNat(node) ? valid(held) : [] } });
 };

@@ -24,6 +24,7 @@ export const routesItem = (state: ReadTx, networkId: string, serviceId: string):
     name: specName(service.spec),
     routes,
     ...(stack && { stack }),
+    ...(service.spec.loadBalancing === "site-first" && { prefersSite: true }),
     ...(forwarding && { forwarding }),
   };
   return shared({ $case: "routes", value });

@@ -9,9 +9,11 @@ import { withPort } from "#base/text/host-port.ts";
 import { blockOf, formatBlock, readBlock } from "#net/ipam/prefix.ts";
 import { specialUse } from "#net/ipam/special-use.ts";
 import { canonicalAddress, familyOf, formatIpv4, parseAddress } from "#net/model/cidr.ts";
+import { WIREGUARD_KEY } from "#net/model/wireguard.ts";
 import type { LanAddress, TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import type { FloatingStatus } from "#proto/gen/floating.ts";
 import type { ServiceLoad } from "#proto/gen/traffic.ts";
+import type { TunnelReport } from "#proto/gen/tunnel.ts";
 import type { CgroupFeatures } from "#proto/gen/types.ts";
 import {
   type BackupSnapshot,
@@ -344,6 +346,12 @@ const readProxy = ({ error, routeErrors }: ProxyStatus, read: Reader): ProxyStat
   return { error: oneLine(error, 1 << 10), routeErrors: Object.fromEntries(entries) };
 };
 
+const readTunnel = ({ publicKey, hasConnected, silentNodes }: TunnelReport, read: Reader): TunnelReport => ({
+  publicKey: read.text("tunnel.publicKey", publicKey, WIREGUARD_KEY, 44),
+  hasConnected,
+  silentNodes: read.list("tunnel.silentNodes", silentNodes, 2_000, (id) => (CONTAINER_ID.test(id) ? id : undefined)),
+});
+
 export type AcceptedDescription = {
   readonly description: NodeDescription;
   /** The dropped values with the reasons, for `Node.refused`. */
@@ -390,6 +398,7 @@ export const acceptDescription = (given: NodeDescription): AcceptedDescription =
     ...(given.diskWarning && { diskWarning: readDiskWarning(given.diskWarning, read) }),
     ...(given.proxy && { proxy: readProxy(given.proxy, read) }),
     ...(given.linkMac !== undefined && { linkMac: read.text("linkMac", given.linkMac, WORD, 128) }),
+    ...(given.tunnel && { tunnel: readTunnel(given.tunnel, read) }),
     ...(given.addressMissing && { addressMissing: true }),
     ...(given.clusterVersion !== undefined && {
       clusterVersion: read.count("clusterVersion", given.clusterVersion, MOST_VERSIONS),

@@ -7,6 +7,7 @@ import { anyOf, type Chain } from "#net/plan/nat/ruleset.ts";
 import { earlyPrerouting } from "#net/plan/nat/shared-chains.ts";
 import { NUMBERS } from "#net/plan/nat/stale-flows.ts";
 import { peersOf } from "#net/plan/overlay/mtu.ts";
+import { isTunnelled } from "#net/plan/overlay/tunnel.ts";
 
 const DONT_FRAGMENT = 0x4000;
 /** TCP agrees on a size that fits. The rule for IPv4 excludes it first, because a comparison is faster than a lookup. */
@@ -29,8 +30,9 @@ const dropErrors = (own: string, peers: string): Chain => ({
 
 /** For the host's namespace. */
 export const tunnelMtuChains = (desired: HostNetworks): Chain[] => {
-  const { vtep } = desired.node;
-  const peers = peersOf(desired).filter((peer) => familyOf(peer) === familyOf(vtep));
+  const { vtep, tunnel } = desired.node;
+  const plain = peersOf(desired).filter((peer) => !isTunnelled(desired.node, peer));
+  const peers = [...plain, ...(tunnel ? [tunnel.subnet] : [])].filter((peer) => familyOf(peer) === familyOf(vtep));
   if (peers.length === 0) return [];
   return [(familyOf(vtep) === 4 ? allowFragments : dropErrors)(vtep, anyOf(peers.sort()))];
 };

@@ -1,6 +1,7 @@
 import { familyOf, splitPrefix } from "#net/model/cidr.ts";
 import type { HostNetworks, NodeDataPath } from "#net/model/host-networks.ts";
 import type { HostState, LinkState } from "#net/model/host-state.ts";
+import { isTunnelled } from "#net/plan/overlay/tunnel.ts";
 
 /**
  * By family of the underlay: IP 20 or 40, UDP 8, VXLAN 8 and inner Ethernet 14 bytes (RFC 7348 §5). An MTU excludes the
@@ -50,8 +51,11 @@ export const linkWithVtep = (vtep: string, { namespaces }: HostState): LinkState
 export const ETHERNET_MTU_BYTES = 1500;
 
 /** The smallest MTU on the paths to the peers, in bytes; without a path to any of them, that of the link with the VTEP address. */
-export const underlayMtu = ({ vtep, pathLimits }: NodeDataPath, peers: readonly Peer[], state: HostState): number => {
+export const underlayMtu = (node: NodeDataPath, peers: readonly Peer[], state: HostState): number => {
+  const { vtep, pathLimits, tunnel } = node;
+  if (vtep === tunnel?.address) return tunnel.mtuBytes;
   const ways = addressesOf(peers).flatMap((peer) => {
+    if (isTunnelled(node, peer)) return tunnel!.mtuBytes;
     const ofRoute = state.pathMtuBytes.get(peer);
     return ofRoute ? Math.min(ofRoute, pathLimits?.[peer] ?? ofRoute) : [];
   });

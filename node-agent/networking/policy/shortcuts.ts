@@ -15,6 +15,7 @@ import { workloadIdOf } from "#specs/policy/workload.ts";
 export type ShortcutView = Pick<
   View,
   | "tasks"
+  | "site"
   | "networks"
   | "services"
   | "published"
@@ -50,7 +51,8 @@ export const nodeAddresses = (
   self: string,
 ): Map<string, readonly string[]> => {
   const gateways = [...networks.values()].filter(isPerNode).flatMap(({ subnets }) => subnets.map((s) => s.gateway));
-  const own = new Set([...(nodes.get(self)?.addresses ?? []), ...gateways.filter((gateway) => gateway !== "")]);
+  const { addresses = [], lanAddresses = [] } = nodes.get(self) ?? {};
+  const own = new Set([...addresses, ...lanAddresses, ...gateways.filter((gateway) => gateway !== "")]);
   const others = nodes.values().map((node) => [node.nodeId, node.addresses.filter((a) => !own.has(a))] as const);
   // Floating addresses are also under the id "", because their holder may be unknown.
   const elsewhere = floating.values().flatMap(({ addresses }) => addresses.filter((a) => !own.has(a)));
@@ -94,7 +96,7 @@ const backendsIn = (view: ShortcutView, self: string): BackendsOn => {
       ?.flatMap((task) => owners.get(`${network.id} ${task.taskId}`) ?? [])
       .filter(({ nodeId }) => nodeId === self || !isPerNode(network));
     if (taskId !== undefined) return backends?.length ? { owners: backends } : undefined;
-    return service && backends && { owners: backends, ...balancingOf(service, view.tasks) };
+    return service && backends && { owners: backends, ...balancingOf(service, view) };
   };
 };
 

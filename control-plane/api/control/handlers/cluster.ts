@@ -16,6 +16,7 @@ import type { ReplicatedLog } from "#control-plane/store/log/log.ts";
 import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";
 import type { ClusterView } from "#proto/gen/control.ts";
 import { newJoinToken } from "#proto/model/join-token.ts";
+import { publicManagerAddress } from "#specs/network/tunnels.ts";
 import { prepareRepository } from "./backups.ts";
 import type { ControlHandlers, StateAccess } from "./state-access.ts";
 
@@ -109,6 +110,10 @@ export const credentialHandlers = (
         worker: cluster.joinTokenWorker,
         manager: cluster.joinTokenManager,
         managerAddrs: log.status().members.map((m) => m.addr),
+        publicAddrs: log.status().members.flatMap(({ nodeId, addr }) => {
+          const outer = publicManagerAddress(replicated.state.get("node", nodeId), addr);
+          return outer === addr ? [] : outer;
+        }),
       };
     },
 

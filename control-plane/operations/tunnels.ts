@@ -1,0 +1,182 @@
+// Gives nodes their WireGuard links, and chooses the relay (docs/design/tunnels.md).
+
+import { fieldError } from "#base/errors.ts";
+import { sameData } from "#base/same-data.ts";
+import { existingCluster } from "#control-plane/operations/references.ts";
+import type { ReadTx, Tx } from "#control-plane/state/types.ts";
+import { blockOf, formatAddress, overlap, usable } from "#net/ipam/prefix.ts";
+import { hostPrefix, isLoopback } from "#net/model/cidr.ts";
+import { NodeTunnel, type Tunnels } from "#proto/gen/tunnel.ts";
+import {
+  type Cluster,
+  type ClusterSpec,
+  type Node,
+  type NodeDescription,
+  NodeState,
+  PortProtocol,
+  type Service,
+} from "#proto/gen/types.ts";
+import { isDrained, isGone, isManager, isReady, stateOf } from "#proto/model/node.ts";
+import { nodeName, objectName } from "#proto/model/object-names.ts";
+import { isAttached } from "#proto/model/task.ts";
+import { advertisedAddress, isBehindNat } from "#proto/model/tunnel.ts";
+import { OTHER_SUBNET, publicAddressOf, tunnelObstacle, tunnelPortOf, tunnelSubnetOf } from "#specs/network/tunnels.ts";
+
+/** The address from which a host connects, if NAT has put it there. */
+export const translatedSource = (
+  source: string,
+  addr: string,
+  host: NodeDescription | undefined,
+): string | undefined => {
+  if (source === "" || source === addr || isLoopback(source) || !host?.addresses.length) return undefined;
+  return host.addresses.includes(hostPrefix(source)) ? undefined : source;
+};
+
+/** A node stays behind NAT while it keeps its address, because a leader in its own LAN sees no translation. */
+export const advertising = (node: Node, addr: string): Node => {
+  const { tunnel, status, spec } = node;
+  if (tunnel === undefined) return { ...node, status: { ...status!, addr } };
+  const isHidden = spec?.tunnel && !isManager(node) && (status?.sourceAddr !== undefined || tunnel.lanAddr === addr);
+  return {
+    ...node,
+    status: { ...status!, addr: isHidden ? tunnel.address : addr },
+    tunnel: { ...tunnel, lanAddr: isHidden ? addr : "" },
+  };
+};
+
+const subnetOf = (tx: ReadTx): string => {
+  const { tunnels, spec } = existingCluster(tx);
+  return tunnels?.subnet ?? tunnelSubnetOf(spec, advertisedAddress(tx.managers()[0]));
+};
+
+/** Throws `conflict` if this host can't get a WireGuard link. */
+export const checkTunnelHost = (tx: ReadTx, who: string, host: NodeDescription | undefined, addr: string): void => {
+  const obstacle = tunnelObstacle(host, addr, subnetOf(tx), tunnelPortOf(tx.cluster()?.spec));
+  if (obstacle !== "")
+    throw fieldError("conflict", "tunnel", `${who} needs WireGuard, but ${obstacle}`, "Then try again");
+};
+
+/** Throws `conflict` if the cluster can't get its first tunnel. */
+export const checkFirstTunnel = (tx: ReadTx): void => {
+  const { tunnels, spec } = existingCluster(tx);
+  if (tunnels !== undefined) return;
+  const [subnet, port] = [subnetOf(tx), tunnelPortOf(spec)];
+  for (const network of tx.all("network")) {
+    if (!network.subnets.some((other) => overlap(blockOf(other.subnet), blockOf(subnet)))) continue;
+    const problem = `the subnet of the tunnels, ${subnet}, overlaps the network ${objectName(network)}`;
+    throw fieldError("conflict", "tunnel", problem, OTHER_SUBNET);
+  }
+  const publishes = ({ ports }: Pick<Service, "ports">): boolean =>
+    ports.some(({ protocol, published }) => protocol === PortProtocol.UDP && published === port);
+  const service = [...tx.all("service")].find(publishes);
+  const user = service ? objectName(service) : [...tx.all("task")].filter(isAttached).find(publishes)?.name;
+  if (user)
+    throw fieldError("conflict", "tunnel", `its UDP port ${port} is published by ${user}`, "Publish another port");
+  for (const node of tx.all("node"))
+    if (isReady(node)) checkTunnelHost(tx, `node ${nodeName(node)}`, node.description, advertisedAddress(node));
+};
+
+/** Throws `conflict` if the node's new spec would cut it off. */
+export const checkTunnelChange = (tx: ReadTx, before: Node, after: Node): void => {
+  const name = nodeName(before);
+  if (isBehindNat(before) && isManager(after))
+    throw fieldError(
+      "conflict",
+      "role",
+      `${name} is behind NAT, and all nodes must reach a manager`,
+      "Promote another node",
+    );
+  if (isBehindNat(before) && !after.spec?.tunnel)
+    throw fieldError("conflict", "tunnel", `${name} is behind NAT, so only a tunnel reaches it`, "Keep its tunnel");
+  if (after.spec?.tunnel) checkFirstTunnel(tx);
+};
+
+/** Clients that don't know these settings leave them as they are. */
+export const withTunnelSettings = ({ spec: before, tunnels }: Cluster, spec: ClusterSpec): ClusterSpec => {
+  const { tunnel = before?.tunnel, tunnelSubnet = before?.tunnelSubnet, tunnelMtu = before?.tunnelMtu } = spec;
+  if (tunnels && tunnelSubnetOf({ ...spec, tunnelSubnet }, tunnels.subnet) !== tunnels.subnet)
+    throw fieldError("conflict", "tunnelSubnet", `nodes use ${tunnels.subnet}`, "Change it while no node has a tunnel");
+  return {
+    ...spec,
+    tunnel: tunnel || undefined,
+    tunnelSubnet: tunnelSubnet || undefined,
+    tunnelMtu: tunnelMtu || undefined,
+  };
+};
+
+/** The relay is the reachable node that the fewest of its users miss. Among equals the present one stays, unless it is drained. */
+export const chooseRelay = (nodes: readonly Node[], presentId: string): string => {
+  const users = nodes.filter((node) => isReady(node) && publicAddressOf(node) === "");
+  const missed = users.flatMap(({ description }) => [...new Set(description?.tunnel?.silentNodes)]);
+  const complaints = Map.groupBy(missed, (id) => id);
+  const candidates = nodes.filter(
+    (node) =>
+      node.tunnel?.publicKey && publicAddressOf(node) && (node.id === presentId ? !isGone(node) : isReady(node)),
+  );
+  const count = ({ id }: Node): number => complaints.get(id)?.length ?? 0;
+  const ranked = candidates.toSorted(
+    (a, b) =>
+      count(a) - count(b) ||
+      Number(isDrained(a)) - Number(isDrained(b)) ||
+      Number(b.id === presentId) - Number(a.id === presentId) ||
+      Number(isManager(a)) - Number(isManager(b)) ||
+      (a.id < b.id ? -1 : 1),
+  );
+  return ranked[0]?.id ?? presentId;
+};
+
+/** Goes round the subnet, so that the address of a removed node rests for long. */
+const allocate = (tunnels: Tunnels, used: Set<string | undefined>): string => {
+  const block = blockOf(tunnels.subnet);
+  const { first, last } = usable(block);
+  const size = Math.min(Number(last - first + 1n), 2 ** 16);
+  for (let tries = 0; tries < size; tries++) {
+    tunnels.lastIndex = (tunnels.lastIndex % size) + 1;
+    const address = formatAddress(block.family, first + BigInt(tunnels.lastIndex - 1));
+    if (used.has(address)) continue;
+    used.add(address);
+    return address;
+  }
+  throw fieldError(
+    "conflict",
+    "tunnel",
+    `the subnet ${tunnels.subnet} is full`,
+    "Remove former nodes with `tsctl node rm`",
+  );
+};
+
+/** A member keeps its former path until the tunnel works. A new node, or one behind NAT, has no such path. */
+const progressOf = (node: Node): Pick<NodeTunnel, "carriesOverlays" | "hasConnected"> => {
+  if (!node.spec?.tunnel) return { carriesOverlays: false, hasConnected: false };
+  const hasConnected = node.tunnel!.hasConnected || node.description?.tunnel?.hasConnected === true;
+  const hasNoOther = stateOf(node) === NodeState.NODE_STATE_UNKNOWN || isBehindNat(node);
+  return { hasConnected, carriesOverlays: node.tunnel!.carriesOverlays || hasConnected || hasNoOther };
+};
+
+/** Makes the links and the relay follow the nodes' specs and reports. Writes only what changes. */
+export const settleTunnels = (tx: Tx): void => {
+  const cluster = tx.cluster();
+  if (cluster === undefined) return;
+  const nodes = [...tx.all("node")];
+  if (!nodes.some(({ spec }) => spec?.tunnel)) {
+    for (const node of nodes) if (node.tunnel) tx.put("node", { ...node, tunnel: undefined });
+    if (cluster.tunnels) tx.put("cluster", { ...cluster, tunnels: undefined });
+    return;
+  }
+  const tunnels = { relayId: "", lastIndex: 0, ...cluster.tunnels, subnet: subnetOf(tx) };
+  const addresses = new Set(nodes.map(({ tunnel }) => tunnel?.address));
+  const keys = new Set(nodes.map(({ tunnel }) => tunnel?.publicKey));
+  const settled = nodes.map((node) => {
+    const link = node.tunnel ?? NodeTunnel.fromPartial({ address: allocate(tunnels, addresses) });
+    const reported = node.description?.tunnel?.publicKey;
+    // A node that reports the key of another one would take over its place on all links.
+    const publicKey = reported && !keys.has(reported) ? reported : link.publicKey;
+    keys.add(publicKey);
+    const placed = advertising({ ...node, tunnel: { ...link, publicKey } }, advertisedAddress(node));
+    const next = { ...placed, tunnel: { ...placed.tunnel!, ...progressOf(placed) } };
+    if (!sameData(next, node)) tx.put("node", next);
+    return next;
+  });
+  tunnels.relayId = chooseRelay(settled, tunnels.relayId);
+  if (!sameData(tunnels, cluster.tunnels)) tx.put("cluster", { ...cluster, tunnels });
+};

@@ -1,0 +1,78 @@
+// The WireGuard link between nodes (docs/design/tunnels.md). Each packet in it has an address of the tunnels' subnet at one end at least.
+
+import { contains, familyOf, hostPrefix, splitPrefix } from "#net/model/cidr.ts";
+import { overlayPorts } from "#net/model/encryption.ts";
+import type { NodeDataPath } from "#net/model/host-networks.ts";
+import { type HostState, NO_FOREIGN_RULES } from "#net/model/host-state.ts";
+import { mark, TUNNEL_LINK } from "#net/model/ifname.ts";
+import { wantForwarding } from "#net/plan/forwarding.ts";
+import { AFTER_FIREWALLS, anyOf, type Chain, ipOf, quoted } from "#net/plan/nat/ruleset.ts";
+import { earlyPrerouting } from "#net/plan/nat/shared-chains.ts";
+import { LOOSE_RP_FILTER, ownRulePriority } from "#net/plan/routing/common.ts";
+import { type TargetNamespace, wantAddress, wantLink, wantRoute, wantRule } from "#net/plan/target.ts";
+
+const TUNNEL_TABLE = 29_815;
+
+/** Whether VXLAN packets for this peer go through the tunnel. */
+export const isTunnelled = ({ vtep, tunnel }: NodeDataPath, peer: string): boolean =>
+  tunnel !== undefined && (vtep === tunnel.address || contains(tunnel.subnet, peer));
+
+export const wantTunnel = (
+  host: TargetNamespace,
+  { tunnel }: NodeDataPath,
+  { foreignRules = NO_FOREIGN_RULES }: HostState,
+): void => {
+  if (tunnel === undefined) return;
+  const { address, subnet, mtuBytes, plainVteps, mayRelay } = tunnel;
+  const [link, table, family] = [TUNNEL_LINK, TUNNEL_TABLE, familyOf(address)];
+  const alias = mark("tunnel");
+  wantLink(host, { name: link, kind: "wireguard", mac: "", master: "", mtuBytes, alias, wireguard: tunnel });
+  wantAddress(host, link, `${address}/${splitPrefix(subnet).length}`);
+  for (const destination of [subnet, ...plainVteps.map(hostPrefix)])
+    wantRoute(host, { table, destination, via: "", link });
+  const rule = { family, priority: ownRulePriority(foreignRules[family]), mark: 0, table };
+  wantRule(host, { ...rule, from: subnet });
+  wantRule(host, { ...rule, from: "", to: subnet });
+  if (mayRelay) wantForwarding(host, [subnet]);
+  if (family === 6) return;
+  // WireGuard checks the sources itself.
+  host.sysctls.set(`net/ipv4/conf/${link}/rp_filter`, LOOSE_RP_FILTER);
+  host.sysctls.set(`net/ipv4/conf/${link}/forwarding`, "1");
+};
+
+/**
+ * Keeps the tunnel's packets inside of it, also while its link is missing, and keeps the networks of different nodes apart.
+ * No rule names a peer, so none changes when a node joins.
+ */
+export const tunnelChains = (
+  { tunnel, vtep, dataPathPort }: NodeDataPath,
+  gatewayLinks: readonly string[],
+): Chain[] => {
+  if (tunnel === undefined) return [];
+  const { subnet, address, publicVtep } = tunnel;
+  const [ip, link] = [ipOf(address), `"${TUNNEL_LINK}"`];
+  const inside = anyOf(quoted([TUNNEL_LINK, "lo", ...gatewayLinks]));
+  const confine = (way: string): string[] =>
+    ["saddr", "daddr"].map((end) => `${ip} ${end} ${subnet} ${way} != ${inside} drop`);
+  const ports = anyOf(overlayPorts(dataPathPort).map(String));
+  const closed = { name: "tunnel_input", hook: AFTER_FIREWALLS, rules: [`udp dport ${ports} iifname != ${link} drop`] };
+  // The tunnel bypasses the NAT gateway, so the host does that translation itself.
+  const translateIn = publicVtep ? [`iifname ${link} ${ip} daddr ${publicVtep} ${ip} daddr set ${vtep}`] : [];
+  const translateOut = publicVtep ? [`oifname ${link} ${ip} saddr ${vtep} ${ip} saddr set ${publicVtep}`] : [];
+  const redirects = `oifname ${link} ${ip === "ip" ? "icmp type redirect" : "icmpv6 type nd-redirect"} drop`;
+  return [
+    earlyPrerouting([...confine("iifname"), ...translateIn]),
+    ...(vtep === address ? [closed] : []),
+    {
+      name: "tunnel_forward",
+      hook: "filter hook forward priority 0",
+      rules: [`iifname ${link} oifname != ${inside} drop`, `oifname ${link} iifname != ${inside} drop`],
+    },
+    // After the translation of sources (100).
+    {
+      name: "tunnel_postrouting",
+      hook: "filter hook postrouting priority 200",
+      rules: [...confine("oifname"), redirects, ...translateOut],
+    },
+  ];
+};

@@ -1,0 +1,127 @@
+// The settings of tunnels, and what a host needs for one. Pure.
+
+import { withPort } from "#base/text/host-port.ts";
+import { blockOf, formatBlock, overlap, readBlock } from "#net/ipam/prefix.ts";
+import { SPECIAL } from "#net/ipam/special-use.ts";
+import { familyOf } from "#net/model/cidr.ts";
+import { tunnelPort } from "#net/model/encryption.ts";
+import { isPrivate } from "#net/model/private-addresses.ts";
+import type { TunnelPeer, TunnelSettings } from "#proto/gen/tunnel.ts";
+import { type Cluster, type ClusterSpec, type Node, NodeDescription, PortProtocol } from "#proto/gen/types.ts";
+import { isLost, isManager } from "#proto/model/node.ts";
+import { advertisedAddress, dataPathAddress, isBehindNat } from "#proto/model/tunnel.ts";
+import type { Issues } from "#specs/issues.ts";
+import { RESERVED } from "./address-pools.ts";
+import { isInWideRoute } from "./route-conflicts.ts";
+
+/** By the family of the nodes' addresses. 198.18.0.0/15 is not routed on the internet (RFC 2544). */
+export const TUNNEL_SUBNETS = { 4: "198.18.192.0/18", 6: "fd74:7377:6172:70::/64" } as const;
+/** The least leaves overlays the 1,280 bytes that IPv6 needs. */
+export const TUNNEL_MTU = { least: 1_330, usual: 1_420, most: 9_000 } as const;
+const LEAST_ADDRESSES = 256n;
+
+export const tunnelSubnetOf = (spec: ClusterSpec | undefined, nodeAddress: string): string =>
+  spec?.tunnelSubnet || TUNNEL_SUBNETS[familyOf(nodeAddress)];
+
+export const tunnelPortOf = (spec: ClusterSpec | undefined): number => tunnelPort(spec?.dataPathPort || 4789);
+
+export const tunnelSettingsOf = ({ tunnels, spec }: Cluster): TunnelSettings | undefined =>
+  tunnels && {
+    subnet: tunnels.subnet,
+    relayId: tunnels.relayId,
+    mtu: spec?.tunnelMtu || TUNNEL_MTU.usual,
+    port: tunnelPortOf(spec),
+  };
+
+export const checkTunnelSettings = (issues: Issues, { tunnelSubnet, tunnelMtu }: ClusterSpec): void => {
+  const { least, most } = TUNNEL_MTU;
+  const isMtu = !tunnelMtu || (tunnelMtu >= least && tunnelMtu <= most);
+  issues.check(isMtu, "tunnelMtu", `${tunnelMtu} is out of range`, `Use ${least} to ${most}`);
+  if (!tunnelSubnet) return;
+  const block = readBlock(tunnelSubnet);
+  const remedy = `Use an unused subnet of at least ${LEAST_ADDRESSES} addresses, such as ${TUNNEL_SUBNETS[4]}`;
+  const isSubnet = block && formatBlock(block) === tunnelSubnet && block.last - block.first + 1n >= LEAST_ADDRESSES;
+  issues.check(isSubnet === true, "tunnelSubnet", `${JSON.stringify(tunnelSubnet)} is not such a subnet`, remedy);
+  const reserved = ["240.0.0.0/4", ...SPECIAL.map(([prefix]) => prefix), ...RESERVED.map(({ prefix }) => prefix)];
+  const taken = block && reserved.find((prefix) => overlap(blockOf(prefix), block));
+  issues.check(taken === undefined, "tunnelSubnet", `${tunnelSubnet} overlaps the reserved ${taken}`, remedy);
+};
+
+export const OTHER_SUBNET = "Choose another one with --tunnel-subnet of `tsctl cluster init` or `cluster update`";
+
+/** Managers accept only small requests from hosts that are no nodes yet. */
+const MOST_FACTS = 50;
+
+/** The part of a host's description that decides about its tunnel. */
+export const tunnelFactsOf = ({ capabilities, hostPorts, routes, addresses }: NodeDescription): NodeDescription =>
+  NodeDescription.fromPartial({
+    capabilities: { wireguard: capabilities.wireguard },
+    hostPorts: hostPorts.filter(({ protocol }) => protocol === PortProtocol.UDP).slice(0, MOST_FACTS),
+    routes: routes.slice(0, MOST_FACTS),
+    addresses: addresses.slice(0, MOST_FACTS),
+  });
+
+/** Why a host can't get a WireGuard link, with the remedy. Empty if it can. */
+export const tunnelObstacle = (
+  host: NodeDescription | undefined,
+  addr: string,
+  subnet: string,
+  port: number,
+): string => {
+  const missing = host?.capabilities.wireguard ?? "its version has no tunnels. Upgrade tswarm there";
+  if (host === undefined || missing !== "") return missing;
+  if (familyOf(addr) !== familyOf(subnet))
+    return `it advertises ${addr}, but the tunnels have the subnet ${subnet}. Use IPv${familyOf(subnet)} for both`;
+  const user = host.hostPorts.find((used) => used.protocol === PortProtocol.UDP && used.port === port);
+  if (user !== undefined) return `UDP port ${port} is taken by ${user.owner || "another program"}. Free that port`;
+  const block = blockOf(subnet);
+  const hidden = [...host.routes, ...host.addresses].find((prefix) => {
+    const other = readBlock(prefix);
+    return other !== undefined && other.length > 0 && overlap(other, block) && !isInWideRoute(other, block);
+  });
+  return hidden ? `its network ${hidden} overlaps the subnet of the tunnels, ${subnet}. ${OTHER_SUBNET}` : "";
+};
+
+/** Where all nodes can dial this one. Empty if there is no such address. All nodes reach the managers, even at private addresses. */
+export const publicAddressOf = (node: Node): string => {
+  const own = advertisedAddress(node);
+  const isOpen = own !== "" && !isBehindNat(node) && (isManager(node) || !isPrivate(own));
+  return node.spec?.publicAddr || (isOpen ? own : "");
+};
+
+/** No site can have this name. */
+const PRIVATE_NETWORK = "(private)";
+
+/** Nodes without a site that reach the managers from a private address are taken to be on one network, as without tunnels. */
+const lanOf = (node: Node): string =>
+  node.spec?.site || (!isBehindNat(node) && isPrivate(advertisedAddress(node)) ? PRIVATE_NETWORK : "");
+
+/** Undefined for a node without a WireGuard link. */
+export const tunnelPeerOf = (node: Node | undefined): TunnelPeer | undefined => {
+  if (node?.tunnel === undefined || node.status?.left) return undefined;
+  const { address, publicKey, hasConnected } = node.tunnel;
+  return {
+    nodeId: node.id,
+    address,
+    publicKey,
+    vtep: dataPathAddress(node),
+    lan: lanOf(node),
+    lanAddr: advertisedAddress(node),
+    publicAddr: publicAddressOf(node),
+    hasTunnel: node.spec?.tunnel === true,
+    hasConnected,
+    isLost: isLost(node),
+  };
+};
+
+/** @param addr the "host:port" that the manager advertises */
+export const publicManagerAddress = (manager: Node | undefined, addr: string): string =>
+  manager?.spec?.publicAddr ? withPort(manager.spec.publicAddr, Number(addr.split(":").at(-1))) : addr;
+
+/** The address at which a node connects to a manager. */
+export const managerAddressFor = (node: Node | undefined, manager: Node | undefined, addr: string): string => {
+  if (!node?.spec?.tunnel || isManager(node) || manager === undefined) return addr;
+  const isNear = !isBehindNat(node) && isPrivate(advertisedAddress(node));
+  const isSameSite = Boolean(node.spec.site) && node.spec.site === manager.spec?.site;
+  return isNear || isSameSite ? addr : publicManagerAddress(manager, addr);
+};
