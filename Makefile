@@ -2,7 +2,7 @@
 SHELL := /bin/sh
 NODES ?= 3
 # Two managers would be worse than one: both must be up.
-MANAGERS ?= $(if $(filter 1 2,$(NODES)),1,3)
+MANAGERS ?= $(if $(filter 1 2,$(NODES))$(HOMES),1,3)
 NODEJS := node_modules/.bin/node
 TESTS := $(NODEJS) test-cluster/runner/main.ts
 CHANGED := $(NODEJS) test-cluster/runner/changed/main.ts
@@ -62,8 +62,9 @@ dist/.built: $(shell find base client control-plane dashboard diagnosis engine-a
 	@$(call apt_install,$(BUILD_PACKAGES))
 	@mkdir -p dist && touch dist/.building && $(NODEJS) scripts/build.ts && mv dist/.building $@
 
-up: root build ## Start a cluster of NODES (3) nodes with MANAGERS (3) managers, and deploy the example stack; DATASTORE=etcd keeps the state in etcd
-	@$(NODEJS) test-cluster/netns/main.ts up --nodes $(NODES) --managers $(MANAGERS)
+up: root build ## Start a cluster of NODES (3) nodes with MANAGERS (3) managers, and deploy the example stack; DATASTORE=etcd keeps the state in etcd, and HOMES=2 puts two nodes behind NAT
+	$(if $(HOMES),@$(call apt_install,wireguard-tools wireguard-go))
+	@$(NODEJS) test-cluster/netns/main.ts up --nodes $(NODES) --managers $(MANAGERS) --homes $(or $(HOMES),0)
 
 down: root ## Stop the cluster and remove everything it has created
 	@[ ! -x $(NODEJS) ] || $(NODEJS) test-cluster/netns/main.ts down

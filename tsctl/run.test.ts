@@ -392,7 +392,14 @@ node3-012345     node-3     Down      Active                          0.1.0
       id: cluster.nodes[1]!.id,
       version: 2,
       drainDeadlineMs: undefined,
-      spec: { annotations: { name: "", labels: { dc: "x" } }, role: 2, availability: 3 },
+      spec: {
+        annotations: { name: "", labels: { dc: "x" } },
+        role: 2,
+        availability: 3,
+        tunnel: undefined,
+        site: undefined,
+        publicAddr: undefined,
+      },
     });
     expect((await tsctl(cluster, ["node", "promote", "node-2"])).out).to.contain("is already a manager");
     expect((await tsctl(cluster, ["node", "demote", "node-2"])).out).to.contain("becomes a worker");

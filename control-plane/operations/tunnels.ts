@@ -105,7 +105,8 @@ export const withTunnelSettings = ({ spec: before, tunnels }: Cluster, spec: Clu
 };
 
 /** The relay is the reachable node that the fewest of its users miss. Among equals the present one stays, unless it is drained. */
-export const chooseRelay = (nodes: readonly Node[], presentId: string): string => {
+const chooseRelay = (nodes: readonly Node[]): string | undefined => {
+  const presentId = nodes.find(({ tunnel }) => tunnel?.isRelay)?.id;
   const users = nodes.filter((node) => isReady(node) && publicAddressOf(node) === "");
   const missed = users.flatMap(({ description }) => [...new Set(description?.tunnel?.silentNodes)]);
   const complaints = Map.groupBy(missed, (id) => id);
@@ -163,20 +164,24 @@ export const settleTunnels = (tx: Tx): void => {
     if (cluster.tunnels) tx.put("cluster", { ...cluster, tunnels: undefined });
     return;
   }
-  const tunnels = { relayId: "", lastIndex: 0, ...cluster.tunnels, subnet: subnetOf(tx) };
+  const tunnels = { lastIndex: 0, ...cluster.tunnels, subnet: subnetOf(tx) };
   const addresses = new Set(nodes.map(({ tunnel }) => tunnel?.address));
   const keys = new Set(nodes.map(({ tunnel }) => tunnel?.publicKey));
   const settled = nodes.map((node) => {
-    const link = node.tunnel ?? NodeTunnel.fromPartial({ address: allocate(tunnels, addresses) });
+    const link =
+      node.tunnel ??
+      NodeTunnel.fromPartial({ address: allocate(tunnels, addresses), port: tunnelPortOf(cluster.spec) });
     const reported = node.description?.tunnel?.publicKey;
     // A node that reports the key of another one would take over its place on all links.
     const publicKey = reported && !keys.has(reported) ? reported : link.publicKey;
     keys.add(publicKey);
     const placed = advertising({ ...node, tunnel: { ...link, publicKey } }, advertisedAddress(node));
-    const next = { ...placed, tunnel: { ...placed.tunnel!, ...progressOf(placed) } };
-    if (!sameData(next, node)) tx.put("node", next);
-    return next;
+    return { ...placed, tunnel: { ...placed.tunnel!, ...progressOf(placed) } };
   });
-  tunnels.relayId = chooseRelay(settled, tunnels.relayId);
+  const relayId = chooseRelay(settled);
+  for (const [i, node] of settled.entries()) {
+    node.tunnel.isRelay = node.id === relayId;
+    if (!sameData(node, nodes[i])) tx.put("node", node);
+  }
   if (!sameData(tunnels, cluster.tunnels)) tx.put("cluster", { ...cluster, tunnels });
 };

@@ -53,6 +53,9 @@ const Drift = ({ node: { drift } }: { node: Node }) => {
   );
 };
 
+const placeOf = ({ site, tunnel }: Node): string =>
+  [site, tunnel?.hasTunnel && "tunnel", tunnel?.isRelay && "relay"].filter(Boolean).join(" · ");
+
 const columnsFor = (nodes: readonly Node[]): Column<Node>[] => {
   const [agent, kernel] = [mostCommon(nodes.map((node) => node.agent)), mostCommon(nodes.map((node) => node.kernel))];
   return [
@@ -60,6 +63,7 @@ const columnsFor = (nodes: readonly Node[]): Column<Node>[] => {
     { title: "Role", cell: (node) => <Role node={node} />, order: ({ role }) => role },
     { title: "Raft lag", cell: (node) => <Lag node={node} />, order: ({ manager }) => manager?.lag ?? -1 },
     { title: "Address", kind: "low", cell: ({ address }) => <code class="muted">{address}</code> },
+    ...(nodes.some(placeOf) ? [{ title: "Site", cell: placeOf, order: placeOf }] : []),
     { title: "CPU", cell: (node) => <Load node={node} of="cpu" />, order: ({ usage }) => usage?.cpu ?? 0 },
     { title: "Memory", cell: (node) => <Load node={node} of="memory" />, order: ({ usage }) => usage?.memory ?? 0 },
     trafficColumn(80),
@@ -106,7 +110,7 @@ const Tasks = ({ cluster, node }: { cluster: Cluster; node: Node }) => (
 
 export const Nodes = ({ cluster }: { cluster: Cluster }) => {
   const { nodes, about } = cluster;
-  const shown = nodes.filter(({ name, address, role }) => matchesFilter(name, address, role));
+  const shown = nodes.filter(({ name, address, role, site = "" }) => matchesFilter(name, address, role, site));
   const note = (node: Node) => {
     const { name, drift } = node;
     const isPicked = route.value.item === name;

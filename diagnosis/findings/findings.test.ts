@@ -94,11 +94,25 @@ const troubledMove = (hasFailed) => ({
 });
 const budgetWait = { change: "drain", service: "service-2", replicas: ["service-2.1"], since: 1, until: 0 };
 
+const silentTunnel = (publicAddr) => ({
+  node: Object.fromEntries(
+    ["node-2", "node-3"].map((name) => {
+      const silentNodes = name === "node-3" ? ["node-2"] : [];
+      return [name, sampleNode({ name, tunnel: { hasTunnel: true, lan: "", port: 4793, publicAddr, silentNodes } })];
+    }),
+  ),
+});
+
 /** One fault of each kind. Programs rely on these codes. */
 const FAULTS: Readonly<Record<string, Changes>> = {
   managers_impaired: { cluster: { cluster: sampleAbout({ warnings: ["x"] }) } },
   event_bus_failing: { cluster: { cluster: sampleAbout({ busError: "x" }) } },
   node_down: node({ isReady: false, problem: "x" }),
+  address_translated: node({ translation: { source: "203.0.113.7", isForwarded: true } }),
+  overlays_exposed: node({ isExposed: true }),
+  tunnel_unavailable: node({ tunnel: { obstacle: "x", silentNodes: [] } }),
+  tunnel_silent: silentTunnel("203.0.113.7"),
+  relay_lost: silentTunnel(""),
   node_degraded: node({ problem: "x" }),
   node_duplicated: node({ secondHosts: [{ address: "192.0.2.77", since: 1 }] }),
   drain_stuck: task({ error: "", node: "node-3", drainError: "x" }),

@@ -31,10 +31,10 @@ export type Symptoms = {
 
 /** The arguments that say what a fault is about, with the kinds that they serve. Each alerting kind must be listed. */
 const SUBJECTS: Readonly<Record<string, string>> = {
-  "": "managers_impaired event_bus_failing backup_repository_damaged",
-  node: "node_down node_degraded disk_filling drain_stuck node_duplicated proxy_failing",
+  "": "managers_impaired event_bus_failing backup_repository_damaged relay_lost",
+  node: "node_down node_degraded disk_filling drain_stuck node_duplicated proxy_failing tunnel_unavailable address_translated",
   "node kind": "node_drifted",
-  "node peers": "path_lost",
+  "node peers": "path_lost tunnel_silent",
   nodes: "packets_lost mtu_hole",
   address: "floating_address_not_held floating_address_conflict floating_address_hook_failed",
   service: `update_paused task_pending task_rejected task_failing service_stuck data_lost run_skipped canary_undecided pings_lost

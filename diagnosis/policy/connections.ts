@@ -1,4 +1,5 @@
 // Translates what the managers and the nodes report to the terms of policies. Pure.
+
 import { addressOn, type ClusterView } from "#diagnosis/paths/model/cluster-view.ts";
 import { nodeAt } from "#diagnosis/paths/model/path.ts";
 import { canonicalAddress, isAddress } from "#net/model/cidr.ts";
@@ -8,6 +9,7 @@ import type { PortConfig } from "#proto/gen/types.ts";
 import { flowProtocol } from "#proto/model/flow-sums.ts";
 import { isProxyPort, isRouted, PROXY_PEER } from "#proto/model/route.ts";
 import { hasEnded } from "#proto/model/task.ts";
+import { hasNodeAddress } from "#proto/model/tunnel.ts";
 import { ingressPorts, portDefaults, protocolName, sameHostIp } from "#specs/network/ports.ts";
 import { peerOf } from "#specs/policy/peer.ts";
 import { type Connection, type Consent, hasPort, type Party, PROXY_PARTY } from "#specs/policy/verdict.ts";
@@ -78,7 +80,7 @@ export const behindPublishedPort = (cluster: PolicyCluster, connection: Connecti
 
 const partyOf = (cluster: PolicyCluster, { kind, id, host }: FlowEnd, networkId: string): Party | undefined => {
   if (kind === "node" && id === PROXY_PEER) return proxyParty(cluster);
-  const node = cluster.nodes.find((known) => known.id === id || known.status?.addr === (host ?? id));
+  const node = cluster.nodes.find((known) => known.id === id || hasNodeAddress(known, host ?? id));
   if (kind === "node" || node !== undefined)
     return { kind: "node", ...(node?.status && { address: node.status.addr }) };
   if (kind === "outside") return partyAt(cluster, host);

@@ -1,6 +1,7 @@
 // Converts objects of the cluster to records for the page.
 
 import { ownValue } from "#base/own-value.ts";
+import { nodeNetworkOf } from "#diagnosis/records/node-network.ts";
 import { waitsOf } from "#diagnosis/records/task-waits.ts";
 import { connectsContainers, overlayOptions, protectsContainers } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
@@ -81,6 +82,7 @@ export const nodeRecord = (node: Node) => {
     /** ms; last change of the state */
     since: status?.since ?? 0,
     address: status?.addr ?? "",
+    ...nodeNetworkOf(node),
     agent: description?.engineVersion ?? "",
     kernel: description?.kernel ?? "",
     /** Set while a ready node should have a proxy. `error` is empty if it serves. */

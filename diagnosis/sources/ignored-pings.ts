@@ -16,6 +16,7 @@ import { withFields } from "#proto/model/earlier-drift.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { CLOSED_PORT, isSignOfLife } from "#proto/model/silent-path.ts";
 import { isStarted } from "#proto/model/task.ts";
+import { hasNodeAddress } from "#proto/model/tunnel.ts";
 
 const TIMEOUT_MS = 700;
 const MAX_PORTS = 3;
@@ -94,7 +95,7 @@ export const ignoredPings = async <P extends UnansweredPing>(
 const reportedPing = (cluster: ClusterView, nodeId: string, drift: Drift): UnansweredPing | undefined => {
   const { path, network } = withFields(drift);
   if (path === undefined) return undefined;
-  const peer = cluster.nodes.find(({ status }) => status?.addr === path.node)?.id;
+  const peer = cluster.nodes.find((node) => hasNodeAddress(node, path.node))?.id;
   const named = (name: string): Task[] =>
     cluster.tasks.filter((task) => isStarted(task) && (task.name === name || task.serviceName === name));
   const client = named(path.from).find((task) => task.nodeId === nodeId);

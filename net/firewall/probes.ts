@@ -17,9 +17,9 @@ import { bridgeOptions, overlayOptions } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { natPort, overlayPort } from "#net/model/encryption.ts";
 import type { HostNetworks, NodeDataPath } from "#net/model/host-networks.ts";
+import { isTunnelled } from "#net/model/host-networks.ts";
 import { bridgeName, egressName, TUNNEL_LINK } from "#net/model/ifname.ts";
 import { FAR_AWAY } from "#net/model/outside-client.ts";
-import { isTunnelled } from "#net/plan/overlay/tunnel.ts";
 
 export type Packet = {
   /** The link by which it arrives. */

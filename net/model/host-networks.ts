@@ -1,6 +1,7 @@
 // The desired networking of one host: the input of the planner. It says what should exist, but not how.
 
 import type { Balancing } from "#net/model/balancing.ts";
+import { contains } from "#net/model/cidr.ts";
 import type { Options } from "#net/model/driver-options.ts";
 import type { Driver } from "#net/model/drivers.ts";
 import type { Cipher } from "#net/model/encryption.ts";
@@ -112,6 +113,10 @@ export type HostTunnel = WireGuardSettings & {
   /** The address under which others know `vtep`, if NAT translates it. */
   readonly publicVtep?: string;
 };
+
+/** Whether VXLAN packets for this peer go through the tunnel. */
+export const isTunnelled = ({ vtep, tunnel }: NodeDataPath, peer: string): boolean =>
+  tunnel !== undefined && (vtep === tunnel.address || contains(tunnel.subnet, peer));
 
 /** The size of the largest packet that reaches a peer, in bytes, for those where it was once measured to be below the route's MTU. */
 export type PathLimits = Readonly<Record<string, number>>;

@@ -12,12 +12,20 @@ import { TUNNELS_KEY } from "#proto/node-view/keys.ts";
 /** After the public address of a node has changed, its peers find it with its next packet. */
 const KEEPALIVE_SECONDS = 2;
 
-export type TunnelMesh = TunnelSettings & { readonly self: TunnelPeer; readonly others: readonly TunnelPeer[] };
+export type TunnelMesh = TunnelSettings & {
+  readonly self: TunnelPeer;
+  readonly others: readonly TunnelPeer[];
+  /** Empty if it is this node. */
+  readonly relayId: string;
+};
 
 /** Undefined in a cluster without tunnels. */
 export const tunnelMeshOf = ({ tunnels, tunnelPeers }: View, nodeId: string): TunnelMesh | undefined => {
   const [settings, self] = [tunnels.get(TUNNELS_KEY), tunnelPeers.get(nodeId)];
-  return settings && self && { ...settings, self, others: [...tunnelPeers.values()].filter((peer) => peer !== self) };
+  const others = [...tunnelPeers.values()].filter((peer) => peer !== self);
+  return (
+    settings && self && { ...settings, self, others, relayId: others.find(({ isRelay }) => isRelay)?.nodeId ?? "" }
+  );
 };
 
 /** The nodes with which this one exchanges packets in the tunnel, or would if one of the two became the relay. */
@@ -28,7 +36,7 @@ const plainVtepOf = ({ vtep, address }: TunnelPeer): string[] =>
   vtep !== "" && vtep !== address && familyOf(vtep) === familyOf(address) ? [vtep] : [];
 
 /** The relay gets the whole subnet. The longer prefixes of direct peers take precedence. */
-const peersOf = ({ self, others, subnet, port, relayId }: TunnelMesh): WireGuardPeer[] => {
+const peersOf = ({ self, others, subnet }: TunnelMesh): WireGuardPeer[] => {
   // A lost node may have left its address to another one, and a prefix can belong to only one peer.
   const lostFirst = others.toSorted((a, b) => Number(b.isLost) - Number(a.isLost));
   const owners = new Map(lostFirst.map((peer) => [peer.vtep, peer]));
@@ -39,10 +47,10 @@ const peersOf = ({ self, others, subnet, port, relayId }: TunnelMesh): WireGuard
     .filter((peer) => peer.publicKey !== "" && !needsRelay(self, peer))
     .map((peer) => {
       const host = dialledAddress(self, peer);
-      const isOwnRelay = peer.nodeId === relayId && self.publicAddr === "";
+      const isOwnRelay = peer.isRelay && self.publicAddr === "";
       return {
         publicKey: peer.publicKey,
-        endpoint: host && withPort(host, port),
+        endpoint: host && withPort(host, peer.port),
         allowedIps: [hostPrefix(peer.address), ...outer(peer), ...(isOwnRelay ? relayed : [])],
         keepaliveSeconds: dialledAddress(peer, self) === "" ? KEEPALIVE_SECONDS : 0,
       };
@@ -53,8 +61,8 @@ type Vteps = { readonly vtep: string; readonly ownVtep: string };
 
 /** @param plain the node's addresses without a tunnel */
 export const dataPathIn = (mesh: TunnelMesh, plain: Vteps, key: WireGuardKey): Vteps & { tunnel: HostTunnel } => {
-  const { self, others, subnet, port, mtu } = mesh;
-  const { address } = self;
+  const { self, others, subnet, mtu } = mesh;
+  const { address, port } = self;
   const { vtep, ownVtep } = self.vtep === address ? { vtep: address, ownVtep: address } : plain;
   const tunnel = {
     key,

@@ -74,7 +74,7 @@ export class Tunnels {
     for (const stop of stops) stop();
     if (hasConnected) return undefined;
     if (this.#mesh === undefined) return "the leader has not accepted a session. See the log of the agent";
-    return `no node answers on UDP port ${this.#mesh.port}. Open it in the firewalls of the nodes with public addresses`;
+    return `no node answers on UDP port ${this.#mesh.self.port}. Open it in the firewalls of the nodes with public addresses`;
   }
 
   async measure(): Promise<TunnelPath[]> {

@@ -16,8 +16,6 @@ export const protobufFileName = "tunnel.proto";
 /** Exists while a node has a tunnel. All nodes then have a WireGuard link. */
 export interface Tunnels {
   subnet: string;
-  /** the node that connects those which can't dial each other; empty if none can */
-  relayId: string;
   /** of the address that was allocated last */
   lastIndex: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -34,6 +32,9 @@ export interface NodeTunnel {
   hasConnected: boolean;
   /** Behind NAT: the address that the node advertises. Other LANs may have it too, so `NodeStatus.addr` is the one in the tunnel. */
   lanAddr: string;
+  /** it connects the nodes that can't dial each other */
+  isRelay: boolean;
+  port: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -49,9 +50,7 @@ export interface TunnelReport {
 /** In the views of all nodes. */
 export interface TunnelSettings {
   subnet: string;
-  relayId: string;
   mtu: number;
-  port: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -69,6 +68,8 @@ export interface TunnelPeer {
   hasTunnel: boolean;
   hasConnected: boolean;
   isLost: boolean;
+  isRelay: boolean;
+  port: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -87,7 +88,7 @@ export interface TunnelPath {
 }
 
 function createBaseTunnels(): Tunnels {
-  return { subnet: "", relayId: "", lastIndex: 0 };
+  return { subnet: "", lastIndex: 0 };
 }
 
 export const Tunnels: MessageFns<Tunnels> = {
@@ -95,11 +96,8 @@ export const Tunnels: MessageFns<Tunnels> = {
     if (message.subnet !== "") {
       writer.uint32(10).string(message.subnet);
     }
-    if (message.relayId !== "") {
-      writer.uint32(18).string(message.relayId);
-    }
     if (message.lastIndex !== 0) {
-      writer.uint32(24).uint32(message.lastIndex);
+      writer.uint32(16).uint32(message.lastIndex);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -134,15 +132,7 @@ export const Tunnels: MessageFns<Tunnels> = {
             continue;
           }
           case 2: {
-            if (tag !== 18) {
-              break;
-            }
-
-            message.relayId = reader.string();
-            continue;
-          }
-          case 3: {
-            if (tag !== 24) {
+            if (tag !== 16) {
               break;
             }
 
@@ -179,14 +169,21 @@ export const Tunnels: MessageFns<Tunnels> = {
   fromPartial(object: DeepPartial<Tunnels>): Tunnels {
     const message = createBaseTunnels();
     message.subnet = object.subnet ?? "";
-    message.relayId = object.relayId ?? "";
     message.lastIndex = object.lastIndex ?? 0;
     return message;
   },
 };
 
 function createBaseNodeTunnel(): NodeTunnel {
-  return { address: "", publicKey: "", carriesOverlays: false, hasConnected: false, lanAddr: "" };
+  return {
+    address: "",
+    publicKey: "",
+    carriesOverlays: false,
+    hasConnected: false,
+    lanAddr: "",
+    isRelay: false,
+    port: 0,
+  };
 }
 
 export const NodeTunnel: MessageFns<NodeTunnel> = {
@@ -205,6 +202,12 @@ export const NodeTunnel: MessageFns<NodeTunnel> = {
     }
     if (message.lanAddr !== "") {
       writer.uint32(42).string(message.lanAddr);
+    }
+    if (message.isRelay !== false) {
+      writer.uint32(48).bool(message.isRelay);
+    }
+    if (message.port !== 0) {
+      writer.uint32(56).uint32(message.port);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -270,6 +273,22 @@ export const NodeTunnel: MessageFns<NodeTunnel> = {
             message.lanAddr = reader.string();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.isRelay = reader.bool();
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.port = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -304,6 +323,8 @@ export const NodeTunnel: MessageFns<NodeTunnel> = {
     message.carriesOverlays = object.carriesOverlays ?? false;
     message.hasConnected = object.hasConnected ?? false;
     message.lanAddr = object.lanAddr ?? "";
+    message.isRelay = object.isRelay ?? false;
+    message.port = object.port ?? 0;
     return message;
   },
 };
@@ -408,7 +429,7 @@ export const TunnelReport: MessageFns<TunnelReport> = {
 };
 
 function createBaseTunnelSettings(): TunnelSettings {
-  return { subnet: "", relayId: "", mtu: 0, port: 0 };
+  return { subnet: "", mtu: 0 };
 }
 
 export const TunnelSettings: MessageFns<TunnelSettings> = {
@@ -416,14 +437,8 @@ export const TunnelSettings: MessageFns<TunnelSettings> = {
     if (message.subnet !== "") {
       writer.uint32(10).string(message.subnet);
     }
-    if (message.relayId !== "") {
-      writer.uint32(18).string(message.relayId);
-    }
     if (message.mtu !== 0) {
-      writer.uint32(24).uint32(message.mtu);
-    }
-    if (message.port !== 0) {
-      writer.uint32(32).uint32(message.port);
+      writer.uint32(16).uint32(message.mtu);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -458,27 +473,11 @@ export const TunnelSettings: MessageFns<TunnelSettings> = {
             continue;
           }
           case 2: {
-            if (tag !== 18) {
-              break;
-            }
-
-            message.relayId = reader.string();
-            continue;
-          }
-          case 3: {
-            if (tag !== 24) {
+            if (tag !== 16) {
               break;
             }
 
             message.mtu = reader.uint32();
-            continue;
-          }
-          case 4: {
-            if (tag !== 32) {
-              break;
-            }
-
-            message.port = reader.uint32();
             continue;
           }
         }
@@ -511,9 +510,7 @@ export const TunnelSettings: MessageFns<TunnelSettings> = {
   fromPartial(object: DeepPartial<TunnelSettings>): TunnelSettings {
     const message = createBaseTunnelSettings();
     message.subnet = object.subnet ?? "";
-    message.relayId = object.relayId ?? "";
     message.mtu = object.mtu ?? 0;
-    message.port = object.port ?? 0;
     return message;
   },
 };
@@ -530,6 +527,8 @@ function createBaseTunnelPeer(): TunnelPeer {
     hasTunnel: false,
     hasConnected: false,
     isLost: false,
+    isRelay: false,
+    port: 0,
   };
 }
 
@@ -564,6 +563,12 @@ export const TunnelPeer: MessageFns<TunnelPeer> = {
     }
     if (message.isLost !== false) {
       writer.uint32(80).bool(message.isLost);
+    }
+    if (message.isRelay !== false) {
+      writer.uint32(88).bool(message.isRelay);
+    }
+    if (message.port !== 0) {
+      writer.uint32(96).uint32(message.port);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -669,6 +674,22 @@ export const TunnelPeer: MessageFns<TunnelPeer> = {
             message.isLost = reader.bool();
             continue;
           }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.isRelay = reader.bool();
+            continue;
+          }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.port = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -708,6 +729,8 @@ export const TunnelPeer: MessageFns<TunnelPeer> = {
     message.hasTunnel = object.hasTunnel ?? false;
     message.hasConnected = object.hasConnected ?? false;
     message.isLost = object.isLost ?? false;
+    message.isRelay = object.isRelay ?? false;
+    message.port = object.port ?? 0;
     return message;
   },
 };

@@ -15,6 +15,13 @@ export const dataPathAddress = (node: Node | undefined): string =>
 export const hasNodeAddress = (node: Node, address: string | undefined): boolean =>
   address !== undefined && (node.status?.addr === address || node.tunnel?.address === address);
 
+export const usesTunnel = (one: Node | undefined, other: Node | undefined): boolean =>
+  Boolean(one?.tunnel?.carriesOverlays || other?.tunnel?.carriesOverlays);
+
+/** The address of `to` that programs on `from` reach on the same way as overlays do. */
+export const addressBetween = (from: Node | undefined, to: Node | undefined): string =>
+  (usesTunnel(from, to) && to?.tunnel?.address) || (to?.status?.addr ?? "");
+
 /** Its containers would reach no other node. */
 export const awaitsTunnel = ({ tunnel }: Node): boolean => tunnel?.carriesOverlays === true && !tunnel.hasConnected;
 

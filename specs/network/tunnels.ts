@@ -9,7 +9,7 @@ import { isPrivate } from "#net/model/private-addresses.ts";
 import type { TunnelPeer, TunnelSettings } from "#proto/gen/tunnel.ts";
 import { type Cluster, type ClusterSpec, type Node, NodeDescription, PortProtocol } from "#proto/gen/types.ts";
 import { isLost, isManager } from "#proto/model/node.ts";
-import { advertisedAddress, dataPathAddress, isBehindNat } from "#proto/model/tunnel.ts";
+import { advertisedAddress, dataPathAddress, isBehindNat, needsRelay } from "#proto/model/tunnel.ts";
 import type { Issues } from "#specs/issues.ts";
 import { RESERVED } from "./address-pools.ts";
 import { isInWideRoute } from "./route-conflicts.ts";
@@ -28,9 +28,7 @@ export const tunnelPortOf = (spec: ClusterSpec | undefined): number => tunnelPor
 export const tunnelSettingsOf = ({ tunnels, spec }: Cluster): TunnelSettings | undefined =>
   tunnels && {
     subnet: tunnels.subnet,
-    relayId: tunnels.relayId,
     mtu: spec?.tunnelMtu || TUNNEL_MTU.usual,
-    port: tunnelPortOf(spec),
   };
 
 export const checkTunnelSettings = (issues: Issues, { tunnelSubnet, tunnelMtu }: ClusterSpec): void => {
@@ -99,7 +97,7 @@ const lanOf = (node: Node): string =>
 /** Undefined for a node without a WireGuard link. */
 export const tunnelPeerOf = (node: Node | undefined): TunnelPeer | undefined => {
   if (node?.tunnel === undefined || node.status?.left) return undefined;
-  const { address, publicKey, hasConnected } = node.tunnel;
+  const { address, publicKey, hasConnected, isRelay, port } = node.tunnel;
   return {
     nodeId: node.id,
     address,
@@ -110,8 +108,23 @@ export const tunnelPeerOf = (node: Node | undefined): TunnelPeer | undefined => 
     publicAddr: publicAddressOf(node),
     hasTunnel: node.spec?.tunnel === true,
     hasConnected,
+    isRelay,
+    port,
     isLost: isLost(node),
   };
+};
+
+/** Whether the overlays of a node with this address, and without a tunnel, cross the internet. */
+export const isExposed = (address: string): boolean => address !== "" && !isPrivate(address);
+
+/** The node through which two others exchange packets. Undefined if they need none, or there is none. */
+export const relayBetween = (
+  nodes: readonly Node[],
+  one: Node | undefined,
+  other: Node | undefined,
+): Node | undefined => {
+  const [near, far] = [tunnelPeerOf(one), tunnelPeerOf(other)];
+  return near && far && needsRelay(near, far) ? nodes.find(({ tunnel }) => tunnel?.isRelay) : undefined;
 };
 
 /** @param addr the "host:port" that the manager advertises */

@@ -25,10 +25,10 @@ const FIRST_ROUTER = 201;
 const addUplink = (address: string): string =>
   `ip -4 addr flush dev wan; ip addr add ${address}/24 dev wan; ip route add default via ${PUBLIC}.254`;
 
-const createHome = async (cluster: TestCluster, { isStrict, mtu = 1500 }: Home, index: number) => {
+const createHome = async (cluster: TestCluster, { isStrict, mtu = 1500 }: Home, index: number, port: string) => {
   const holder = await createNamespace(cluster);
   const router = { holder, enter: inNamespace(`/proc/${holder}/ns/net`) };
-  const plug = `ip link add home${index} type veth peer name wan netns ${holder}; ip link set home${index} master br0 up`;
+  const plug = `ip link add ${port} type veth peer name wan netns ${holder}; ip link set ${port} master br0 up`;
   await runAt(routerOf(cluster), "sh", "-ec", plug);
   const script = `ip link set lo up; ip link set wan mtu ${mtu} up; ${addUplink(`${PUBLIC}.${FIRST_ROUTER + index}`)}
     ip link add br0 up type bridge forward_delay 0 mcast_snooping 0; ip addr add 192.168.1.254/24 dev br0
@@ -57,10 +57,18 @@ export const placeHosts = async (cluster: TestCluster, locations: readonly Locat
     let host = hostOf(cluster, cluster.layout.nodes[i]!.name);
     if (location === "server") host = { ...host, ipv4: `${PUBLIC}.${i + 1}` };
     else if (location !== "private") {
-      const router = routers.get(location) ?? (await createHome(cluster, location, routers.size));
+      // The uplink takes the name of the port, so that `setLink` of a home's first node disconnects the home.
+      const lanPort = `${host.port}h`;
+      await runAt(
+        routerOf(cluster),
+        "sh",
+        "-ec",
+        `ip link set ${host.port} down; ip link set ${host.port} name ${lanPort}`,
+      );
+      const router = routers.get(location) ?? (await createHome(cluster, location, routers.size, host.port));
       routers.set(location, router);
-      await runAt(routerOf(cluster), "ip", "link", "set", host.port, "netns", `${router.holder}`);
-      await runAt(router, "ip", "link", "set", host.port, "master", "br0", "up");
+      await runAt(routerOf(cluster), "ip", "link", "set", lanPort, "netns", `${router.holder}`);
+      await runAt(router, "ip", "link", "set", lanPort, "master", "br0", "up");
       const ipv4 = `192.168.1.${10 + locations.slice(0, i).filter((other) => other === location).length}`;
       host = { ...host, ipv4, home: { ...router, site: location.site } };
     }

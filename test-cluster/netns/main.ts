@@ -1,8 +1,10 @@
 // The demo cluster: `make up`, `make down`, and the commands that simulate faults in between.
+
 import { spawnSync } from "node:child_process";
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { parseArgs } from "node:util";
+import { formOptionsOf, placeHosts } from "#test-cluster/hosts/homes.ts";
 import { usualArchives } from "#test-cluster/images/images.ts";
 import { createCluster, findCluster, ROOT, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
 import { startDashboard } from "#test-cluster/netns/dashboard.ts";
@@ -25,19 +27,30 @@ To run etcdctl, as root:
 
   ${ctlCommand.join(" ")} endpoint status -w table`;
 
-const up = async (nodes: number, managers: number): Promise<void> => {
+const up = async (nodes: number, managers: number, homes: number): Promise<void> => {
   if (!(Number.isInteger(nodes) && nodes >= 1 && nodes <= 50))
     throw new Error(`invalid NODES=${nodes}: must be 1 to 50`);
   if (!(Number.isInteger(managers) && managers >= 1 && managers <= nodes))
     throw new Error(`invalid MANAGERS=${managers}: must be 1 to NODES (${nodes})`);
   const datastore = datastoreFromEnvironment();
+  if (!(Number.isInteger(homes) && homes >= 0 && homes <= nodes - managers) || (homes > 0 && datastore === "etcd"))
+    throw new Error(
+      `invalid HOMES=${homes}: must be at most the number of workers (${nodes - managers}), and 0 with etcd`,
+    );
   print("building the images");
   const images = await usualArchives();
   print(`starting ${nodes} nodes, ${managers} of them managers`);
   const cluster = await createCluster({ name: NAME, number: NUMBER, nodes, images });
   let dashboard = "";
   try {
-    await formCluster(cluster, managers, [], { datastore });
+    if (homes === 0) await formCluster(cluster, managers, [], { datastore });
+    else {
+      const servers = nodes - homes;
+      const locations = cluster.layout.nodes.map((_, i) =>
+        i < servers ? "server" : { site: `home${i - servers + 1}` },
+      );
+      await formCluster(cluster, managers, ["--tunnel"], formOptionsOf(await placeHosts(cluster, locations)));
+    }
     const [first] = cluster.layout.nodes;
     mkdirSync(dirname(CONTEXT), { recursive: true });
     writeFileSync(CONTEXT, `${JSON.stringify({ host: `unix:${first!.socket}` })}\n`);
@@ -48,6 +61,7 @@ const up = async (nodes: number, managers: number): Promise<void> => {
       ["service", "ls"],
       ["stack", "ps", "demo"],
       ["route", "ls"],
+      ...(homes > 0 ? [["net", "tunnels"]] : []),
     ])
       print(`\n$ tsctl ${list.join(" ")}\n${tsctl(first!, ...list).trimEnd()}`);
     dashboard = (await startDashboard(cluster, first!.name)).url;
@@ -146,10 +160,14 @@ const down = async (): Promise<void> => {
 
 const { positionals, values } = parseArgs({
   allowPositionals: true,
-  options: { nodes: { type: "string", default: "3" }, managers: { type: "string", default: "3" } },
+  options: {
+    nodes: { type: "string", default: "3" },
+    managers: { type: "string", default: "3" },
+    homes: { type: "string", default: "0" },
+  },
 });
 try {
-  if (positionals[0] === "up") await up(Number(values.nodes), Number(values.managers));
+  if (positionals[0] === "up") await up(Number(values.nodes), Number(values.managers), Number(values.homes));
   else if (positionals[0] === "down") await down();
   else if (positionals[0] === "node-run") runOnNode(positionals[1], positionals[2]);
   else if (Object.hasOwn(FAULTS, positionals[0] ?? "")) await fault(positionals[0]!, positionals[1]);

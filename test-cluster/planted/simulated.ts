@@ -1,8 +1,11 @@
 // Cases that can't be planted in network namespaces, because they need ESP, netem, musl, a limit of the whole machine, or a state
 // that the agent repairs at once. Each edits the recording of a similar row. Model-labelled.
+
+import { TUNNEL_LINK } from "#net/model/ifname.ts";
 import { ProbeResult } from "#proto/gen/control.ts";
 import { DnsExchange } from "#proto/gen/ends.ts";
-import { NodeState } from "#proto/gen/types.ts";
+import { NodeTunnel } from "#proto/gen/tunnel.ts";
+import { Node, NodeState } from "#proto/gen/types.ts";
 import type { Recording } from "#test-cluster/planted/replay/recording.ts";
 import type { Otherwise } from "#test-cluster/planted/replay/replay.ts";
 
@@ -70,7 +73,35 @@ const ALTERNATIVE = DnsExchange.fromPartial({
   addresses: ["203.0.113.1"],
 });
 
+const RELAY = "198.18.192.3";
+
+const withThirdNode: Edit = ({ calls }) => {
+  const status = { state: NodeState.NODE_READY, addr: "203.0.113.3" };
+  const node = Node.fromPartial({ id: "node3", spec: {}, description: { hostname: "node3" }, status });
+  for (const { method, replies } of calls)
+    if (method === "listNodes") (replies[0]!.message as { nodes: object[] }).nodes.push({ node });
+};
+
+/** node1 and node2 are behind NAT, and node3 is their relay. */
+const inTunnel = (name: string, answer: string, reachesRelay: boolean): Simulated => ({
+  ...simulated(
+    name,
+    NO_VXLAN,
+    answer,
+    wherever("linkKind", ({ link }) => link === "eth0" && { link: TUNNEL_LINK }),
+    withThirdNode,
+    wherever("description", ({ description }) => {
+      const address = `198.18.192.${String((description as Fields).hostname).at(-1)}`;
+      const lanAddr = address === RELAY ? "" : "10.0.0.5";
+      return { tunnel: NodeTunnel.fromPartial({ address, lanAddr, port: 4793, isRelay: address === RELAY }) };
+    }),
+  ),
+  otherwise: ({ target }) => ({ outcome: reachesRelay && target === RELAY ? "answered" : "timeout" }),
+});
+
 export const SIMULATED: readonly Simulated[] = [
+  inTunnel("a tunnel that carries nothing", "tunnel_down between node1 and node3", false),
+  inTunnel("a relay that forwards nothing", "relay_fails on node3", true),
   simulated(
     "a node that is down",
     NO_VXLAN,

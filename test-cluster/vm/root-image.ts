@@ -23,7 +23,7 @@ const PACKAGES = [
   // For the tests of port 53 in containers.
   "socat",
   ...["dash", "coreutils", "perl-base", "findutils", "grep", "sed", "mawk", "mount", "libstdc++6", "kmod"],
-  ...["bash", "libc-bin", "apparmor", "openssh-server", KERNEL],
+  ...["bash", "libc-bin", "apparmor", "openssh-server", "wireguard-tools", KERNEL],
 ];
 /** The modules needed to mount the root disk. They are loaded in this order, after their dependencies. */
 const EARLY_MODULES = ["virtio_pci", "virtio_blk", "erofs", "overlay"];

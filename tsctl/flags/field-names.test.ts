@@ -32,6 +32,8 @@ const COMMANDS: Readonly<Record<string, { readonly before: string; readonly afte
 const VALUES: Readonly<Record<string, string>> = {
   "--accept-host": "192.0.2.77",
   "--alias": "db",
+  "--site": "home",
+  "--public-addr": "203.0.113.7",
   "--aux-address": "r=10.9.0.7",
   "--availability": "pause",
   "--config-from": "template",

@@ -41,6 +41,8 @@ const POOLS: Names = {
   poolV4Prefix: "--default-addr-pool-mask-length",
 };
 
+const TUNNELS: Names = { tunnel: "--tunnel", tunnelMtu: "--tunnel-mtu", tunnelSubnet: "--tunnel-subnet" };
+
 const NEW_POLICY: Names = { "task.policy": "--allow-from, --allow-to" };
 const CHANGED_POLICY: Names = {
   "task.policy": "--allow-from-add, --allow-to-add",
@@ -97,9 +99,10 @@ const COMMANDS: Readonly<Record<string, Names>> = {
   ),
   "net flows": { from: "--from", to: "--to", stack: "--stack" },
   "stack deploy": { planId: "--plan-id" },
-  "cluster init": POOLS,
+  "cluster init": { ...POOLS, ...TUNNELS },
   "cluster update": {
     ...POOLS,
+    ...TUNNELS,
     allowPrivileged: "--allow-privileged",
     "acme.email": "--acme-email",
     "acme.directory": "--acme-directory",
@@ -126,6 +129,9 @@ const COMMANDS: Readonly<Record<string, Names>> = {
     drainDeadlineMs: "--deadline",
     acceptHost: "--accept-host",
     role: "--role",
+    tunnel: "--tunnel",
+    site: "--site",
+    publicAddr: "--public-addr",
   },
 };
 

@@ -35,7 +35,12 @@ const managerOf = (name: string, id: string): Partial<Control> =>
       node: { node: Node.fromPartial({ meta: {}, spec: { annotations: { labels: { rack: "a" } } } }) },
     }),
     updateNode: async () => ({ warnings: [] }),
-    getJoinTokens: async () => ({ worker: "token", manager: "token", managerAddrs: ["192.0.2.9:2377"] }),
+    getJoinTokens: async () => ({
+      worker: "token",
+      manager: "token",
+      managerAddrs: ["192.0.2.9:2377"],
+      publicAddrs: [],
+    }),
   });
 
 /** The API of an agent about its own node. */

@@ -31,6 +31,7 @@ import {
   rememberHost,
   useHost,
 } from "#tsctl/host/steps.ts";
+import { prepareForTunnels } from "#tsctl/host/tunnels.ts";
 import { timeoutOption } from "#tsctl/waiting.ts";
 
 type Options = RepositoryFlags & InstallOptions & WaitOptions & { advertiseAddr?: string };
@@ -101,12 +102,17 @@ const restoreOn = async (host: Host, repository: RestoreRepository, options: Opt
 const enter = async (first: Host, host: Host, role: "manager" | "worker", options: Options): Promise<string> => {
   const { cli } = first;
   const progress = progressOf(cli);
-  const { dataPathPort } = (await (await cli.control()).getCluster({})).view!.cluster!.spec!;
+  const { spec, tunnels } = (await (await cli.control()).getCluster({})).view!.cluster!;
+  if (tunnels) await prepareForTunnels(host.remote, progress);
   const address = options.advertiseAddr ?? (await ownAddress(host.remote));
-  if (options.firewall) await openFirewalls(host.remote, dataPathPort, address, progress);
+  if (options.firewall) await openFirewalls(host.remote, spec!.dataPathPort, address, progress);
   const member = await membershipOf(await host.cli.local());
   const nodeId =
-    member?.nodeId ?? (await joinCluster(cli, { host: first.url }, host.remote, { role }, address, progress));
+    member?.nodeId ??
+    (await joinCluster(cli, { host: first.url }, host.remote, { ...options, role }, address, progress));
+  // The first host has failed to create its link, and would try again only after a minute.
+  if (tunnels && member)
+    await Array.fromAsync((await cli.control()).doctor({ node: nodeId, repair: true, watch: false }));
   if (host.url !== DEFAULT_HOST) await rememberHost(cli, nodeId, host.remote);
   return nodeId;
 };

@@ -2,8 +2,8 @@
 
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { compareVersions } from "#base/version.ts";
-import { isPrivate } from "#net/model/private-addresses.ts";
 import { specName } from "#proto/model/object-names.ts";
+import { isExposed } from "#specs/network/tunnels.ts";
 import type { Cli, RemoteHost } from "#tsctl/cli.ts";
 import { isSshHost, type Resolved } from "#tsctl/context.ts";
 import type { JoinFlags } from "#tsctl/flags/tunnels.ts";
@@ -148,7 +148,7 @@ export const joinCluster = async (
   const own = checkedAddress(info.advertiseAddr).host;
   if (!joined.tunnel) {
     for (const warning of await checkOverlays(cli, context, remote, own)) warn(warning);
-    if (!isPrivate(own))
+    if (isExposed(own))
       warn(
         `${own} is a public address, and overlays send plain text to it unless they are encrypted. To encrypt all of them, repeat this command with --tunnel for each host`,
       );

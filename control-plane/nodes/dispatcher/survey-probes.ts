@@ -8,6 +8,7 @@ import { Probe, ProbeKind } from "#proto/gen/control.ts";
 import { type DeepPartial, type Node, PortProtocol, type Task } from "#proto/gen/types.ts";
 import { routedPorts, routesOf } from "#proto/model/route.ts";
 import { byAge, changedAt, createdAt, hasEnded, isReplica, isRunning } from "#proto/model/task.ts";
+import { addressBetween } from "#proto/model/tunnel.ts";
 import { type Party, verdictOf } from "#specs/policy/verdict.ts";
 import { type NetworkOf, workloadIdOf, workloadOfContainer, workloadOfService } from "#specs/policy/workload.ts";
 
@@ -76,7 +77,9 @@ export class ProbePlan {
     const { status, ingress } = node;
     const mesh = ingress && originOn(ingress.networkId);
     const ofHost = [
-      probeOf({ nodeId: sender.id }, status?.addr ?? ""),
+      ...new Set([status?.addr ?? "", addressBetween(sender, node)])
+        .values()
+        .map((address) => probeOf({ nodeId: sender.id }, address)),
       ...(mesh ? [probeOf(mesh.probe, ingress.ipv4 || ingress.ipv6)] : []),
     ];
     const tasks = state.tasksOfNode(nodeId).filter(matters);

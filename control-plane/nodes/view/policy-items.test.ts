@@ -71,7 +71,7 @@ describe("policies in node views", () => {
     expect(items("guarded")).to.eql([{ networkId: "net1" }]);
     expect(items("workload").map(({ name }) => name)).to.have.members(["web", "db"]);
     expect(items("owner").map(({ workloadId }) => workloadId)).to.have.members(["web", "web", "db", "db"]);
-    expect(items("node")).to.deep.include({ nodeId: "n2", addresses: ["192.0.2.2", "2001:db8::7"] });
+    expect(items("node")).to.deep.include({ nodeId: "n2", addresses: ["192.0.2.2", "2001:db8::7"], lanAddresses: [] });
     set("db", { policy: undefined });
     expect(items("guarded", "workload", "owner", "node", "ports")).to.eql([]);
   });

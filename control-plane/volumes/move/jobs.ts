@@ -14,6 +14,7 @@ import { followersOf, usersOf } from "#control-plane/volumes/users.ts";
 import type { VolumeStep } from "#proto/gen/dispatcher.ts";
 import { MovePhase, type VolumeMove } from "#proto/gen/types.ts";
 import { isReady } from "#proto/model/node.ts";
+import { addressBetween } from "#proto/model/tunnel.ts";
 import { usedImages } from "#proto/model/used-images.ts";
 import { hasSwitched, isOver } from "#proto/model/volume-move.ts";
 import { toSpareNode } from "./begin.ts";
@@ -93,7 +94,9 @@ const copyAll = async (worker: Worker, isLast: boolean, onBytes?: () => void): P
   };
   const onStep = (step: VolumeStep): void => worker.report(activityOf(step));
   for (const volume of move.volumes) {
-    const host = isRelayed ? "" : (replicated.state.get("node", move.fromNodeId)?.status?.addr ?? "");
+    const host = isRelayed
+      ? ""
+      : addressBetween(replicated.state.get("node", move.toNodeId), replicated.state.get("node", move.fromNodeId));
     const problem = await copyOnce(broker, move, volume, { isLast, signal, host, onBytes: count, onRelay, onStep });
     if (problem !== "") return problem;
   }

@@ -28,7 +28,7 @@ const driftFault = (cluster: Cluster, node: Node, drift: Difference): Fault<type
   return {
     ...fault,
     concerns: [node.id, ...networkIds(cluster, drift)],
-    breaks: drift.traffic === "overlay" ? [node.id] : [],
+    breaks: drift.traffic === "overlay" || drift.traffic === "tunnel" ? [node.id] : [],
     needs: drift.traffic === "manager" ? [managerPortOf(node.id)] : [],
   };
 };

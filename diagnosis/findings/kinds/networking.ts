@@ -12,6 +12,7 @@ import { byCause, byCommonEnd, declareKind, type Fault, groupsOf, type Kind, mer
 import { networkIds, nodeDrifted } from "./drift.ts";
 import { faultInjected } from "./injected.ts";
 import { NODE, nodeDown, onNode } from "./nodes.ts";
+import { TUNNEL_KINDS, underlayOf } from "./tunnels.ts";
 
 /** A node has reported the two names, so they must not be taken for flags. */
 const whyCommand = ({ nodeRef, from, to }: Record<"nodeRef" | "from" | "to", string>): string =>
@@ -24,7 +25,9 @@ type Ends = Pick<WrongPing, "nodes" | "from" | "to" | "since"> & { readonly need
 /** The nodes on which no container answers. Empty if the drift is about something else. */
 const silentNodes = (node: Node, { path }: Difference, nodes: readonly Node[]): Node[] =>
   nodes.filter(
-    (other) => other !== node && (path?.scope === "all" || (path?.scope === "node" && path.node === other.address)),
+    (other) =>
+      other !== node &&
+      (path?.scope === "all" || (path?.scope === "node" && path.node === (other.tunnel?.vtep ?? other.address))),
   );
 
 const reportedPaths = ({ nodes }: Cluster): Ends[] =>
@@ -70,7 +73,7 @@ export const pathLost = declareKind({
   code: "path_lost",
   severity: "wrong",
   example: { node: "node2", peers: ["node1", "node3"], reporter: "node1", from: "web.1", to: "db.1" },
-  explainedBy: [faultInjected, nodeDrifted],
+  explainedBy: [faultInjected, nodeDrifted, ...TUNNEL_KINDS],
   title({ node, peers }) {
     if (peers.length === 1) return `The containers of ${node} and ${peers[0]} can't reach each other`;
     return `The containers of ${node} are cut off from those of ${peersText(peers)}`;
@@ -97,7 +100,7 @@ export const pathLost = declareKind({
       const needs = [...probed.needs, ...(probed.explanation && !cause ? [a.id, b.id] : [])];
       return {
         ...probed,
-        needs,
+        needs: [...needs, ...[key, a.id, b.id].map(underlayOf)],
         isRefuted,
         args,
         since,

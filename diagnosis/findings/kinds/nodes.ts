@@ -34,8 +34,12 @@ const waitingFor = ({ id }: Node, { services }: Cluster): string[] =>
 
 export const NODE = { node: "node2", nodeRef: "node2", address: "192.0.2.2" };
 
-export const onNode = <A>({ id, name, ref, address }: Node, since: number, args: A): Fault<typeof NODE & A> => ({
-  args: { node: name, nodeRef: ref, address, ...args },
+export const onNode = <A>(
+  { id, name, ref, address, tunnel }: Node,
+  since: number,
+  args: A,
+): Fault<typeof NODE & A> => ({
+  args: { node: name, nodeRef: ref, address: tunnel?.lanAddr ?? address, ...args },
   since,
   about: ["nodes", name],
   concerns: [id],

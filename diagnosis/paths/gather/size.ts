@@ -11,6 +11,7 @@ import { seriesTo, waitFor } from "#diagnosis/paths/model/probes.ts";
 import { type Probe, ProbeKind, type ProbeResult } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { CLOSED_PORT } from "#proto/model/silent-path.ts";
+import { addressBetween } from "#proto/model/tunnel.ts";
 
 const SEARCH_MS = 2_000;
 const MESH_PACKETS = 24;
@@ -22,7 +23,7 @@ export const isBlackHole = (result: ProbeResult | undefined): boolean =>
 /** A probe between the two nodes that the packets to a backend pass. Undefined if they stay on one. */
 export const betweenNodes = (path: Path, backend: Task | undefined, kind: ProbeKind): Partial<Probe> | undefined => {
   const [near, far] = [path.entry, backend && nodeOf(path.cluster, backend)];
-  return near && far && near.id !== far.id ? { nodeId: near.id, kind, target: far.status?.addr ?? "" } : undefined;
+  return near && far && near.id !== far.id ? { nodeId: near.id, kind, target: addressBetween(near, far) } : undefined;
 };
 
 /** A black hole, and the probe that has found it. */

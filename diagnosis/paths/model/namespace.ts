@@ -104,7 +104,7 @@ export class Namespace {
   /** The node or task that has an address. */
   ownerOf(address: string): Namespace | undefined {
     const node = this.cluster.nodes.find(
-      (each) => [each.status?.addr, ...floatingOn(each)].includes(address) && !each.status?.left,
+      (each) => [each.status?.addr, each.tunnel?.address, ...floatingOn(each)].includes(address) && !each.status?.left,
     );
     if (node !== undefined) return namespaceOf(this.cluster, node.id);
     const endpoint = this.endpointWith(address);

@@ -1,8 +1,9 @@
 // Sorts the observations of a flow into one trace for each packet, in the order of its way through the cluster.
+
 import { socketText } from "#base/text/host-port.ts";
 import type { ClusterView } from "#diagnosis/paths/model/cluster-view.ts";
 import { type Namespace, namespaceOf } from "#diagnosis/paths/model/namespace.ts";
-import { HOST_END_PREFIX, isOurHostName } from "#net/model/ifname.ts";
+import { HOST_END_PREFIX, isOurHostName, TUNNEL_LINK } from "#net/model/ifname.ts";
 import { OUTSIDE_TABLE_PREFIX } from "#net/model/outside-table.ts";
 import type { HookPassage, KernelDrop, LinkSighting, Observation, RuleMatch, TracedPacket } from "#proto/gen/trace.ts";
 
@@ -70,6 +71,7 @@ const trafficOf = (packet: TracedPacket): string => {
 
 const isWire = (at: Namespace, { link, linkKind }: LinkSighting): boolean => {
   if (at.kind !== "host") return ["tun", "wireguard"].includes(linkKind);
+  if (link === TUNNEL_LINK) return true;
   return link !== "lo" && !isOurHostName(link) && at.networkBehind(link) === undefined;
 };
 

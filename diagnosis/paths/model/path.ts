@@ -12,6 +12,7 @@ import { contains, isAddress, isLoopback } from "#net/model/cidr.ts";
 import type { Forwarded } from "#proto/gen/ends.ts";
 import { type Node, PortMode, type Service, type Task } from "#proto/gen/types.ts";
 import { acceptsByName, isStandalone, isStarted } from "#proto/model/task.ts";
+import { hasNodeAddress } from "#proto/model/tunnel.ts";
 import { sameHostIp } from "#specs/network/ports.ts";
 import type { Target } from "#specs/network/target.ts";
 
@@ -108,7 +109,7 @@ export const spread = <T>(items: readonly T[], groupOf: (item: T) => unknown): T
     .map(([, item]) => item);
 
 export const hasAddress = (node: Node, address: string): boolean =>
-  node.status?.addr === address || (node.description?.addresses ?? []).some((prefix) => contains(prefix, address));
+  hasNodeAddress(node, address) || (node.description?.addresses ?? []).some((prefix) => contains(prefix, address));
 
 const usesNode = (cluster: view.ClusterView, { task }: Client): boolean =>
   task === undefined || view.isOnHostNetwork(cluster, task);
@@ -149,14 +150,18 @@ const destinationOf = (spec: PathSpec, published: Published | undefined): Pick<T
   return { host: published.port.hostIp || (client.node?.status?.addr ?? ""), port: published.port.published };
 };
 
-const backendsOf = ({ client, end, sample }: PathSpec, published: Published | undefined, entry: Node | undefined) => {
+const backendsOf = (
+  { cluster, client, end, sample }: PathSpec,
+  published: Published | undefined,
+  entry: Node | undefined,
+) => {
   const { service, tasks = [] } = published ?? (end.kind === "tasks" ? end : {});
   const allBackends = tasks
     .filter((task) => (isStandalone(task) ? isStarted(task) : acceptsByName(task, published ? undefined : service)))
     .filter(({ nodeId }) => published?.port.mode !== PortMode.HOST || nodeId === entry?.id);
   let eligible: readonly Task[] = allBackends;
-  if (service && published) eligible = behindPort(service, allBackends, entry?.id ?? "", client.task);
-  else if (service && client.task) eligible = behindVirtualIps(service, allBackends, client.task);
+  if (service && published) eligible = behindPort(service, allBackends, entry?.id ?? "", client.task, cluster.nodes);
+  else if (service && client.task) eligible = behindVirtualIps(service, allBackends, client.task, cluster.nodes);
   const found = { service, tasks, allBackends, eligible: eligible.length, backends: eligible };
   if (sample === undefined || eligible.length <= sample.count) return found;
   const ordered = spread(eligible, ({ nodeId }) => nodeId);

@@ -1,8 +1,11 @@
 // Summarizes the trace of a packet for people: one station for each namespace that it has passed.
+
 import { networkNamed } from "#diagnosis/paths/model/cluster-view.ts";
 import type { Station } from "#diagnosis/paths/model/diagnosis.ts";
 import { hopsOf, isSpecified, type PacketTrace } from "#diagnosis/paths/model/packet-trace.ts";
 import { chainText } from "#diagnosis/paths/model/rule-text.ts";
+import { tunnelWayOf } from "#diagnosis/paths/model/tunnel.ts";
+import { nodeName } from "#proto/model/object-names.ts";
 
 const VERDICTS: Readonly<Record<string, string>> = { drop: "dropped", reject: "rejected", queue: "queued" };
 /** A packet in a routing loop has many more. */
@@ -49,6 +52,22 @@ export const stationsOf = (trace: PacketTrace, isLost: boolean): Station[] => {
       what: network + [...texts, ...ending].join(", "),
       ok: ending.length === 0,
     });
+    const way = tunnelWayOf(hop);
+    if (way !== undefined) {
+      const [next, relay] = [
+        nodeName(way.relay ?? way.to),
+        way.relay && { node: nodeName(way.relay), peerNode: nodeName(way.to) },
+      ];
+      const tunnel = station(
+        { ...at.place, peerNode: next },
+        [`in WireGuard to ${relay ? "the relay " : ""}${next}`],
+        end,
+      );
+      // Nothing shows that a lost packet has reached the relay.
+      const relayed = relay && end.length === 0 && all[i + 1]?.last.at.nodeId !== way.relay!.id;
+      const onward = relayed ? [station(relay, [`relayed in WireGuard to ${relay.peerNode}`], [])] : [];
+      return [station(at.place, eventsOf(hop), []), tunnel, ...onward];
+    }
     if (!hop.hasLeft) return [station(at.place, eventsOf(hop), end)];
     const owner = at.ownerOf(header.destination);
     const peer = owner && owner.nodeId !== at.nodeId ? { peerNode: owner.place.node } : {};

@@ -3,11 +3,11 @@
 
 import { familyOf } from "#net/model/cidr.ts";
 import type { HostNetworks } from "#net/model/host-networks.ts";
+import { isTunnelled } from "#net/model/host-networks.ts";
 import { anyOf, type Chain } from "#net/plan/nat/ruleset.ts";
 import { earlyPrerouting } from "#net/plan/nat/shared-chains.ts";
 import { NUMBERS } from "#net/plan/nat/stale-flows.ts";
 import { peersOf } from "#net/plan/overlay/mtu.ts";
-import { isTunnelled } from "#net/plan/overlay/tunnel.ts";
 
 const DONT_FRAGMENT = 0x4000;
 /** TCP agrees on a size that fits. The rule for IPv4 excludes it first, because a comparison is faster than a lookup. */

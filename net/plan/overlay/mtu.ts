@@ -1,7 +1,7 @@
 import { familyOf, splitPrefix } from "#net/model/cidr.ts";
 import type { HostNetworks, NodeDataPath } from "#net/model/host-networks.ts";
+import { isTunnelled } from "#net/model/host-networks.ts";
 import type { HostState, LinkState } from "#net/model/host-state.ts";
-import { isTunnelled } from "#net/plan/overlay/tunnel.ts";
 
 /**
  * By family of the underlay: IP 20 or 40, UDP 8, VXLAN 8 and inner Ethernet 14 bytes (RFC 7348 §5). An MTU excludes the

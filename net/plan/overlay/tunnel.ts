@@ -1,6 +1,6 @@
 // The WireGuard link between nodes (docs/design/tunnels.md). Each packet in it has an address of the tunnels' subnet at one end at least.
 
-import { contains, familyOf, hostPrefix, splitPrefix } from "#net/model/cidr.ts";
+import { familyOf, hostPrefix, splitPrefix } from "#net/model/cidr.ts";
 import { overlayPorts } from "#net/model/encryption.ts";
 import type { NodeDataPath } from "#net/model/host-networks.ts";
 import { type HostState, NO_FOREIGN_RULES } from "#net/model/host-state.ts";
@@ -12,10 +12,6 @@ import { LOOSE_RP_FILTER, ownRulePriority } from "#net/plan/routing/common.ts";
 import { type TargetNamespace, wantAddress, wantLink, wantRoute, wantRule } from "#net/plan/target.ts";
 
 const TUNNEL_TABLE = 29_815;
-
-/** Whether VXLAN packets for this peer go through the tunnel. */
-export const isTunnelled = ({ vtep, tunnel }: NodeDataPath, peer: string): boolean =>
-  tunnel !== undefined && (vtep === tunnel.address || contains(tunnel.subnet, peer));
 
 export const wantTunnel = (
   host: TargetNamespace,

@@ -178,6 +178,11 @@ const FEATURES = [
     "e2e/injected-faults.long vm:e2e/net-why.vm",
   ),
   area(
+    "node-agent/tunnels/** net/*/wireguard*.ts net/plan/overlay/tunnel.ts {control-plane/operations,specs/network,diagnosis/findings/kinds}/tunnels.ts control-plane/controllers/follow-tunnels.ts",
+    "e2e/tunnels.long hosts/homes vm:machines/tunnels",
+  ),
+  area("docs/guides/tunnels.md", "e2e/tunnels.long"),
+  area(
     "node-agent/encryption/** control-plane/operations/encryption.ts",
     "vm:machines/encrypted-networks vm:node-agent/networking",
   ),

@@ -45,6 +45,7 @@ export const HONEST: NodeDescription = {
   diskWarning: { path: "/var/lib/tswarm", spacePercent: 93, inodePercent: 12, since: 1_800_000_000_000 },
   addressMissing: true,
   linkMac: "02:00:00:00:00:01",
+  tunnel: { publicKey: `${"A".repeat(43)}=`, hasConnected: true, silentNodes: ["node2"] },
   proxy: { error: "haproxy is not installed", routeErrors: { "shop.test/a=b": "its key is too short" } },
   cgroupFeatures: { oomKillDisable: true, diskWeight: false, deviceWeights: false },
   encryptionKeys: [

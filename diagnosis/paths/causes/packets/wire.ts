@@ -11,11 +11,13 @@ import { wrongNeighbour } from "#diagnosis/paths/causes/packets/neighbours.ts";
 import { blameRoute, overrides, routeText, wrongRoute } from "#diagnosis/paths/causes/packets/routing.ts";
 import { foreignTranslation } from "#diagnosis/paths/causes/packets/rules.ts";
 import { ttl } from "#diagnosis/paths/causes/packets/ttl.ts";
+import { lostInTunnel } from "#diagnosis/paths/causes/packets/tunnel.ts";
 import { noWayBack, unanswerableSource } from "#diagnosis/paths/causes/packets/way-back.ts";
 import type { Namespace } from "#diagnosis/paths/model/namespace.ts";
 import type { PacketTrace } from "#diagnosis/paths/model/packet-trace.ts";
 import type { Problem } from "#diagnosis/paths/model/problem.ts";
 import type { TracedFlow } from "#diagnosis/paths/model/traced-flow.ts";
+import { tunnelWayOf } from "#diagnosis/paths/model/tunnel.ts";
 import { familyOf } from "#net/model/cidr.ts";
 
 const declareCause = causesIn("Between the nodes and beyond");
@@ -106,7 +108,11 @@ const betweenNodes = async (
   if (deaf !== undefined) return deaf;
   const lost = `${leaves} ${isTraced ? `and never arrives at ${owner.name}` : `for ${owner.name}, where it could not be traced`}`;
   const { bytes } = packet.tunnel ?? packet;
-  const address = flow.cluster.nodes.find(({ id }) => id === owner.nodeId)?.status?.addr ?? "";
+  const way = tunnelWayOf(trace);
+  const broken = way && (await lostInTunnel(flow, way, lost));
+  if (broken !== undefined) return broken;
+  const address =
+    way?.to.tunnel?.address ?? flow.cluster.nodes.find(({ id }) => id === owner.nodeId)?.status?.addr ?? "";
   const someArrive = flow.isPartial || trace.stage !== "open";
   const isReached = someArrive || (await reaches(flow, at, address));
   if (isReached === false) {
@@ -119,7 +125,9 @@ const betweenNodes = async (
     return { reason: error ? `${lost}: ${error}` : lost, remedy };
   }
   if (bytes > LEAST_MTU) {
-    const remedy = "Raise the MTU of the network between the nodes, or lower that of their links";
+    const remedy = way
+      ? "Lower the MTU of the tunnels with `tsctl cluster update --tunnel-mtu`"
+      : "Raise the MTU of the network between the nodes, or lower that of their links";
     return mtu.report({ place, reason: `${lost}. It has ${bytes} bytes there, and small packets arrive`, remedy });
   }
   if (someArrive) {
