@@ -26,6 +26,8 @@ export type Zone = {
    * networks only learn them when the managers know that the container runs.
    */
   readonly ownNames?: ReadonlyMap<string, Address>;
+  /** A VPN client has no route to the networks' IPv6 addresses, and has their suffixes as search domains. */
+  readonly isVpnClient?: true;
 };
 
 type Address = Pick<DnsBackend, "ipv4" | "ipv6">;
@@ -55,6 +57,10 @@ export type Verdict =
 
 /** Resolves a name. `name` has no final dot, and its case does not matter. */
 export const resolve = (zone: Zone, name: string, type: string, random: Random): Verdict => {
+  if (zone.isVpnClient && type === "AAAA") {
+    const verdict = resolve(zone, name, "A", random);
+    return verdict.kind === "records" ? { kind: "nodata" } : verdict;
+  }
   const key = nameKey(zone.links?.get(nameKey(name)) ?? name);
   if (key.endsWith(".arpa")) {
     const found = reverse(zone, key, type);
@@ -132,6 +138,7 @@ const elsewhere = (zone: Zone, key: string, found: readonly Found[], type: strin
  */
 const isOurForm = (zone: Zone, key: string): boolean => {
   const suffixes = zone.networks.flatMap((n) => n.suffixes);
+  if (zone.isVpnClient && suffixes.some((s) => key.endsWith(`.${s}`))) return true;
   // No public top-level domain contains an underscore.
   if (suffixes.some((s) => s.includes("_") && key.endsWith(`.${s}`))) return true;
   const bare = suffixes.find((s) => key.endsWith(`.${s}`));

@@ -9,7 +9,7 @@ import { changeBackends, changeSenders, removeTables, writeTables } from "#net/e
 import { createNetns, deleteNetns } from "#net/kernel/netns.ts";
 import type { LinkAdd, NeighOp, RouteSpec } from "#net/kernel/rtnl.ts";
 import { writeSysctl } from "#net/kernel/sysctl.ts";
-import { addWireGuardLink } from "#net/kernel/wireguard.ts";
+import { addWireGuardLink, addWireGuardLinkIn } from "#net/kernel/wireguard.ts";
 import { LOCAL_TABLE } from "#net/model/address-routes.ts";
 import { familyOf, splitPrefix } from "#net/model/cidr.ts";
 import { POLICY_PRIORITY } from "#net/model/encryption.ts";
@@ -56,7 +56,8 @@ const linkAdd = ({ ns, name, link }: Op<"link-add">, kernel: Kernel): void => {
       kernel.rtnl(ns).linkAdd({ ...common, spec: { kind: "ifb" } });
       break;
     case "wireguard":
-      addWireGuardLink(kernel.path(ns), common);
+      if (ns === "") addWireGuardLink(kernel.path(ns), common);
+      else addWireGuardLinkIn(kernel.path(ns)!, kernel.path(""), common);
       break;
     case "veth": {
       const { peer, master, mtuBytes } = link;

@@ -15,7 +15,7 @@ import { Rtnl } from "#net/kernel/rtnl.ts";
 import { Xfrm } from "#net/kernel/xfrm.ts";
 import type { LocalContainer } from "#net/model/host-networks.ts";
 import { type EspPort, espPortKey, type NamespaceState } from "#net/model/host-state.ts";
-import { isContainerNs, isOverlayNs } from "#net/model/ifname.ts";
+import { isContainerNs, isOverlayNs, VPN_NS } from "#net/model/ifname.ts";
 
 /** The content of our tables in a namespace, as last listed or written. */
 export type SeenTable = Pick<NamespaceState, "nftDigest" | "nftBackends" | "nftSenders" | "nftListing">;
@@ -147,7 +147,9 @@ export class Kernel {
     const dir = join(this.#place.runDir, "netns");
     // ENOENT: no namespace has been created yet. Any other error must not be mistaken for that.
     const names = unlessMissing(() => readdirSync(dir)) ?? [];
-    return names.filter((name) => (isContainerNs(name) || isOverlayNs(name)) && netnsExists(join(dir, name)));
+    return names.filter(
+      (name) => (isContainerNs(name) || isOverlayNs(name) || name === VPN_NS) && netnsExists(join(dir, name)),
+    );
   }
 
   /**

@@ -4,7 +4,7 @@
 //
 //   Rtnl.open(netnsPath | null): Rtnl        close()
 //   linkAdd(LinkAdd) linkSet(name, LinkChange) linkDel(name) linkDump() linkGet(name) linkIndex(name)
-//   linkTraffic()
+//   linkMove(name, netns) linkTraffic()
 //   addrAdd/addrDel({link, cidr}) addrDump() floatingSet/floatingDel(linkIndex, address)
 //   routeReplace/routeAppend/routeDel(RouteSpec) routeDump() routeGet(address, from?, asConfigured?)
 //   ruleAdd/ruleDel(Rule) ruleDump()
@@ -140,6 +140,12 @@ export class Rtnl {
       link.encodeLinkSet(this.linkIndex(name), { ...rest, ...masterIndex }, port),
       `link set ${name}`,
     );
+  }
+
+  linkMove(name: string, netns: string): void {
+    withFds([netns], ([netnsFd]) => {
+      this.#socket.request(link.encodeLinkSet(this.linkIndex(name), { netnsFd: netnsFd! }), `link move ${name}`);
+    });
   }
 
   linkDel(name: string): void {

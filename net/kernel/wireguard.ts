@@ -47,6 +47,24 @@ export const addWireGuardLink = (netnsPath: string | null, link: NewLink): void 
   rtnl.linkSet(name, settings);
 };
 
+const POLL_MS = 50;
+
+/** Adds a link whose UDP socket is in the host's namespace. Both kinds keep their socket where they were created. */
+export const addWireGuardLinkIn = (netns: string, hostPath: string | null, link: NewLink): void => {
+  addWireGuardLink(hostPath, link);
+  // wireguard-go must find its link while it starts, and answers only afterwards.
+  readWireGuardSync(hostPath, link.name);
+  using host = Rtnl.open(hostPath);
+  host.linkMove(link.name, netns);
+  using inside = Rtnl.open(netns);
+  inside.linkSet(link.name, { up: true });
+  // wireguard-go checks such a link once a second. Until it has seen it up, it would accept a port that is taken.
+  for (let waitedMs = 0; readWireGuardSync(netns, link.name).port === 0; waitedMs += POLL_MS) {
+    if (waitedMs > LIMIT_MS) throw new TswarmError("unavailable", `the link ${link.name} has not opened a socket`);
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, POLL_MS);
+  }
+};
+
 let hasModule = false;
 
 /** Why this host can't have a WireGuard link, with the remedy. Empty if it can. Only a host with `wg` may load the module. */

@@ -33,6 +33,9 @@ export const natPort = (dataPathPort: number): number => portAfter(dataPathPort,
 /** The UDP port of the WireGuard tunnels between nodes. */
 export const tunnelPort = (dataPathPort: number): number => portAfter(dataPathPort, NAT_PORT_OFFSET + 1);
 
+/** The UDP port that VPN clients dial. */
+export const vpnPort = (dataPathPort: number): number => portAfter(dataPathPort, NAT_PORT_OFFSET + 2);
+
 /** All UDP ports on which nodes receive packets of overlays. */
 export const overlayPorts = (dataPathPort: number): readonly number[] => [
   dataPathPort,

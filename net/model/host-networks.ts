@@ -5,7 +5,8 @@ import { contains } from "#net/model/cidr.ts";
 import type { Options } from "#net/model/driver-options.ts";
 import type { Driver } from "#net/model/drivers.ts";
 import type { Cipher } from "#net/model/encryption.ts";
-import type { WireGuardSettings } from "#net/model/wireguard.ts";
+import type { VpnPeer } from "#net/model/vpn.ts";
+import type { WireGuardKey, WireGuardSettings } from "#net/model/wireguard.ts";
 
 export type HostNetworks = {
   readonly node: NodeDataPath;
@@ -98,6 +99,8 @@ export type NodeDataPath = {
   readonly pathLimits?: PathLimits;
   /** Absent in a cluster without tunnels. */
   readonly tunnel?: HostTunnel;
+  /** Of the link that VPN clients dial. */
+  readonly vpnKey?: WireGuardKey;
 };
 
 /** The host's WireGuard link. If `vtep` is its address, all overlays use it. Otherwise only those to nodes with such a VTEP do. */
@@ -169,6 +172,8 @@ export type LocalContainer = {
   readonly egressBits?: number | undefined;
   /** Whether its queries for port 53 are passed to the agent's sockets on `DNS_SOCKET_PORT`. */
   readonly hasDnsFilter?: boolean;
+  /** The namespace has no process, and forwards the packets of this VPN client. */
+  readonly vpn?: VpnPeer;
 };
 
 export type Attachment = {

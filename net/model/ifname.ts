@@ -25,6 +25,9 @@ export const OVERLAY_UPLINK = "up0";
 export const DEFAULT_BRIDGE = "ts0";
 /** The WireGuard link between nodes. */
 export const TUNNEL_LINK = "tswg0";
+/** The WireGuard link for VPN clients, and its namespace. */
+export const VPN_LINK = "tswg1";
+export const VPN_NS = "vpn";
 export const isWireGuardName = (name: string): boolean => /^tswg\d$/.test(name);
 
 export const bridgeName = (networkId: string, networkName: string): string =>

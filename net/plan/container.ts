@@ -17,6 +17,7 @@ import {
   wantRoute,
   wantRule,
 } from "#net/plan/target.ts";
+import { vpnChains } from "#net/plan/vpn.ts";
 
 /**
  * Writes the container's namespace into the target. `rulesetFor` returns the ruleset for containers on exactly these
@@ -46,12 +47,14 @@ export const planContainer = (
     for (const [key, value] of Object.entries(attachment.sysctls))
       ns.sysctls.set(key.replaceAll(".", "/").replace("/IFNAME/", `/${attachment.ifname}/`), value);
   const byPriority = on.toSorted((a, b) => b.attachment.gatewayPriority - a.attachment.gatewayPriority);
-  for (const place of byPriority) wantNetworkRoutes(ns, place, on.indexOf(place), on.length === 1);
+  // A VPN client gets no route out of its networks.
+  if (container.vpn) for (const place of on) wantOtherSubnets(ns, place);
+  else for (const place of byPriority) wantNetworkRoutes(ns, place, on.indexOf(place), on.length === 1);
   if (on.some(({ network }) => DRIVERS[network.driver].needsParent)) protectOwnNetworks(ns, on);
   const attached = on.map(({ network }) => network);
   const interfaces = on.map(({ attachment: { ifname }, network }) => ({ ifname, network }));
   const guard = [...lanGuard(attached), ...encryptedSubnetGuard(interfaces, container.formerEncryptedSubnets ?? [])];
-  ns.ruleset = rulesetFor(attached, guard);
+  ns.ruleset = rulesetFor(attached, [...guard, ...vpnChains(container.vpn, attached)]);
 };
 
 /**

@@ -25,7 +25,16 @@ import {
   type RouteState,
   sameQueue,
 } from "#net/model/host-state.ts";
-import { isContainerNs, isOurHostName, isOverlayNs, MARK, outerEndName, peerNsOfMark } from "#net/model/ifname.ts";
+import {
+  isContainerNs,
+  isOurHostName,
+  isOverlayNs,
+  MARK,
+  outerEndName,
+  peerNsOfMark,
+  VPN_LINK,
+  VPN_NS,
+} from "#net/model/ifname.ts";
 import { wireGuardChange } from "#net/model/wireguard.ts";
 import { backendSetChanges } from "#net/plan/nat/backend-sets.ts";
 import { senderChange } from "#net/plan/nat/senders.ts";
@@ -63,6 +72,9 @@ const removeNamespace = (ns: string, target: Target, observed: HostState, ops: N
     for (const link of observed.namespaces.get("")?.links.values() ?? [])
       if (peerNsOfMark(link.alias) === ns) ops.push({ op: "link-del", ns: "", name: link.name });
   }
+  // Its port must be free for the next client.
+  if (ns === VPN_NS && observed.namespaces.get(ns)!.links.has(VPN_LINK))
+    ops.push({ op: "link-del", ns, name: VPN_LINK });
   ops.push({ op: "netns-del", ns });
 };
 

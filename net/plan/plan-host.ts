@@ -34,6 +34,7 @@ import { transitsOf } from "#net/plan/overlay/transit.ts";
 import { tunnelChains, wantTunnel } from "#net/plan/overlay/tunnel.ts";
 import { wantPublishedRouting } from "#net/plan/routing/published.ts";
 import { type Ruleset, type Target, targetNamespace } from "#net/plan/target.ts";
+import { wantVpn } from "#net/plan/vpn.ts";
 import { limitToIpv4 } from "#net/plan/without-ipv6.ts";
 
 const DRIVERS: { readonly [K in Driver]: PlanNetwork } = {
@@ -96,6 +97,7 @@ export const targetOf = (desired: HostNetworks, observed: HostState, limits: Lim
   wantEncryption(host, desired);
   wantTunnel(host, desired.node, observed);
   planContainers(desired, observed, target);
+  wantVpn(target, desired);
   if (observed.ipv6 !== "enabled") host.sysctls.delete(FORWARDING[6]);
   const links = gatewayLinks.map(({ link }) => link);
   const routing = wantPublishedRouting(host, desired, gatewayLinks, transits, observed);
