@@ -87,10 +87,12 @@ describe("tswarm-firewall", function () {
     await addAndRemove(host, "ufw", "ufw show added", async () => {
       await host.sh("ufw reload");
       expect(await openPaths(host)).to.deep.equal(NEEDED);
+      await firewall(host, "update", "--vpn");
       await firewall(host, "add", "--data-path-port", "4800", "--from", "198.18.9.0/24");
       expect(await host.sh("ufw show added"))
         .to.include("4800:4803")
-        .and.not.include("4789");
+        .and.include("allow 4805/udp")
+        .and.not.match(/4789|4794/);
       expect(await firewall(host, "status")).to.include("ufw: has");
       expect(await openPaths(host)).to.deep.equal(["out", "in"]);
     });
