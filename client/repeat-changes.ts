@@ -13,7 +13,7 @@ const REPEATABLE = [
   ...["runContainer", "startContainer", "stopContainer", "restartContainer", "updateContainer", "removeContainer"],
   ...["connectNetwork", "disconnectNetwork", "runInService", "debug", "addFault", "removeFault", "renewCertificates"],
   ...["createFile", "updateFile", "removeFile", "rotateFile", "updateNode", "removeNode", "moveVolume"],
-  ...["acceptVolumeLoss", "addReceiver", "removeReceiver", "silenceAlerts"],
+  ...["acceptVolumeLoss", "addReceiver", "removeReceiver", "silenceAlerts", "addVpnClient"],
   ...[
     "startBackups",
     "cancelBackups",

@@ -66,6 +66,9 @@ import { deleteRemovedImages } from "#node-agent/usage/disk.ts";
 import { createMeter } from "#node-agent/usage/meter.ts";
 import { findServiceImages } from "#node-agent/usage/service-images.ts";
 import { openUserNamespaces } from "#node-agent/userns/user-namespaces.ts";
+import { VpnClients } from "#node-agent/vpn/clients.ts";
+import { createVpnGateway } from "#node-agent/vpn/gateway.ts";
+import { withoutVpnClients } from "#node-agent/vpn/views.ts";
 import type { SessionAccepted, TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import { NodeRole, type Task } from "#proto/gen/types.ts";
 import { isEnded } from "#proto/model/task.ts";
@@ -243,7 +246,7 @@ const startTasks = async (
     onRemoved: removals.publish,
   });
   network.lan.onChange(tasks.addressesChanged);
-  const containers = createContainerFeed(kept.current, {
+  const containers = createContainerFeed(() => withoutVpnClients(kept.current()), {
     pathsOf: (id) => taskPaths(tasksDir, id),
     statusOf: tasks.statusOf,
     healthLog: tasks.healthLog,
@@ -255,7 +258,14 @@ const startTasks = async (
   }
   removals.subscribe(() => deleteRemovedImages({ images, containers }, logger));
   const meter = createMeter({ tasks, tasksDir, runtime, clock: realClock, logger });
-  return { runtime, volumes, volumeReports, userNamespaces, managers, tasks, containers, meter };
+  const vpn = new VpnClients({
+    gateway: createVpnGateway(network, join(config.dataDir, "vpn-key"), logger),
+    clock: realClock,
+    logger,
+    report: (update) => membership.session()?.report(update),
+    saveView: kept.flush,
+  });
+  return { runtime, volumes, volumeReports, userNamespaces, managers, tasks, vpn, containers, meter };
 };
 type TaskParts = Awaited<ReturnType<typeof startTasks>>;
 
@@ -272,7 +282,7 @@ const followHostResolvers = ({ config, logger, tasksDir }: Core): (() => void) =
 /** Passes each node view to the parts that act on it. */
 const distributeViews = (
   { kept }: Core,
-  { tasks, containers }: TaskParts,
+  { tasks, vpn, containers }: TaskParts,
   networking: Networking,
   floating: Floating,
 ) =>
@@ -281,8 +291,10 @@ const distributeViews = (
     (view, applied) => {
       // Networking would disconnect a container that was not adopted yet.
       tasks.recover(view);
+      vpn.adopt(view);
       networking.update(view, floating.update(view, applied));
-      tasks.assign(view);
+      tasks.assign(withoutVpnClients(view));
+      vpn.assign(view);
       containers.viewChanged();
     },
     tasks.withRecords,
@@ -296,7 +308,16 @@ const prepareStreams = (
   { runtime, volumes, volumeReports, tasks, containers, meter }: TaskParts,
 ): StreamContext => {
   const policy = createPolicyProbing(denials, kept.current);
-  const prober = createProber({ tasks, runDir, clock: realClock, tables: network.host.tables, logger, policy });
+  const connected = network.host.inputs.tasks;
+  const prober = createProber({
+    tasks,
+    connected,
+    runDir,
+    clock: realClock,
+    tables: network.host.tables,
+    logger,
+    policy,
+  });
   const tracer = createTracer({ runDir, view: kept.current, logger });
   const neededByServices = (digests: string[]) => findServiceImages(membership, digests);
   return {
@@ -369,17 +390,26 @@ const serveStreams =
       logger.warn("stream failed", { stream: request.streamId, error }),
     );
 
-const removeTasks = async ({ kept }: Core, tasks: TaskRunner, networking: Networking): Promise<void> => {
+const removeTasks = async ({ kept }: Core, { tasks, vpn }: TaskParts, networking: Networking): Promise<void> => {
   // Delete the view first: after a crash the agent must not start tasks that may have been replaced.
   kept.forget();
+  vpn.forget();
   await tasks.removeAll();
   await networking.removeAll();
 };
 
-const resumeNode = async (node: ClusterNode, views: ViewFollower, networking: Networking): Promise<void> => {
+const resumeNode = async (
+  node: ClusterNode,
+  views: ViewFollower,
+  networking: Networking,
+  vpn: VpnClients,
+): Promise<void> => {
   // Resolvers can't wait until the manager has read its log. Tasks do wait, because they may mount the agent's sockets.
   const saved = views.saved();
-  if (saved !== undefined) networking.resumeDns({ ...saved, isSaved: true });
+  if (saved !== undefined) {
+    vpn.adopt(saved);
+    networking.resumeDns({ ...saved, isSaved: true });
+  }
   await node.resume();
   views.resume(node.info().state !== "inactive");
 };
@@ -400,7 +430,7 @@ const main = async (): Promise<void> => {
   const traffic = startNetwork(core);
   const { network, denials, networking } = traffic;
   const taskParts = await startTasks(core, imageParts, traffic, health);
-  const { runtime, volumes, userNamespaces, tasks, containers, meter } = taskParts;
+  const { runtime, volumes, userNamespaces, tasks, vpn, containers, meter } = taskParts;
   const stopFollowing = followHostResolvers(core);
   const views = distributeViews(core, taskParts, networking, floating);
   const shutdown = createHostShutdown({
@@ -441,7 +471,7 @@ const main = async (): Promise<void> => {
     supervisor,
     session: {
       description: async () => described.description(),
-      statuses: tasks.statuses,
+      statuses: () => [...tasks.statuses(), ...vpn.statuses()],
       onAccepted: acceptSessions(core, networking, taskParts, imageParts),
       onAssignments: views.apply,
       witness: new Witness(realClock, network.peerWatch),
@@ -450,22 +480,20 @@ const main = async (): Promise<void> => {
     onMember: (member) => networking.setSelf(selfOf(config, member)),
     tunnelConnected: () => network.tunnels.connected(),
     onAccess: floating.setAccess,
-    removeTasks: () => removeTasks(core, tasks, networking),
+    removeTasks: () => removeTasks(core, taskParts, networking),
   });
   if (config.removeContainers)
-    return removeTasks(core, tasks, networking).then(() => runtime.teardown().then(() => process.exit(0)));
+    return removeTasks(core, taskParts, networking).then(() => runtime.teardown().then(() => process.exit(0)));
   descriptionChanges.subscribe(described.changed);
   const stopWatchingRoutes = watchLargeRoutes(null, described.changed);
   supervisor.keep("usage history", meter.keepHistory);
 
-  await resumeNode(node, views, networking);
+  await resumeNode(node, views, networking, vpn);
   health.start({ node, images, registry, builder, containers, host: network.host });
 
   const local = {
     node,
-    images,
-    registry,
-    builder,
+    ...imageParts,
     volumes,
     tasks,
     containers,
@@ -474,7 +502,6 @@ const main = async (): Promise<void> => {
     disk: streams.disk,
     description: async () => described.latest(),
     imagesReported: () => imageParts.copies.reported(),
-    tags: imageParts.tags,
     dataDir: config.dataDir,
     logger,
   };
@@ -490,6 +517,7 @@ const main = async (): Promise<void> => {
     await floating.stop();
     await node.stop();
     tasks.close();
+    vpn.stop();
     await network.stop();
     kept.flush();
   });

@@ -153,6 +153,9 @@ import { volumeMove } from "#tsctl/volume/move.ts";
 import { volumePrune } from "#tsctl/volume/prune.ts";
 import { volumeRestore } from "#tsctl/volume/restore.ts";
 import { volumeRm } from "#tsctl/volume/rm.ts";
+import { vpnAdd } from "#tsctl/vpn/add.ts";
+import { vpnLs } from "#tsctl/vpn/ls.ts";
+import { vpnRm } from "#tsctl/vpn/rm.ts";
 
 type Noun = { readonly name: string; readonly text: string; readonly group: string; readonly verbs: readonly Verb[] };
 
@@ -297,6 +300,12 @@ export const NOUNS: readonly Noun[] = [
     text: "Show, check and suggest network policies",
     group: "Networks and images:",
     verbs: [policyLs, policyCheck, policySuggest],
+  },
+  {
+    name: "vpn",
+    text: "Let laptops and phones into networks, with WireGuard",
+    group: "Networks and images:",
+    verbs: [vpnAdd, vpnLs, vpnRm],
   },
   {
     name: "image",

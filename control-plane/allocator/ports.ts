@@ -9,7 +9,7 @@ import { meshPorts, portKey } from "#control-plane/state/keys.ts";
 import { countsForCluster } from "#control-plane/state/reports/counts-for-cluster.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { driverProperties } from "#net/model/drivers.ts";
-import { overlayPorts, tunnelPort } from "#net/model/encryption.ts";
+import { overlayPorts, tunnelPort, vpnPort } from "#net/model/encryption.ts";
 import type { Route } from "#proto/gen/route.ts";
 import {
   NetworkAttachmentConfig,
@@ -28,6 +28,7 @@ import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { coded } from "#proto/model/reasons.ts";
 import { routesOf } from "#proto/model/route.ts";
 import { isStandalone } from "#proto/model/task.ts";
+import { isVpnClient } from "#proto/model/vpn.ts";
 import {
   hasAddress,
   hostPorts,
@@ -57,6 +58,9 @@ const ownerInCluster = (tx: ReadTx, { protocol, published }: PortConfig): Owner 
     return { reason: `${published}/tcp is the managers' port, and every node may become a manager`, remedy };
   if (protocol === PortProtocol.UDP && dataPathPorts(tx).includes(published))
     return { reason: `${published}/udp is a port on which nodes receive overlay traffic`, remedy };
+  const isVpnPort = protocol === PortProtocol.UDP && published === vpnPort(tx.cluster()?.spec?.dataPathPort ?? 0);
+  if (isVpnPort && tx.tasksOfService("").some(isVpnClient))
+    return { reason: `${published}/udp is the port that VPN clients dial`, remedy };
   return undefined;
 };
 

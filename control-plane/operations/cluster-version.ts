@@ -44,6 +44,12 @@ const oneOff = (known: number, { runsAs }: Task): Setting[] => {
   return runsAs && version > known ? [{ path: "service run", version }] : [];
 };
 
+/** Earlier agents would take it for a container. */
+const vpnClient = (known: number, { vpn }: Task): Setting[] => {
+  const version = versionOfField("Task.vpn");
+  return vpn && version > known ? [{ path: "VPN clients", version }] : [];
+};
+
 const injectedFaults = (known: number, { injected }: Cluster): Setting[] => {
   const version = versionOfField("Cluster.injected");
   return injected && version > known ? [{ path: "injected faults", version }] : [];
@@ -66,6 +72,7 @@ const settingsOf = (known: number, { $case, value }: Stored): Setting[] => {
   return [
     ...newerSettings(known, "ServiceSpec", { task: value.spec, ports: value.requestedPorts }),
     ...oneOff(known, value),
+    ...vpnClient(known, value),
   ];
 };
 

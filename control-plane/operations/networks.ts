@@ -23,6 +23,7 @@ import { isLost } from "#proto/model/node.ts";
 import { nodeNameOr, objectName, specName } from "#proto/model/object-names.ts";
 import { nameTaken } from "#proto/model/reasons.ts";
 import { hasEnded, isLeaving, isStandalone, observed } from "#proto/model/task.ts";
+import { isVpnClient } from "#proto/model/vpn.ts";
 import { isPruned, PRUNE_FILTERS } from "#specs/filters.ts";
 import { Issues } from "#specs/issues.ts";
 import { applyConfigFrom, checkNetworkSpec } from "#specs/network/network.ts";
@@ -205,6 +206,9 @@ export const removalInProgress = (tx: ReadTx, network: Network): TswarmError => 
 const isBeingRemoved = (tx: ReadTx, task: Task): boolean =>
   isLeaving(task) || (workloadIdOf(task) !== task.id && tx.get("service", workloadIdOf(task))?.pendingDelete !== false);
 
+const describeUser = (kind: string, task: Task): string =>
+  isVpnClient(task) ? `VPN client ${task.name} (tsctl vpn rm ${task.name})` : `${kind} ${task.name}`;
+
 const leavingTasks = (tx: ReadTx, network: Network): Task[] =>
   tx.tasksOfNetwork(network.id).filter((task) => !hasEnded(task) && isBeingRemoved(tx, task));
 
@@ -224,7 +228,7 @@ const usersOf = (tx: ReadTx, network: Network): string[] => {
   const tasks = tx
     .tasksOfNetwork(network.id)
     .filter((t) => !hasEnded(t) && !isOnlyCreated(t) && !isBeingRemoved(tx, t))
-    .map((t) => `task ${t.name}`);
+    .map((t) => describeUser("task", t));
   return [
     ...new Set([
       ...services,
@@ -313,7 +317,7 @@ const containersOn = (tx: ReadTx, network: Network): string[] =>
   tx
     .tasksOfNetwork(network.id)
     .filter((task) => isStandalone(task) && !hasEnded(task) && !isLeaving(task))
-    .map((task) => `container ${task.name}`);
+    .map((task) => describeUser("container", task));
 
 /** Throws TswarmError `conflict` if services or standalone containers still use a network that was replaced. */
 export const refuseLeftBehind = (tx: ReadTx, old: Network): void => {

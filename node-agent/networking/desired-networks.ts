@@ -198,6 +198,7 @@ const containerOf = (task: Task, { networks, lanPlan }: NetworkView): LocalConta
     formerEncryptedSubnets: task.formerEncryptedSubnets,
     ...(ingressBits && { ingressBits }),
     ...(egressBits && { egressBits }),
+    ...(task.vpn && { vpn: task.vpn }),
   };
 };
 

@@ -3,6 +3,7 @@
 import type { Logger } from "#base/log.ts";
 import { emptyHostNetworks, type HostNetworks, type PathLimits } from "#net/model/host-networks.ts";
 import { describeInvalid, type InvalidItem, withoutInvalid } from "#net/model/valid-networks.ts";
+import type { WireGuardKey } from "#net/model/wireguard.ts";
 import type { Encryption } from "#node-agent/encryption/encryption.ts";
 import { encryptionPeers } from "#node-agent/encryption/peers.ts";
 import { desiredNetworks, type Self } from "#node-agent/networking/desired-networks.ts";
@@ -27,6 +28,7 @@ export type NetworkingInputs = {
   readonly disconnected: Set<string>;
   proxy?: ProxyProcess;
   pathLimits?: PathLimits;
+  vpnKey?: WireGuardKey | undefined;
 };
 
 export type DesiredState = {
@@ -106,7 +108,11 @@ export const createDesiredState = ({
       const networks = desiredNetworks(withProxy, self, new Set(attached.keys()));
       const wanted = {
         ...networks,
-        node: { ...networks.node, ...(inputs.pathLimits && { pathLimits: inputs.pathLimits }) },
+        node: {
+          ...networks.node,
+          ...(inputs.pathLimits && { pathLimits: inputs.pathLimits }),
+          ...(inputs.vpnKey && { vpnKey: inputs.vpnKey }),
+        },
         networks: idleBridge.addTo(networks.networks, view.networks),
         published: withProxyPorts(networks.published, view, self.nodeId, inputs.proxy),
         restricted,
@@ -119,7 +125,8 @@ export const createDesiredState = ({
       const containers = valid.containers.map((container) => ({
         ...container,
         pid: processOf(container.taskId),
-        hasDnsFilter: canFilterDns && container.taskId !== proxy?.id && container.attachments.length > 0,
+        hasDnsFilter:
+          canFilterDns && container.taskId !== proxy?.id && !container.vpn && container.attachments.length > 0,
       }));
       last = { ...valid, containers, published: publish(valid.published), hostAddresses: ports.addresses() };
       return last;

@@ -25,6 +25,7 @@ import {
 } from "#node-agent/networking/policy/task-names.ts";
 import { Zones, type ZoneView } from "#node-agent/networking/zones.ts";
 import type { Task } from "#proto/gen/types.ts";
+import { isVpnClient } from "#proto/model/vpn.ts";
 import { workloadIdOf } from "#specs/policy/workload.ts";
 
 /** The file that describes the sockets between two agents. */
@@ -124,8 +125,9 @@ const newServed = (task: Task, own: Forwarder | undefined, names: TaskNames): Se
 
 const outsideOf = ({ task, own, names }: Served, ofHost: Forwarder): Outside => ({
   forwarder: own ?? ofHost,
-  gate: names.gate,
-  always: own !== undefined,
+  // A VPN client needs all names, and connects to the outside without the cluster.
+  ...(!isVpnClient(task) && { gate: names.gate }),
+  always: own !== undefined || isVpnClient(task),
   singleLabels: ndotsOf(task.spec?.container?.dnsOptions ?? []) === 0,
 });
 
@@ -151,7 +153,8 @@ export const createDnsServers = (given: DnsServersOptions): DnsServers => {
     const hasBacklog = sockets.hasUnused(task.id);
     const onUnresolved = (name: string, port: number): void => failedLookups.add(task.id, name, port);
     const options = { zone: zones.of(task), outside, random, hasBacklog, onAnswer, onUnresolved };
-    return DnsServer.start({ ...options, ...sockets.open(task.id, netnsPath(task.id)), onForwarded: resolved.add });
+    const opened = sockets.open(task.id, netnsPath(task.id), isVpnClient(task) ? DNS_PORT : undefined);
+    return DnsServer.start({ ...options, ...opened, onForwarded: resolved.add });
   };
 
   const run = async (entry: Served, outside: Outside, signal: AbortSignal): Promise<void> => {

@@ -15,6 +15,7 @@ import { loadTasks, tasksDirOf } from "#node-agent/reconcile/task-files.ts";
 import { loadView, unknownView, type View } from "#node-agent/session/view.ts";
 import { viewPath } from "#node-agent/session/view-store.ts";
 import type { Task } from "#proto/gen/types.ts";
+import { isVpnClient } from "#proto/model/vpn.ts";
 
 /** After a failure, the keeper starts the next stand-in only when this one has ended. */
 const RETRY_MS = 30_000;
@@ -55,7 +56,8 @@ const serve = (): void => {
     hasDnsFilters: true,
     policyKernel: () => (access ??= openNameAccess()),
   });
-  for (const task of tasks) if (inherited.has(task.id)) servers.adopt(view.tasks.get(task.id) ?? task);
+  for (const task of [...tasks, ...view.tasks.values().filter(isVpnClient)])
+    if (inherited.has(task.id)) servers.adopt(view.tasks.get(task.id) ?? task);
   process.on("SIGTERM", async () => {
     await servers.drain();
     await servers.stopAll();

@@ -6,6 +6,7 @@ import { NetworkNames } from "#net/dns/network-names.ts";
 import type { Zone, ZoneNetwork } from "#net/dns/zone.ts";
 import type { DnsBackend, DnsService } from "#net/model/dns.ts";
 import { driverProperties } from "#net/model/drivers.ts";
+import { vpnDomain, vpnSearchDomain } from "#net/model/vpn.ts";
 import { PROTOCOLS } from "#node-agent/networking/desired-networks.ts";
 import { backendsKey, type View } from "#node-agent/session/view.ts";
 import type { Backend, ServiceEndpoint } from "#proto/gen/dispatcher.ts";
@@ -45,7 +46,7 @@ const toService = (endpoint: ServiceEndpoint, backends: Backend[], unready: Back
 
 const withoutLength = (address: string): string => address.split("/")[0]!;
 
-type ZoneTask = Pick<Task, "id" | "name" | "stack" | "attachments" | "serviceName" | "spec">;
+type ZoneTask = Pick<Task, "id" | "name" | "stack" | "attachments" | "serviceName" | "spec" | "vpn">;
 
 const addressOf = ({ ipv4, ipv6 }: NetworkAttachment) => ({ ipv4: withoutLength(ipv4), ipv6: withoutLength(ipv6) });
 
@@ -67,6 +68,12 @@ const withoutStack = (name: string, stack: string): string[] =>
  * containers here.
  */
 const isLocal = (network: Network | undefined): boolean => driverProperties(network?.spec?.driver).isPerNode;
+
+/** A client sends all its queries here, so a network that is called `dev` must not hide that top-level domain. */
+const forVpn = (network: ZoneNetwork): ZoneNetwork => {
+  const name = vpnDomain(network.name);
+  return { ...network, name, suffixes: [...new Set([name, vpnSearchDomain(network.name)])] };
+};
 
 /** The zones of all containers on this node. */
 export class Zones {
@@ -101,6 +108,7 @@ export class Zones {
   of(task: ZoneTask): Zone {
     const { stack, attachments, serviceName, spec } = task;
     const ids = attachments.map((a) => a.networkId);
+    if (task.vpn) return { stack, networks: ids.map((id) => forVpn(this.#network(id, stack))), isVpnClient: true };
     const key = [stack, ...ids].join(" ");
     let zone = this.#zones.get(key);
     if (!zone) this.#zones.set(key, (zone = { stack, networks: ids.map((id) => this.#network(id, stack)) }));

@@ -11,6 +11,7 @@ import { isAhead, isRepeatable, newerTask } from "#node-agent/task/saved-tasks.t
 import { type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
 import { isOnlyCreated } from "#proto/model/container.ts";
 import { isEnded, isStandalone, isWanted, isWithdrawn } from "#proto/model/task.ts";
+import { isVpnClient } from "#proto/model/vpn.ts";
 
 const { TASK_ASSIGNED, TASK_READY, TASK_RUNNING, TASK_STARTING } = TaskState;
 
@@ -151,8 +152,8 @@ export const adoptTasks = async (options: AdoptionOptions): Promise<Adoption> =>
     isUnrecorded: (taskId) => unrecorded.has(taskId),
     removed: () => removals,
     withRecords(saved) {
-      // A task of which nothing is left on this node was removed after the view was saved.
-      const merged = new Map([...saved.tasks].filter(([id]) => unrecorded.has(id)));
+      // A task of which nothing is left on this node was removed after the view was saved. VPN clients never have records.
+      const merged = new Map([...saved.tasks].filter(([id, task]) => unrecorded.has(id) || isVpnClient(task)));
       for (const { task } of waiting) merged.set(task.id, newerTask(asAssigned(task), saved.tasks.get(task.id)));
       const isCutOff = ({ id, state }: ContainerInfo): boolean =>
         state === "running" &&

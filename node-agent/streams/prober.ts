@@ -9,7 +9,7 @@ import { cleanMessage, programOutput } from "#base/linux/program.ts";
 import { findProgram } from "#base/linux/spawn.ts";
 import { untilAborted } from "#base/supervisor.ts";
 import { netnsPathOf } from "#net/exec/kernel.ts";
-import { overlayNs } from "#net/model/ifname.ts";
+import { containerNs, overlayNs } from "#net/model/ifname.ts";
 import { dropRules, fwdRules } from "#net/probe/drop-rules.ts";
 import { probeLoss } from "#net/probe/loss.ts";
 import { queryFor } from "#net/probe/names/exchange.ts";
@@ -33,6 +33,7 @@ import type { PolicyProbing } from "#node-agent/streams/probes/under-policy.ts";
 import { MAX_WAITING_BYTES, type Prober } from "#node-agent/streams/stream-context.ts";
 import { type Probe, ProbeKind, ProbeResult } from "#proto/gen/control.ts";
 import { StationQuery, StationState } from "#proto/gen/station.ts";
+import type { Task } from "#proto/gen/types.ts";
 import { isProxyId } from "#proto/model/route.ts";
 
 /** Each probe needs a few descriptors. */
@@ -102,14 +103,22 @@ const sendersWith = ({ tables, logger }: ProberOptions): Partial<Record<ProbeKin
 
 export type ProberOptions = Pick<Host, "tables" | "logger"> & {
   readonly tasks: Pick<TaskRunner, "get">;
+  /** The tasks that have a network namespace, including VPN clients. */
+  readonly connected?: ReadonlyMap<string, Task>;
   /** Has the namespaces of overlays. */
   readonly runDir: string;
   readonly clock: Clock;
   readonly policy?: PolicyProbing;
 };
 
+const placeFor = ({ tasks, connected, runDir }: ProberOptions, id: string): Place => {
+  const task = connected?.get(id);
+  if (task?.vpn) return { netnsPath: netnsPathOf(runDir, containerNs(id)), pid: "self", task };
+  return isProxyId(id) ? placeOfProxy(runDir, id) : placeOf(tasks, id);
+};
+
 export const createProber = (options: ProberOptions): Prober => {
-  const { tasks, runDir, clock, policy } = options;
+  const { runDir, clock, policy } = options;
   const senders = sendersWith(options);
   const limiter = createFairLimiter(MAX_CONCURRENT, clock);
 
@@ -120,7 +129,7 @@ export const createProber = (options: ProberOptions): Prober => {
     if (Math.max(probe.port, probe.sourcePort ?? 0) > 65_535)
       throw new TswarmError("invalid", "the last port is 65535");
     if (probe.sourcePort === 0 && !probe.series && !probe.arrival) probe.sourcePort = untracedFlow();
-    const own = isProxyId(probe.taskId) ? placeOfProxy(runDir, probe.taskId) : placeOf(tasks, probe.taskId);
+    const own = placeFor(options, probe.taskId);
     const vni = probe.station?.vni;
     const place = vni ? { ...own, netnsPath: netnsPathOf(runDir, overlayNs(vni)) } : own;
     if (policy && probe.kind === ProbeKind.PROBE_DENIAL) return policy.received(probe);

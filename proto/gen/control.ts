@@ -11,7 +11,7 @@ import { AddressClaims, TrackedFlows } from "./claims.ts";
 import { FlowPolicy } from "./denial.ts";
 import { ClientReport, Dialogue, HttpPage, ServerReport } from "./ends.ts";
 import { AddFaultRequest, Fault, Faults, ListFaultsRequest, RemoveFaultRequest, RemoveFaultResponse } from "./fault.ts";
-import { Policy } from "./policy.ts";
+import { Policy, PolicyRule } from "./policy.ts";
 import {
   ListRoutesRequest,
   ListRoutesResponse,
@@ -728,6 +728,33 @@ export interface PromoteServiceRequest {
 
 export interface PromoteServiceResponse {
   service: Service | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The client can dial when its task runs. RemoveContainer removes it. */
+export interface AddVpnClientRequest {
+  name: string;
+  networks: string[];
+  /** empty: nothing is allowed */
+  allowTo: PolicyRule[];
+  /** empty: the managers choose */
+  node: string;
+  /** 0: it never expires */
+  lifetimeMs: number;
+  publicKey: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface AddVpnClientResponse {
+  task:
+    | Task
+    | undefined;
+  /** "address:port" */
+  endpoint: string;
+  subnets: string[];
+  /** search domains */
+  domains: string[];
+  warnings: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -9279,6 +9306,264 @@ export const PromoteServiceResponse: MessageFns<PromoteServiceResponse> = {
     message.service = (object.service !== undefined && object.service !== null)
       ? Service.fromPartial(object.service)
       : undefined;
+    return message;
+  },
+};
+
+function createBaseAddVpnClientRequest(): AddVpnClientRequest {
+  return { name: "", networks: [], allowTo: [], node: "", lifetimeMs: 0, publicKey: "" };
+}
+
+export const AddVpnClientRequest: MessageFns<AddVpnClientRequest> = {
+  encode(message: AddVpnClientRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    for (const v of message.networks) {
+      writer.uint32(18).string(v!);
+    }
+    for (const v of message.allowTo) {
+      PolicyRule.encode(v!, writer.uint32(26).fork()).join();
+    }
+    if (message.node !== "") {
+      writer.uint32(34).string(message.node);
+    }
+    if (message.lifetimeMs !== 0) {
+      writer.uint32(40).uint64(message.lifetimeMs);
+    }
+    if (message.publicKey !== "") {
+      writer.uint32(50).string(message.publicKey);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AddVpnClientRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAddVpnClientRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.networks.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.allowTo.push(PolicyRule.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.node = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.lifetimeMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.publicKey = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<AddVpnClientRequest>): AddVpnClientRequest {
+    return AddVpnClientRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<AddVpnClientRequest>): AddVpnClientRequest {
+    const message = createBaseAddVpnClientRequest();
+    message.name = object.name ?? "";
+    message.networks = object.networks?.map((e) => e) || [];
+    message.allowTo = object.allowTo?.map((e) => PolicyRule.fromPartial(e)) || [];
+    message.node = object.node ?? "";
+    message.lifetimeMs = object.lifetimeMs ?? 0;
+    message.publicKey = object.publicKey ?? "";
+    return message;
+  },
+};
+
+function createBaseAddVpnClientResponse(): AddVpnClientResponse {
+  return { task: undefined, endpoint: "", subnets: [], domains: [], warnings: [] };
+}
+
+export const AddVpnClientResponse: MessageFns<AddVpnClientResponse> = {
+  encode(message: AddVpnClientResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.task !== undefined) {
+      Task.encode(message.task, writer.uint32(10).fork()).join();
+    }
+    if (message.endpoint !== "") {
+      writer.uint32(18).string(message.endpoint);
+    }
+    for (const v of message.subnets) {
+      writer.uint32(26).string(v!);
+    }
+    for (const v of message.domains) {
+      writer.uint32(34).string(v!);
+    }
+    for (const v of message.warnings) {
+      writer.uint32(42).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AddVpnClientResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAddVpnClientResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.task = Task.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.endpoint = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.subnets.push(reader.string());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.domains.push(reader.string());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.warnings.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<AddVpnClientResponse>): AddVpnClientResponse {
+    return AddVpnClientResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<AddVpnClientResponse>): AddVpnClientResponse {
+    const message = createBaseAddVpnClientResponse();
+    message.task = (object.task !== undefined && object.task !== null) ? Task.fromPartial(object.task) : undefined;
+    message.endpoint = object.endpoint ?? "";
+    message.subnets = object.subnets?.map((e) => e) || [];
+    message.domains = object.domains?.map((e) => e) || [];
+    message.warnings = object.warnings?.map((e) => e) || [];
     return message;
   },
 };
@@ -27686,6 +27971,14 @@ export const ControlDefinition = {
       requestType: FindImageRequest as typeof FindImageRequest,
       requestStream: false,
       responseType: FindImageResponse as typeof FindImageResponse,
+      responseStream: false,
+      options: {},
+    },
+    addVpnClient: {
+      name: "AddVpnClient",
+      requestType: AddVpnClientRequest as typeof AddVpnClientRequest,
+      requestStream: false,
+      responseType: AddVpnClientResponse as typeof AddVpnClientResponse,
       responseStream: false,
       options: {},
     },

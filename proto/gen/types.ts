@@ -1723,6 +1723,10 @@ export interface TaskStatus {
   transfer?:
     | ImageTransfer
     | undefined;
+  /** of a VPN client that can dial: the public key of its node */
+  vpnKey?:
+    | string
+    | undefined;
   /** only if a secret or config has a signal. Earlier agents don't report it */
   files?: FilesStatus | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -1941,7 +1945,21 @@ export interface Task {
     | number
     | undefined;
   /** A planned change of any kind has stopped the serving task of its slot for this one. */
-  holdsBudget?: boolean | undefined;
+  holdsBudget?:
+    | boolean
+    | undefined;
+  /** this standalone task has no process, and forwards the packets of a WireGuard client */
+  vpn?: VpnClient | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface VpnClient {
+  /** in Base64 */
+  publicKey: string;
+  /** selects its addresses in the tunnel */
+  index: number;
+  /** ms; 0: never */
+  expiresAt: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -15645,6 +15663,9 @@ export const TaskStatus: MessageFns<TaskStatus> = {
     if (message.transfer !== undefined) {
       ImageTransfer.encode(message.transfer, writer.uint32(202).fork()).join();
     }
+    if (message.vpnKey !== undefined) {
+      writer.uint32(242).string(message.vpnKey);
+    }
     if (message.files !== undefined) {
       FilesStatus.encode(message.files, writer.uint32(210).fork()).join();
     }
@@ -15864,6 +15885,14 @@ export const TaskStatus: MessageFns<TaskStatus> = {
             message.transfer = ImageTransfer.decode(reader, reader.uint32());
             continue;
           }
+          case 30: {
+            if (tag !== 242) {
+              break;
+            }
+
+            message.vpnKey = reader.string();
+            continue;
+          }
           case 26: {
             if (tag !== 210) {
               break;
@@ -15937,6 +15966,7 @@ export const TaskStatus: MessageFns<TaskStatus> = {
     message.transfer = (object.transfer !== undefined && object.transfer !== null)
       ? ImageTransfer.fromPartial(object.transfer)
       : undefined;
+    message.vpnKey = object.vpnKey ?? undefined;
     message.files = (object.files !== undefined && object.files !== null)
       ? FilesStatus.fromPartial(object.files)
       : undefined;
@@ -16882,6 +16912,9 @@ export const Task: MessageFns<Task> = {
     if (message.holdsBudget !== undefined) {
       writer.uint32(704).bool(message.holdsBudget);
     }
+    if (message.vpn !== undefined) {
+      VpnClient.encode(message.vpn, writer.uint32(802).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -17274,6 +17307,14 @@ export const Task: MessageFns<Task> = {
             message.holdsBudget = reader.bool();
             continue;
           }
+          case 100: {
+            if (tag !== 802) {
+              break;
+            }
+
+            message.vpn = VpnClient.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -17369,6 +17410,106 @@ export const Task: MessageFns<Task> = {
       : undefined;
     message.downSince = object.downSince ?? undefined;
     message.holdsBudget = object.holdsBudget ?? undefined;
+    message.vpn = (object.vpn !== undefined && object.vpn !== null) ? VpnClient.fromPartial(object.vpn) : undefined;
+    return message;
+  },
+};
+
+function createBaseVpnClient(): VpnClient {
+  return { publicKey: "", index: 0, expiresAt: 0 };
+}
+
+export const VpnClient: MessageFns<VpnClient> = {
+  encode(message: VpnClient, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.publicKey !== "") {
+      writer.uint32(10).string(message.publicKey);
+    }
+    if (message.index !== 0) {
+      writer.uint32(16).uint32(message.index);
+    }
+    if (message.expiresAt !== 0) {
+      writer.uint32(24).uint64(message.expiresAt);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): VpnClient {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseVpnClient();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.publicKey = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.index = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.expiresAt = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<VpnClient>): VpnClient {
+    return VpnClient.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<VpnClient>): VpnClient {
+    const message = createBaseVpnClient();
+    message.publicKey = object.publicKey ?? "";
+    message.index = object.index ?? 0;
+    message.expiresAt = object.expiresAt ?? 0;
     return message;
   },
 };

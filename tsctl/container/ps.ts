@@ -6,6 +6,7 @@ import { type Task, TaskState } from "#proto/gen/types.ts";
 import { commandText, containerState, containerStatus, isOnlyCreated } from "#proto/model/container.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { createdAt, hasEnded, observed, statusTime } from "#proto/model/task.ts";
+import { isVpnClient } from "#proto/model/vpn.ts";
 import { readFlags } from "#specs/flags/amounts.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { type FileSizes, fileSizesText, readFileSizes } from "#tsctl/container/files/file-sizes.ts";
@@ -143,7 +144,7 @@ export const containerPs: Verb = (program, cli) =>
       const hasSize = options.size || /\.Size\b/.test(options.format ?? "");
       const sizeOf = hasSize ? await readFileSizes(cli, nodes) : undefined;
       // A container whose start has failed is "created" too.
-      const listed = tasks.filter((task) => isAll || !hasEnded(task));
+      const listed = tasks.filter((task) => !isVpnClient(task) && (isAll || !hasEnded(task)));
       const rows = containerRows(listed, nodes, names, cli.now(), options, sizeOf);
       const layout = options.size ? { ...LAYOUT, columns: [...LAYOUT.columns, "Size"] } : LAYOUT;
       printList(cli, layout, rows.slice(0, last), options);

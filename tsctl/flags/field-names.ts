@@ -97,6 +97,17 @@ const COMMANDS: Readonly<Record<string, Names>> = {
   ...Object.fromEntries(
     ["secret", "config"].flatMap((kind) => ["create", "rotate"].map((verb) => [`${kind} ${verb}`, FILE])),
   ),
+  "vpn add": {
+    name: "NAME",
+    "annotations.name": "NAME",
+    networks: "--network",
+    "task.networks": "--network",
+    allowTo: "--allow-to",
+    "task.policy": "--allow-to",
+    node: "--node",
+    lifetimeMs: "--expires",
+    publicKey: "--public-key",
+  },
   "net flows": { from: "--from", to: "--to", stack: "--stack" },
   "stack deploy": { planId: "--plan-id" },
   "cluster init": { ...POOLS, ...TUNNELS },

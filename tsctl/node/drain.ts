@@ -7,6 +7,7 @@ import { count } from "#diagnosis/records/text.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { isDrained } from "#proto/model/node.ts";
 import { hasEnded, isLive, isRunning, isStandalone } from "#proto/model/task.ts";
+import { isVpnClient } from "#proto/model/vpn.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { readNode } from "#tsctl/node/self.ts";
 import { waitPrinter } from "#tsctl/output/budget-waits.ts";
@@ -39,7 +40,9 @@ export const followDrain = async (
     left.clear();
     const found = await (await cli.control()).listTasks({ filters: [{ key: "node", values: [id] }] });
     for (const task of found.tasks) note(task);
-    staying = found.tasks.filter((task) => isStandalone(task) && isRunning(task)).map(({ name }) => name);
+    staying = found.tasks
+      .filter((task) => isStandalone(task) && isRunning(task))
+      .map((task) => (isVpnClient(task) ? `VPN client ${task.name}` : task.name));
     isOvertaken = !isDrained((await readNode(cli, id)).node);
   };
   await load();

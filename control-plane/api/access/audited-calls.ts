@@ -60,6 +60,7 @@ const AUDITED: Readonly<Record<string, Audited>> = {
       `run ${(entrypoint || args[0])?.split(/\s/, 1)[0] ?? "a container"} with the settings of ${service}`,
   ),
   killContainer: change(({ ref, signal }: KillContainerRequest) => `send ${signal || "SIGKILL"} to ${ref}`),
+  addVpnClient: change(({ name }: { name: string }) => `add VPN client ${name}`),
   addReceiver: change(({ spec }: AddReceiverRequest) => `add receiver ${spec?.name}`),
   removeReceiver: change(({ name }: { name: string }) => `remove receiver ${name}`),
   silenceAlerts: change(({ forMs }: { forMs: number }) => (forMs > 0 ? "silence alerts" : "end a silence of alerts")),

@@ -81,6 +81,7 @@ export const CONTROL_METHODS: Rows<ControlDefinition> = {
 
   pauseContainer: "admin",
   runContainer: "admin",
+  addVpnClient: "admin",
   startContainer: "admin",
   restartContainer: "admin",
   updateContainer: "admin",

@@ -9,6 +9,7 @@ import type { ExecInput, ExecOutput } from "#proto/gen/control.ts";
 import type { AgentContainerRequest, AgentFrame } from "#proto/gen/dispatcher.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { hasEnded, isStandalone, isStarted } from "#proto/model/task.ts";
+import { refuseVpnClient } from "#proto/model/vpn.ts";
 import { firstInput } from "#proto/rpc/inputs.ts";
 import { unknownOutcome } from "#proto/rpc/lost-connection.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
@@ -44,6 +45,7 @@ export async function* streamAttach(
 ): AsyncGenerator<ExecOutput> {
   const [start, rest] = await firstInput(inputs, "attach", "attach");
   const task = resolveTask(state, start.ref);
+  refuseVpnClient(task);
   if (!isStandalone(task) && !isStarted(task)) throw notRunning(task);
   const nodeId = await untilAssigned(state, task, signal);
   const request = { $case: "attach", value: { taskId: task.id, start } } as const;
@@ -61,6 +63,7 @@ export const askContainer = async (
   request: AgentContainerRequest["request"],
 ): Promise<AgentFrame["frame"]> => {
   const task = resolveTask(state, ref);
+  refuseVpnClient(task);
   if (task.nodeId === "" || hasEnded(task))
     throw fieldError("conflict", "container", `${task.name} is not running`, "Find a running one with `tsctl ps`");
   const stream = await broker.open(task.nodeId, { $case: "container", value: { taskId: task.id, request } });

@@ -11,6 +11,7 @@ import { aboutTask } from "#control-plane/store/events/events-of.ts";
 import type { ExecInput, ExecOutput } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { hasEnded, isLive, isStandalone, observed } from "#proto/model/task.ts";
+import { refuseVpnClient } from "#proto/model/vpn.ts";
 import { firstInput } from "#proto/rpc/inputs.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
@@ -53,6 +54,7 @@ export async function* streamExec(
     throw fieldError("invalid", "command", "it is empty", "Name a program: tsctl exec TASK COMMAND");
   if (start.privileged) requirePrivileged(state, "privileged", "run privileged commands");
   const task = runningTask(state, start.ref);
+  refuseVpnClient(task);
   if (start.privileged) checkNetAdminIn(state, task, "privileged");
   const type = isStandalone(task) ? "container" : "task";
   // Arguments often contain passwords.

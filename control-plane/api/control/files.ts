@@ -6,6 +6,7 @@ import { resolveNode, resolveTask } from "#control-plane/operations/references.t
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { refuseIfMoving } from "#control-plane/volumes/move/begin.ts";
 import type { FilesInput, FilesOutput, FilesStart } from "#proto/gen/control.ts";
+import { refuseVpnClient } from "#proto/model/vpn.ts";
 import { firstInput } from "#proto/rpc/inputs.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
@@ -16,7 +17,9 @@ const placeOf = async (state: ReadTx, broker: Broker, { volume, node, ref }: Fil
     const nodeId = node === "" ? await nodeOfVolume(state, broker, volume) : resolveNode(state, node).id;
     return { nodeId, taskId: "" };
   }
-  const { id, nodeId, name } = resolveTask(state, ref);
+  const task = resolveTask(state, ref);
+  refuseVpnClient(task);
+  const { id, nodeId, name } = task;
   if (nodeId !== "") return { nodeId, taskId: id };
   throw fieldError("conflict", "container", `${name} has no node yet`, "Wait until it is assigned to one");
 };

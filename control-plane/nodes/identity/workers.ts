@@ -21,6 +21,7 @@ import { driverProperties } from "#net/model/drivers.ts";
 import { ControlDefinition, type Filter, type WatchEvent, type WatchSelector } from "#proto/gen/control.ts";
 import { type ContainerSpec, type Network, NetworkAttachmentConfig, type Task } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
+import { isVpnClient } from "#proto/model/vpn.ts";
 import type { Handlers, RpcContext } from "#proto/rpc/server.ts";
 import { isDefaultNetwork } from "#specs/container/links.ts";
 
@@ -29,7 +30,7 @@ const ON_A_MANAGER = "Run the command on a manager";
 const refused = (field: string, reason: string, remedy = ON_A_MANAGER): TswarmError =>
   fieldError("forbidden", field, reason, remedy);
 
-const isOwnContainer = (task: Task, own: string): boolean => homeOf(task) === own;
+const isOwnContainer = (task: Task, own: string): boolean => homeOf(task) === own && !isVpnClient(task);
 
 /** The only element, or an error that reveals nothing about other nodes. */
 const only = <O extends { readonly id: string }>(what: string, ref: string, found: readonly O[]): O => {

@@ -28,6 +28,7 @@ import {
   isWanted,
 } from "#proto/model/task.ts";
 import { dataPathAddress } from "#proto/model/tunnel.ts";
+import { isVpnClient } from "#proto/model/vpn.ts";
 import {
   ENCRYPTION_KEY,
   FLOATING_KEY,
@@ -249,7 +250,7 @@ export const serviceItem = (state: ReadTx, networkId: string, serviceId: string)
  * standalone containers except those of `service run`, and for tasks that were connected to the network while they ran.
  */
 const hasOwnName = (state: ReadTx, networkId: string, task: Task): boolean => {
-  if (isStandalone(task)) return task.runsAs === undefined;
+  if (isStandalone(task)) return task.runsAs === undefined && !isVpnClient(task);
   const service = state.get("service", task.serviceId);
   if (service === undefined || service.pendingDelete || state.get("network", networkId)?.spec?.ingress) return false;
   return !networksOfService(service).has(networkId);

@@ -26,6 +26,7 @@ import { isLost } from "#proto/model/node.ts";
 import { nodeNameOr, objectName } from "#proto/model/object-names.ts";
 import { coded } from "#proto/model/reasons.ts";
 import { isRunning, isStandalone } from "#proto/model/task.ts";
+import { refuseVpnClient } from "#proto/model/vpn.ts";
 import { checkAllFields } from "#specs/all-fields.ts";
 import { Issues } from "#specs/issues.ts";
 import { attachmentDefaults, checkAttachments } from "#specs/network/attachments.ts";
@@ -34,6 +35,7 @@ import { refuseUnattachable } from "./containers.ts";
 
 const connectableTask = (tx: ReadTx, ref: string): Task => {
   const task = resolveTask(tx, ref);
+  refuseVpnClient(task, "Its file lists its networks, so remove it and add it again");
   if (task.networkOwner !== "")
     throw fieldError(
       "invalid",

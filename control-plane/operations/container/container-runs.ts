@@ -32,6 +32,7 @@ import { isLost } from "#proto/model/node.ts";
 import { nodeNameOr } from "#proto/model/object-names.ts";
 import { portRefusal } from "#proto/model/port-refusal.ts";
 import { hasEnded, isAssigned, isStandalone, isWanted } from "#proto/model/task.ts";
+import { isVpnClient } from "#proto/model/vpn.ts";
 import { containerRestart } from "#specs/policies.ts";
 import { restricts } from "#specs/policy/workload.ts";
 import { checkServiceSpec } from "#specs/service.ts";
@@ -173,7 +174,8 @@ export const removeContainer = (tx: Tx, _ctx: WriteContext, input: RemoveContain
       `${task.name} has not ended`,
       `Stop it first (tsctl stop ${task.name}), or use --force`,
     );
-  checkReachable(tx, task);
+  // A client must not get its access back when its node returns.
+  if (!isVpnClient(task)) checkReachable(tx, task);
   endTask(tx, { ...task, stop: { signal: "SIGKILL", graceMs: 0 } }, TaskState.TASK_REMOVE);
   return task;
 };

@@ -61,8 +61,8 @@ export const refuseUnattachable = (tx: ReadTx, field: string, networkId: string)
   );
 };
 
-/** What a container of `service run` has of its service, besides the spec. */
-type Identity = Pick<Task, "id" | "runsAs" | "slot" | "stack">;
+/** What a container of `service run` or a VPN client has besides the spec. */
+type Identity = Pick<Task, "id" | "runsAs" | "slot" | "stack" | "vpn">;
 
 /**
  * Creates a standalone container and, unless `noStart` is set, begins its first run. Throws TswarmError: invalid,

@@ -10,19 +10,23 @@ import { isUnmatched, similarPeer } from "#specs/policy/unmatched.ts";
 import { isPeer } from "#specs/policy/verdict.ts";
 import { type NetworkOf, workloadOfContainer, workloadOfService } from "#specs/policy/workload.ts";
 
+/** The peer with its full name, if it is the short name of a service or network of the stack. */
+export const fullPeer = (tx: ReadTx, stack: string, text: string): string => {
+  const peer = peerOf(text);
+  if (peer.kind === "name") return specName(tx.serviceByName(`${stack}_${text}`)?.spec) || text;
+  const network = peer.kind === "network" ? tx.networkByName(`${stack}_${peer.name}`) : undefined;
+  return network === undefined ? text : `network:${specName(network.spec)}`;
+};
+
 /** Replaces the short names of the service's stack. A policy from labels stays as they have it. */
 export const withFullPeers = (tx: ReadTx, spec: ServiceSpec): ServiceSpec => {
   const stack = spec.annotations?.labels[STACK_LABEL];
   if (stack === undefined || spec.task?.policy === undefined || isSetByLabels(spec)) return spec;
-  const full = (text: string): string => {
-    const peer = peerOf(text);
-    if (peer.kind === "name") return specName(tx.serviceByName(`${stack}_${text}`)?.spec) || text;
-    const network = peer.kind === "network" ? tx.networkByName(`${stack}_${peer.name}`) : undefined;
-    return network === undefined ? text : `network:${specName(network.spec)}`;
-  };
   const policy = { ...spec.task.policy };
   for (const direction of DIRECTIONS)
-    policy[direction] &&= { rules: policy[direction].rules.map((rule) => ({ ...rule, peer: full(rule.peer) })) };
+    policy[direction] &&= {
+      rules: policy[direction].rules.map((rule) => ({ ...rule, peer: fullPeer(tx, stack, rule.peer) })),
+    };
   return { ...spec, task: { ...spec.task, policy } };
 };
 

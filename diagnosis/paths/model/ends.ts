@@ -2,6 +2,7 @@
 import { fieldError } from "#base/errors.ts";
 import { isSameName, nameKey } from "#base/text/same-name.ts";
 import { addressesOfTask, type ClusterView, commonNetworks, shortName } from "#diagnosis/paths/model/cluster-view.ts";
+import { vpnDomain, vpnSearchDomain } from "#net/model/vpn.ts";
 import type { Node, Service, Task } from "#proto/gen/types.ts";
 import { nodeName, objectName, specName, stackOf } from "#proto/model/object-names.ts";
 import { isStarted } from "#proto/model/task.ts";
@@ -88,6 +89,17 @@ const ownerOf = (cluster: ClusterView, address: string): End | undefined => {
   return service && endOfService(cluster, service);
 };
 
+/** What a VPN client means by SERVICE.NETWORK.internal. */
+const inVpnDomain = (cluster: ClusterView, name: string, client: Task): End | undefined => {
+  for (const attachment of client.attachments) {
+    const network = specName(cluster.networks.find(({ id }) => id === attachment.networkId)?.spec);
+    const domain = [vpnDomain(network), vpnSearchDomain(network)].find((each) => nameKey(name).endsWith(`.${each}`));
+    if (domain)
+      return findEnd(cluster, name.slice(0, -domain.length - 1), "", { ...client, attachments: [attachment] });
+  }
+  return undefined;
+};
+
 /**
  * Finds what a name or an address belongs to: a service, task, container or node, in this order. Everything else is
  * outside of the cluster.
@@ -95,6 +107,8 @@ const ownerOf = (cluster: ClusterView, address: string): End | undefined => {
  * @param client of several services with the same name, it means the one on its networks
  */
 export const findEnd = (cluster: ClusterView, name: string, stack = "", client?: Task): End => {
+  const inDomain = client?.vpn && inVpnDomain(cluster, name, client);
+  if (inDomain?.kind === "tasks") return inDomain;
   const near = new Set(client?.attachments.map(({ networkId }) => networkId));
   const services = servicesCalled(cluster, name, stack);
   const service =

@@ -37,6 +37,15 @@ const environmentOf = async ({ pid, task }: Place): Promise<Map<string, string>>
 };
 
 const resolverOf = async (place: Place): Promise<ResolverInput & { readonly files: ResolverFile[] }> => {
+  if (place.task?.vpn)
+    return {
+      libc: "glibc",
+      hosts: "",
+      resolvConf: `nameserver ${DNS_ADDRESS}`,
+      nsswitch: "",
+      env: new Map(),
+      files: [],
+    };
   const { pid, owner } = place;
   const read = (path: string) => readInRoot(`/proc/${pid}/root`, path, owner);
   const [hosts, resolvConf, nsswitch, env, maps] = await Promise.all([

@@ -161,6 +161,10 @@ const FEATURES = [
     "e2e/{routes,haproxy,behind-proxies}.long e2e/route-{failures,policy,stacks}.long e2e/acme.long e2e/route-faults.long hosts/routes upgrade:{latest,format-3}",
   ),
   area(
+    "{node-agent,tsctl}/vpn/** {net/plan,net/model,proto/model}/vpn.ts net/kernel/wireguard.ts control-plane/operations/vpn-clients.ts",
+    "e2e/vpn.long",
+  ),
+  area(
     "{control-plane/api,node-agent}/floating/** control-plane/operations/floating-addresses.ts",
     "e2e/floating-address.long hosts/{routes,profiles} e2e/route-policy.long vm:node-agent/floating",
   ),

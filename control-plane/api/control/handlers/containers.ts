@@ -11,6 +11,7 @@ import { enforcementWarnings, networksOf } from "#control-plane/operations/polic
 import { containerResetWarnings } from "#control-plane/operations/policy/resets.ts";
 import { policyWarnings } from "#control-plane/operations/policy/warnings.ts";
 import { tieToUser } from "#control-plane/operations/users.ts";
+import { addVpnClient } from "#control-plane/operations/vpn-clients.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { WriteOptions } from "#control-plane/store/replicated-state.ts";
 import type { Task } from "#proto/gen/types.ts";
@@ -96,6 +97,7 @@ export const containerHandlers = (
       const warnings = [...versionWarnings(state, task, request), ...ops.containerWarnings(state, task)];
       return { task: current("task", task), warnings };
     },
+    addVpnClient: (request, call) => write(call, (tx, ctx) => addVpnClient(tx, ctx, request), { alone: true }),
     startContainer: beginRun(access, ops.startContainer),
     restartContainer: beginRun(access, ops.restartContainer),
     async connectNetwork(request, call) {

@@ -97,11 +97,17 @@ const noteOn = (evidence: Evidence, ruling: Ruling): Problem | undefined => {
   return { reason: `It was answered, although ${textOf(evidence.path, ruling).reason}`, remedy, isNote: true };
 };
 
+const vpnNotes = ({ path: { client } }: Evidence): Problem[] => {
+  if (client.task?.vpn === undefined) return [];
+  const reason = `The probes start on the node of ${client.name}, so its WireGuard tunnel was not tested`;
+  return [{ reason, remedy: "The client's own WireGuard shows its latest handshake", isNote: true }];
+};
+
 export const policy = (evidence: Evidence): [Problem | string | undefined, ...(Problem | undefined)[]] => {
   const { path, connect, source } = evidence;
   const rulings = rulingsOf(path, { target: connect?.addresses[0], source });
   const denied = rulings.filter((ruling) => isDenied(ruling) && !hasPassed(evidence, ruling));
   const atNode = connect?.addresses.length === 0 ? lookupDenied : policyDiffers;
   const found = policyDenied(evidence, denied) ?? (connect?.denied ? atNode(path) : allowedText(rulings));
-  return [found, ...rulings.map((ruling) => noteOn(evidence, ruling))];
+  return [found, ...rulings.map((ruling) => noteOn(evidence, ruling)), ...vpnNotes(evidence)];
 };
