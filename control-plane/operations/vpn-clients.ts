@@ -8,7 +8,7 @@ import { familyOf, hostPrefix } from "#net/model/cidr.ts";
 import { digestHex } from "#net/model/digest.ts";
 import { vpnPort } from "#net/model/encryption.ts";
 import { isPrivate } from "#net/model/private-addresses.ts";
-import { MOST_VPN_CLIENTS, VPN_SUBNET, vpnSearchDomain } from "#net/model/vpn.ts";
+import { MOST_VPN_CLIENTS, VPN_SUBNET, vpnAddresses, vpnSearchDomain } from "#net/model/vpn.ts";
 import { WIREGUARD_KEY } from "#net/model/wireguard.ts";
 import { type AddVpnClientRequest, type AddVpnClientResponse, RunContainerRequest } from "#proto/gen/control.ts";
 import type { PolicyRule } from "#proto/gen/policy.ts";
@@ -149,5 +149,7 @@ export const addVpnClient = (tx: Tx, ctx: WriteContext, input: AddVpnClientReque
       `${address} is a private address. For clients elsewhere, first run: tsctl node update --public-addr ADDRESS ${nodeName(node)}`,
     );
   const endpoint = withPort(address, vpnPort(existingCluster(tx).spec?.dataPathPort || 4789));
-  return { task, endpoint, subnets, domains: networks.map(objectName).map(vpnSearchDomain), warnings };
+  const domains = networks.map(objectName).map(vpnSearchDomain);
+  const { client, resolver } = vpnAddresses(vpn.index);
+  return { task, endpoint, address: client, resolver, subnets, domains, warnings };
 };

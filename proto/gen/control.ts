@@ -755,6 +755,9 @@ export interface AddVpnClientResponse {
   /** search domains */
   domains: string[];
   warnings: string[];
+  /** of the client in the tunnel */
+  address: string;
+  resolver: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -9446,7 +9449,7 @@ export const AddVpnClientRequest: MessageFns<AddVpnClientRequest> = {
 };
 
 function createBaseAddVpnClientResponse(): AddVpnClientResponse {
-  return { task: undefined, endpoint: "", subnets: [], domains: [], warnings: [] };
+  return { task: undefined, endpoint: "", subnets: [], domains: [], warnings: [], address: "", resolver: "" };
 }
 
 export const AddVpnClientResponse: MessageFns<AddVpnClientResponse> = {
@@ -9465,6 +9468,12 @@ export const AddVpnClientResponse: MessageFns<AddVpnClientResponse> = {
     }
     for (const v of message.warnings) {
       writer.uint32(42).string(v!);
+    }
+    if (message.address !== "") {
+      writer.uint32(50).string(message.address);
+    }
+    if (message.resolver !== "") {
+      writer.uint32(58).string(message.resolver);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -9530,6 +9539,22 @@ export const AddVpnClientResponse: MessageFns<AddVpnClientResponse> = {
             message.warnings.push(reader.string());
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.address = reader.string();
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.resolver = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9564,6 +9589,8 @@ export const AddVpnClientResponse: MessageFns<AddVpnClientResponse> = {
     message.subnets = object.subnets?.map((e) => e) || [];
     message.domains = object.domains?.map((e) => e) || [];
     message.warnings = object.warnings?.map((e) => e) || [];
+    message.address = object.address ?? "";
+    message.resolver = object.resolver ?? "";
     return message;
   },
 };

@@ -87,11 +87,16 @@ export const outputItems = async (commands: ReadonlyMap<string, Command>, regist
     files: { "stack.yaml": STACK_FILE },
     config: { current: TEXT, contexts: { [TEXT]: { host: TEXT, description: TEXT, ca: TEXT, cert: TEXT, key: TEXT } } },
   };
+  // A task with all fields is a VPN client, which `ps` leaves out.
+  const { tasks } = await options.control!.listTasks!({ filters: [] });
+  const listTasks = async () => ({ tasks: [...tasks, { ...tasks[0]!, vpn: undefined }] });
+  const ofPs = { ...options, control: { ...options.control, listTasks } };
   const items: string[] = [];
   for (const [path, command] of commands) {
     if (!command.options.some(({ long }) => long === "--format")) continue;
     const required = command.registeredArguments.filter((argument) => argument.required).map(() => TEXT);
-    for (const rest of RUNS[path] ?? [required.join(" ")]) items.push(...(await keysOfRun(path, rest, options)));
+    for (const rest of RUNS[path] ?? [required.join(" ")])
+      items.push(...(await keysOfRun(path, rest, path.endsWith(" ps") ? ofPs : options)));
   }
   return items;
 };

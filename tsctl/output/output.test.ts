@@ -175,6 +175,7 @@ describe("objects as JSON", () => {
         restartInfo: undefined,
         draining: undefined,
         oomKills: undefined,
+        vpnKey: undefined,
         transfer: undefined,
         files: undefined,
         health: {

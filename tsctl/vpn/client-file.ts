@@ -1,4 +1,3 @@
-import { vpnAddresses } from "#net/model/vpn.ts";
 import type { AddVpnClientResponse } from "#proto/gen/control.ts";
 
 /** Leaves room for WireGuard's headers on mobile networks. */
@@ -8,13 +7,11 @@ const KEEPALIVE_SECONDS = 25;
 
 /** The configuration of a running client, in the format of wg-quick(8). */
 export const clientFile = (
-  { task, endpoint, subnets, domains }: AddVpnClientResponse,
+  { task, endpoint, address, resolver, subnets, domains }: AddVpnClientResponse,
   privateKey: string | undefined,
-): string => {
-  const { client, resolver } = vpnAddresses(task!.vpn!.index);
-  return `[Interface]
+): string => `[Interface]
 ${privateKey === undefined ? "# Add this line: PrivateKey = YOUR KEY" : `PrivateKey = ${privateKey}`}
-Address = ${client}/32
+Address = ${address}/32
 DNS = ${[resolver, ...domains].join(", ")}
 MTU = ${MTU_BYTES}
 
@@ -24,4 +21,3 @@ Endpoint = ${endpoint}
 AllowedIPs = ${[`${resolver}/32`, ...subnets].join(", ")}
 PersistentKeepalive = ${KEEPALIVE_SECONDS}
 `;
-};
