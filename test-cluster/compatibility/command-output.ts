@@ -88,7 +88,7 @@ export const outputItems = async (commands: ReadonlyMap<string, Command>, regist
     config: { current: TEXT, contexts: { [TEXT]: { host: TEXT, description: TEXT, ca: TEXT, cert: TEXT, key: TEXT } } },
   };
   // A task with all fields is a VPN client, which `ps` leaves out.
-  const { tasks } = await options.control!.listTasks!({ filters: [] });
+  const { tasks } = await fullClient<Control>(registry, "tswarm.v1.Control").listTasks({ filters: [] });
   const listTasks = async () => ({ tasks: [...tasks, { ...tasks[0]!, vpn: undefined }] });
   const ofPs = { ...options, control: { ...options.control, listTasks } };
   const items: string[] = [];
