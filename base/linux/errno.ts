@@ -13,6 +13,7 @@ const NAMES = new Map<number, string>([
   [93, "EPROTONOSUPPORT"],
   [95, "EOPNOTSUPP"],
   [117, "EUCLEAN"],
+  [126, "ENOKEY"],
 ]);
 
 const CODES: Readonly<Record<string, ErrorCode>> = {

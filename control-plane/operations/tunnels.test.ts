@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { Cluster, NodeAvailability, NodeDescription, NodeRole, NodeState } from "#proto/gen/types.ts";
-import { dataPathAddress } from "#proto/model/tunnel.ts";
-import { managerAddressFor } from "#specs/network/tunnels.ts";
+import { dataPathAddress, dialledAddress } from "#proto/model/tunnel.ts";
+import { managerAddressFor, tunnelPeerOf } from "#specs/network/tunnels.ts";
 import { applyNodeSession, registerNode, removeNode, setNodeState, updateNode } from "./nodes.ts";
 import { operatedCluster } from "./testing/operated-cluster.ts";
 import { settleTunnels } from "./tunnels.ts";
@@ -66,6 +66,30 @@ describe("the tunnels in the state", () => {
     expect(dataPathAddress(node("server"))).to.equal("198.18.192.2");
     write((tx, ctx) => removeNode(tx, ctx, { ref: "server", force: true, members: [] }));
     expect([node("boss").tunnel, world.state.cluster().tunnels]).to.eql([undefined, undefined]);
+  });
+
+  it("leave a member its path and the way back, if only its session is translated", () => {
+    add("near", "10.0.0.2", { sourceAddr: "10.9.0.1" });
+    for (const tunnel of [true, false]) {
+      update("near", { tunnel });
+      expect(dataPathAddress(node("near"))).to.equal("10.0.0.2");
+    }
+  });
+
+  it("refuse a manager that homes can't reach", () => {
+    addHome("a");
+    add("near", "10.0.0.2");
+    expect(() => update("near", { role: NodeRole.MANAGER })).to.throw(/a can't reach.*--public-addr/);
+    update("near", { role: NodeRole.MANAGER, publicAddr: "203.0.113.5" });
+  });
+
+  it("keep a node with a site on the network of its neighbours without one", () => {
+    for (const i of [1, 2]) add(`near${i}`, `10.0.0.${i}`, { tunnel: true });
+    const dialled = () => dialledAddress(tunnelPeerOf(node("near2")), tunnelPeerOf(node("near1")));
+    update("near1", { site: "cloud", publicAddr: "203.0.113.5" });
+    expect(dialled()).to.equal("10.0.0.1");
+    update("near2", { site: "office" });
+    expect(dialled()).to.equal("203.0.113.5");
   });
 
   it("are refused while another node lacks WireGuard", () => {

@@ -20,7 +20,15 @@ import { isDrained, isGone, isManager, isReady, stateOf } from "#proto/model/nod
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { isAttached } from "#proto/model/task.ts";
 import { advertisedAddress, isBehindNat } from "#proto/model/tunnel.ts";
-import { OTHER_SUBNET, publicAddressOf, tunnelObstacle, tunnelPortOf, tunnelSubnetOf } from "#specs/network/tunnels.ts";
+import {
+  harmfulTranslation,
+  isExposed,
+  OTHER_SUBNET,
+  publicAddressOf,
+  tunnelObstacle,
+  tunnelPortOf,
+  tunnelSubnetOf,
+} from "#specs/network/tunnels.ts";
 
 /** The address from which a host connects, if NAT has put it there. */
 export const translatedSource = (
@@ -32,11 +40,15 @@ export const translatedSource = (
   return host.addresses.includes(hostPrefix(source)) ? undefined : source;
 };
 
+const isNew = (node: Node): boolean => stateOf(node) === NodeState.NODE_STATE_UNKNOWN;
+
 /** A node stays behind NAT while it keeps its address, because a leader in its own LAN sees no translation. */
 export const advertising = (node: Node, addr: string): Node => {
   const { tunnel, status, spec } = node;
   if (tunnel === undefined) return { ...node, status: { ...status!, addr } };
-  const isHidden = spec?.tunnel && !isManager(node) && (status?.sourceAddr !== undefined || tunnel.lanAddr === addr);
+  const hasNoPath = isNew(node) || isBehindNat(node) || harmfulTranslation(node, addr) !== undefined;
+  const isTranslated = (status?.sourceAddr !== undefined && hasNoPath) || tunnel.lanAddr === addr;
+  const isHidden = spec?.tunnel && !isManager(node) && isTranslated;
   return {
     ...node,
     status: { ...status!, addr: isHidden ? tunnel.address : addr },
@@ -76,6 +88,20 @@ export const checkFirstTunnel = (tx: ReadTx): void => {
     if (isReady(node)) checkTunnelHost(tx, `node ${nodeName(node)}`, node.description, advertisedAddress(node));
 };
 
+/** Throws `conflict` if nodes that reach the managers over the internet would get one with a private address. */
+export const checkNewManager = (tx: ReadTx, name: string, address: string): void => {
+  if (tx.cluster()?.tunnels === undefined || isExposed(address)) return;
+  const far = [...tx.all("node")].find((node) => isBehindNat(node) && isExposed(node.status?.sourceAddr ?? ""));
+  if (far === undefined) return;
+  const remedy = `While it is a worker, run \`tsctl node update --public-addr ADDRESS ${name}\`, and then promote it`;
+  throw fieldError(
+    "conflict",
+    "role",
+    `${nodeName(far)} can't reach a manager at the private address ${address}`,
+    remedy,
+  );
+};
+
 /** Throws `conflict` if the node's new spec would cut it off. */
 export const checkTunnelChange = (tx: ReadTx, before: Node, after: Node): void => {
   const name = nodeName(before);
@@ -88,6 +114,7 @@ export const checkTunnelChange = (tx: ReadTx, before: Node, after: Node): void =
     );
   if (isBehindNat(before) && !after.spec?.tunnel)
     throw fieldError("conflict", "tunnel", `${name} is behind NAT, so only a tunnel reaches it`, "Keep its tunnel");
+  if (isManager(after) && !isManager(before)) checkNewManager(tx, name, publicAddressOf(after));
   if (after.spec?.tunnel) checkFirstTunnel(tx);
 };
 
@@ -150,7 +177,7 @@ const allocate = (tunnels: Tunnels, used: Set<string | undefined>): string => {
 const progressOf = (node: Node): Pick<NodeTunnel, "carriesOverlays" | "hasConnected"> => {
   if (!node.spec?.tunnel) return { carriesOverlays: false, hasConnected: false };
   const hasConnected = node.tunnel!.hasConnected || node.description?.tunnel?.hasConnected === true;
-  const hasNoOther = stateOf(node) === NodeState.NODE_STATE_UNKNOWN || isBehindNat(node);
+  const hasNoOther = isNew(node) || isBehindNat(node);
   return { hasConnected, carriesOverlays: node.tunnel!.carriesOverlays || hasConnected || hasNoOther };
 };
 

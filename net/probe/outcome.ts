@@ -22,6 +22,9 @@ const OUTCOMES: Readonly<Record<string, Outcome>> = {
   ENETDOWN: "unreachable",
   EADDRNOTAVAIL: "unreachable",
   EPROTO: "unreachable",
+  // WireGuard has no peer for the address, or that peer has not dialled yet.
+  ENOKEY: "unreachable",
+  EDESTADDRREQ: "unreachable",
   // The kernel refuses to send: a rule of the sender's own namespace drops the packet.
   EPERM: "blocked",
   EACCES: "blocked",

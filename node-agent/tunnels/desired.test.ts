@@ -6,7 +6,7 @@ import { freshNamespace } from "#net/model/host-state.ts";
 import { planHost } from "#net/plan/plan-host.ts";
 import { render } from "#net/plan/render.ts";
 import { TunnelPeer } from "#proto/gen/tunnel.ts";
-import { dataPathIn } from "./desired.ts";
+import { dataPathIn, hasConnected } from "./desired.ts";
 
 const PEERS = [
   { publicAddr: "192.0.2.1", lan: "cloud", lanAddr: "10.0.0.1", vtep: "10.0.0.1", isRelay: true },
@@ -63,5 +63,13 @@ describe("the peers of a tunnel", () => {
     });
     const added = "host: wg set tswg0 peer 198.18.192.7/32";
     expect(changes).to.eql([added, "", added, "", "", ""]);
+  });
+});
+
+describe("a new node's tunnel", () => {
+  it("is confirmed by a public node, not by a neighbour", () => {
+    const [server, neighbour] = [{ publicAddr: "192.0.2.1" }, { publicAddr: "" }];
+    const mesh = { self: { hasTunnel: true, vtep: "a", address: "a" }, others: [server, neighbour] };
+    expect(mesh.others.map((answering) => hasConnected(mesh, (each) => each === answering))).to.eql([true, false]);
   });
 });

@@ -32,6 +32,13 @@ export const tunnelMeshOf = ({ tunnels, tunnelPeers }: View, nodeId: string): Tu
 export const partnersOf = ({ self, others }: TunnelMesh): TunnelPeer[] =>
   others.filter((peer) => self.hasTunnel || peer.hasTunnel || (self.publicAddr === "") !== (peer.publicAddr === ""));
 
+/** A node that still has another path leaves it only when all nodes answer. The others need an answer from a public address. */
+export const hasConnected = ({ self, others }: TunnelMesh, answers: (peer: TunnelPeer) => boolean): boolean => {
+  const present = others.filter(({ isLost }) => !isLost);
+  const isEnough = self.vtep === self.address && present.some((peer) => peer.publicAddr !== "" && answers(peer));
+  return self.hasTunnel && (self.hasConnected || isEnough || present.every(answers));
+};
+
 const plainVtepOf = ({ vtep, address }: TunnelPeer): string[] =>
   vtep !== "" && vtep !== address && familyOf(vtep) === familyOf(address) ? [vtep] : [];
 

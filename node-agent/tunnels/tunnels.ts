@@ -12,9 +12,9 @@ import type { WireGuardKey } from "#net/model/wireguard.ts";
 import { probePing } from "#net/probe/ping.ts";
 import type { Self } from "#node-agent/networking/desired-networks.ts";
 import type { View } from "#node-agent/session/view.ts";
-import type { TunnelPath, TunnelReport } from "#proto/gen/tunnel.ts";
+import type { TunnelPath, TunnelPeer, TunnelReport } from "#proto/gen/tunnel.ts";
 import { needsRelay } from "#proto/model/tunnel.ts";
-import { dataPathIn, partnersOf, type TunnelMesh, tunnelMeshOf } from "./desired.ts";
+import { dataPathIn, hasConnected, partnersOf, type TunnelMesh, tunnelMeshOf } from "./desired.ts";
 import { openKeyFile } from "./key-file.ts";
 import { Liveness } from "./liveness.ts";
 
@@ -70,9 +70,9 @@ export class Tunnels {
     const check = (): void => void (this.#mesh?.self.hasConnected && resolve(true));
     const stops = [this.#meshChanges.subscribe(check), this.#options.clock.after(CONNECT_MS, () => resolve(false))];
     check();
-    const hasConnected = await promise;
+    const isInTime = await promise;
     for (const stop of stops) stop();
-    if (hasConnected) return undefined;
+    if (isInTime) return undefined;
     if (this.#mesh === undefined) return "the leader has not accepted a session. See the log of the agent";
     return `no node answers on UDP port ${this.#mesh.self.port}. Open it in the firewalls of the nodes with public addresses`;
   }
@@ -121,18 +121,12 @@ export class Tunnels {
     this.#updateReport();
   }
 
-  /** A node that still has another path leaves it only when all nodes answer. */
-  #hasConnected({ self, others }: TunnelMesh): boolean {
-    const answers = others.filter(({ isLost }) => !isLost).map(({ nodeId }) => this.#liveness.answers(nodeId));
-    const isEnough = answers.every(Boolean) || (self.vtep === self.address && answers.some(Boolean));
-    return self.hasTunnel && (self.hasConnected || isEnough);
-  }
-
   #updateReport(): void {
     const mesh = this.#mesh;
     const silent = mesh?.others.filter(({ nodeId }) => this.#liveness.isSilent(nodeId)) ?? [];
     const silentNodes = silent.map(({ nodeId }) => nodeId).sort();
-    const report = mesh && { publicKey: this.#key!.publicKey, hasConnected: this.#hasConnected(mesh), silentNodes };
+    const answers = ({ nodeId }: TunnelPeer): boolean => this.#liveness.answers(nodeId);
+    const report = mesh && { publicKey: this.#key!.publicKey, hasConnected: hasConnected(mesh, answers), silentNodes };
     if (sameData(report, this.#report)) return;
     this.#report = report;
     this.#options.onChange();

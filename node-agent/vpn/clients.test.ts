@@ -23,7 +23,13 @@ const setUp = (connect: () => Promise<string>) => {
     saveView: () => calls.push("save"),
   });
   const assign = (state: TaskState, desiredState: TaskState = TASK_RUNNING, expiresAt = 0): Promise<void> => {
-    const task = Task.fromPartial({ id: "t", run: 1, status: { state }, desiredState, vpn: { expiresAt } });
+    const task = Task.fromPartial({
+      id: "t",
+      run: 1,
+      status: { state, vpnKey: "key" },
+      desiredState,
+      vpn: { expiresAt },
+    });
     const view = { ...emptyView, tasks: new Map([["t", task]]) };
     clients.adopt(view);
     clients.assign(view);
@@ -54,6 +60,12 @@ describe("the VPN clients of a node", () => {
     resolve("key");
     await clock.pass(20_000);
     expect(calls).to.deep.equal(["started", "disconnect", "save", "disconnected"]);
+  });
+
+  it("fail if the node has lost the key in their file", async () => {
+    const { calls, assign } = setUp(async () => "another key");
+    await assign(TASK_RUNNING);
+    expect(calls.slice(1).join()).to.match(/^the node has lost the key.*again$/);
   });
 
   it("expire without a new view", async () => {

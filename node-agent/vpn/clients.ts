@@ -122,7 +122,13 @@ export class VpnClients {
     const startedAt = task.status?.startedAt || clock.now();
     const running = { state: TaskState.TASK_RUNNING, message: "started", startedAt };
     try {
-      this.#report(client, task, { ...running, vpnKey: await gateway.connect(task) });
+      const vpnKey = await gateway.connect(task);
+      if (vpnKey !== (task.status?.vpnKey ?? vpnKey))
+        throw new TswarmError(
+          "conflict",
+          "the node has lost the key in the client's file. Remove the client, and add it again",
+        );
+      this.#report(client, task, { ...running, vpnKey });
     } catch (error) {
       const { message } = TswarmError.from(error);
       if (!isRunning(task)) {
@@ -135,9 +141,9 @@ export class VpnClients {
     }
   }
 
-  #report(client: Client, { id, run }: Task, fields: Partial<TaskStatus>): void {
+  #report(client: Client, { id, run, status }: Task, fields: Partial<TaskStatus>): void {
     const { clock, report } = this.#options;
-    client.status = TaskStatus.fromPartial({ ...fields, run, at: clock.now() });
+    client.status = TaskStatus.fromPartial({ vpnKey: status?.vpnKey, ...fields, run, at: clock.now() });
     if (client.isAssigned) report({ taskId: id, status: client.status, addresses: [] });
   }
 }

@@ -59,7 +59,7 @@ export interface TunnelPeer {
   address: string;
   publicKey: string;
   vtep: string;
-  /** nodes with the same value reach each other at `lan_addr`; empty: no such node is known */
+  /** its site, whose nodes reach each other at `lan_addr` */
   lan: string;
   lanAddr: string;
   /** where all nodes can dial it; empty: nowhere */
@@ -70,6 +70,8 @@ export interface TunnelPeer {
   isLost: boolean;
   isRelay: boolean;
   port: number;
+  /** it reaches the managers from a private address, without NAT */
+  isPrivate: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -529,6 +531,7 @@ function createBaseTunnelPeer(): TunnelPeer {
     isLost: false,
     isRelay: false,
     port: 0,
+    isPrivate: false,
   };
 }
 
@@ -569,6 +572,9 @@ export const TunnelPeer: MessageFns<TunnelPeer> = {
     }
     if (message.port !== 0) {
       writer.uint32(96).uint32(message.port);
+    }
+    if (message.isPrivate !== false) {
+      writer.uint32(104).bool(message.isPrivate);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -690,6 +696,14 @@ export const TunnelPeer: MessageFns<TunnelPeer> = {
             message.port = reader.uint32();
             continue;
           }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.isPrivate = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -731,6 +745,7 @@ export const TunnelPeer: MessageFns<TunnelPeer> = {
     message.isLost = object.isLost ?? false;
     message.isRelay = object.isRelay ?? false;
     message.port = object.port ?? 0;
+    message.isPrivate = object.isPrivate ?? false;
     return message;
   },
 };

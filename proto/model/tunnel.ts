@@ -25,7 +25,9 @@ export const addressBetween = (from: Node | undefined, to: Node | undefined): st
 /** Its containers would reach no other node. */
 export const awaitsTunnel = ({ tunnel }: Node): boolean => tunnel?.carriesOverlays === true && !tunnel.hasConnected;
 
-export const sharesLan = (one: TunnelPeer, other: TunnelPeer): boolean => one.lan !== "" && one.lan === other.lan;
+/** Unless both have a site, private addresses are taken to be on one network, as without tunnels. */
+const sharesLan = (one: TunnelPeer, other: TunnelPeer): boolean =>
+  one.lan && other.lan ? one.lan === other.lan : one.isPrivate && other.isPrivate;
 
 /** Empty if `from` has to wait until `to` dials. */
 export const dialledAddress = (from: TunnelPeer, to: TunnelPeer): string =>

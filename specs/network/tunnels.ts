@@ -3,7 +3,7 @@
 import { withPort } from "#base/text/host-port.ts";
 import { blockOf, formatBlock, overlap, readBlock } from "#net/ipam/prefix.ts";
 import { SPECIAL } from "#net/ipam/special-use.ts";
-import { familyOf } from "#net/model/cidr.ts";
+import { familyOf, hostPrefix } from "#net/model/cidr.ts";
 import { tunnelPort } from "#net/model/encryption.ts";
 import { isPrivate } from "#net/model/private-addresses.ts";
 import type { TunnelPeer, TunnelSettings } from "#proto/gen/tunnel.ts";
@@ -87,12 +87,7 @@ export const publicAddressOf = (node: Node): string => {
   return node.spec?.publicAddr || (isOpen ? own : "");
 };
 
-/** No site can have this name. */
-const PRIVATE_NETWORK = "(private)";
-
-/** Nodes without a site that reach the managers from a private address are taken to be on one network, as without tunnels. */
-const lanOf = (node: Node): string =>
-  node.spec?.site || (!isBehindNat(node) && isPrivate(advertisedAddress(node)) ? PRIVATE_NETWORK : "");
+const isInPrivateNetwork = (node: Node): boolean => !isBehindNat(node) && isPrivate(advertisedAddress(node));
 
 /** Undefined for a node without a WireGuard link. */
 export const tunnelPeerOf = (node: Node | undefined): TunnelPeer | undefined => {
@@ -103,7 +98,8 @@ export const tunnelPeerOf = (node: Node | undefined): TunnelPeer | undefined => 
     address,
     publicKey,
     vtep: dataPathAddress(node),
-    lan: lanOf(node),
+    lan: node.spec?.site ?? "",
+    isPrivate: isInPrivateNetwork(node),
     lanAddr: advertisedAddress(node),
     publicAddr: publicAddressOf(node),
     hasTunnel: node.spec?.tunnel === true,
@@ -116,6 +112,17 @@ export const tunnelPeerOf = (node: Node | undefined): TunnelPeer | undefined => 
 
 /** Whether the overlays of a node with this address, and without a tunnel, cross the internet. */
 export const isExposed = (address: string): boolean => address !== "" && !isPrivate(address);
+
+/** Undefined if the node's source differs from `addr` for a harmless reason, such as a proxy in a private network. */
+export const harmfulTranslation = (
+  { status, description }: Node,
+  addr: string,
+): { source: string; isForwarded: boolean } | undefined => {
+  const source = status?.sourceAddr ?? "";
+  if (!isExposed(source) || description?.addressMissing) return undefined;
+  const isForwarded = !description?.addresses.includes(hostPrefix(addr));
+  return isForwarded || !isExposed(addr) ? { source, isForwarded } : undefined;
+};
 
 /** The node through which two others exchange packets. Undefined if they need none, or there is none. */
 export const relayBetween = (
@@ -134,7 +141,6 @@ export const publicManagerAddress = (manager: Node | undefined, addr: string): s
 /** The address at which a node connects to a manager. */
 export const managerAddressFor = (node: Node | undefined, manager: Node | undefined, addr: string): string => {
   if (!node?.spec?.tunnel || isManager(node) || manager === undefined) return addr;
-  const isNear = !isBehindNat(node) && isPrivate(advertisedAddress(node));
   const isSameSite = Boolean(node.spec.site) && node.spec.site === manager.spec?.site;
-  return isNear || isSameSite ? addr : publicManagerAddress(manager, addr);
+  return isInPrivateNetwork(node) || isSameSite ? addr : publicManagerAddress(manager, addr);
 };

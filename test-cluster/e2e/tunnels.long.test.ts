@@ -117,6 +117,12 @@ describe("tunnels between nodes", function () {
     expect(refused(cluster, "node1", "node", "promote", "node3")).to.contain("behind NAT");
   });
 
+  it("let no container behind the firewalls of another host", async () => {
+    const { addr } = JSON.parse(at("node inspect node3"))[0].status;
+    await first.sh(`ping -c1 -W5 ${addr}`);
+    expect(outputOf(`exec on-node1.1 ping -c1 -W1 ${addr}`)).to.contain("100% packet loss");
+  });
+
   it("give no task to a node whose UDP is blocked, and name the port", async () => {
     await drop(homeB.home, "forward", "udp dport 4793");
     expect(refused(cluster, "node4", ...joining("--tunnel", "--site", "b"))).to.contain("UDP port 4793");

@@ -93,11 +93,12 @@ const addHost = async (
   /** Gives a member the tunnel and the site of the flags. */
   const changeOver = async (nodeId: string): Promise<void> => {
     const { tunnel, site } = options;
-    if (!tunnel && !site) return;
     const via = context ? cli : { ...cli, control: remote.control };
     if (tunnel) await measureTunnels(via, nodeId);
-    await changeNode(via, nodeId, (before) => ({ ...before, tunnel, site }));
-    if (tunnel) await untilTunnelWorks(via, nodeId, {});
+    if (tunnel || site) await changeNode(via, nodeId, (before) => ({ ...before, tunnel, site }));
+    // An earlier attempt may have left a tunnel that does not work.
+    const stored = cluster?.tunnels && (await (await cli.control()).getNode({ ref: nodeId })).node?.node;
+    if (tunnel || stored?.spec?.tunnel) await untilTunnelWorks(via, nodeId, {});
   };
   if (membership) {
     progress.step(`The host is already in a cluster, as node ${membership.nodeId}.`);

@@ -140,7 +140,8 @@ export const joinCluster = async (
     remoteAddrs: [...open, ...blocked],
     tunnel: options.tunnel,
     site: options.site,
-    addrIsDefault: options.advertiseAddr === undefined,
+    // The managers then refuse NAT. Inside a private network, it may affect only the session.
+    addrIsDefault: options.advertiseAddr === undefined && isExposed(checkedAddress(open[0]!).host),
     advertiseAddr,
     listenAddr: "",
   });
@@ -148,6 +149,11 @@ export const joinCluster = async (
   const own = checkedAddress(info.advertiseAddr).host;
   if (!joined.tunnel) {
     for (const warning of await checkOverlays(cli, context, remote, own)) warn(warning);
+    const source = (await (await cli.control()).getNode({ ref: joined.nodeId })).node?.node?.status?.sourceAddr;
+    if (source !== undefined)
+      warn(
+        `NAT translates ${own} to ${source}. If the other nodes can't reach ${own}, repeat this command with --tunnel`,
+      );
     if (isExposed(own))
       warn(
         `${own} is a public address, and overlays send plain text to it unless they are encrypted. To encrypt all of them, repeat this command with --tunnel for each host`,

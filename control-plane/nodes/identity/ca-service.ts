@@ -12,7 +12,12 @@ import { requestKeyDigest } from "#base/node/x509-thread.ts";
 import { issueNodeCertificate, issuingCa, trustedRoots } from "#control-plane/nodes/identity/issuing-ca.ts";
 import { claimAddress } from "#control-plane/operations/node-claims.ts";
 import { joinNode } from "#control-plane/operations/nodes.ts";
-import { checkFirstTunnel, checkTunnelHost, translatedSource } from "#control-plane/operations/tunnels.ts";
+import {
+  checkFirstTunnel,
+  checkNewManager,
+  checkTunnelHost,
+  translatedSource,
+} from "#control-plane/operations/tunnels.ts";
 import {
   acceptDescription,
   callerAddress,
@@ -124,6 +129,7 @@ export const createCaService = (
       if (tunnel || tx.cluster()?.tunnels) {
         checkTunnelHost(tx, "this host", host, joiner.addr);
         checkFirstTunnel(tx);
+        if (role === NodeRole.MANAGER) checkNewManager(tx, joiner.hostname, joiner.addr);
       }
       return joinNode(tx, ctx, { ...joiner, role, joinKey, sourceAddr, tunnel, site: request.site });
     });

@@ -67,6 +67,8 @@ export const checkFree = (tx: ReadTx, node: Node, ports: Task["ports"]): void =>
 export const nextRun = (task: Task, ctx: WriteContext, awaitAttach: boolean): Task => {
   const run = task.run + 1;
   const status = TaskStatus.fromPartial({ state: TaskState.TASK_NEW, at: ctx.now, message: "created", run });
+  // The file of a VPN client still has this key.
+  status.vpnKey = task.status?.vpnKey;
   return {
     ...task,
     run,

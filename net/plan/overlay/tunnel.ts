@@ -62,7 +62,13 @@ export const tunnelChains = (
     {
       name: "tunnel_forward",
       hook: "filter hook forward priority 0",
-      rules: [`iifname ${link} oifname != ${inside} drop`, `oifname ${link} iifname != ${inside} drop`],
+      rules: [
+        `iifname ${link} oifname != ${inside} drop`,
+        `oifname ${link} iifname != ${inside} drop`,
+        // The tunnel ends behind the firewalls of other hosts, so containers may only answer in it.
+        `oifname ${link} ct direction reply accept`,
+        `oifname ${link} iifname != ${link} drop`,
+      ],
     },
     // After the translation of sources (100).
     {
