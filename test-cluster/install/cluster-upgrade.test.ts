@@ -220,4 +220,12 @@ describe("tsctl cluster upgrade", () => {
     expect(agentStarts()).to.deep.equal([3, 4, 3, 3]);
     expect(liveContainers(cluster)).to.deep.equal(containers);
   });
+
+  it("is followed by a change-over to tunnels with `host add`, which restarts no container", async () => {
+    const containers = liveContainers(cluster);
+    await tsctl("cluster", "upgrade", "--monitor", "0s");
+    expect(await tsctl("host", "add", "--tunnel", "worker")).to.contain("Preparing node1 for tunnels");
+    expect(await tsctl("net", "tunnels", "--node", "node4", "--format", "{{.Path}}")).to.equal("direct\n".repeat(3));
+    expect(liveContainers(cluster)).to.deep.equal(containers);
+  });
 });
