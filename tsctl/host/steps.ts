@@ -135,13 +135,16 @@ export const joinCluster = async (
   if (open.length < tokens.managerAddrs.length) warn(`${problem}. ${remedy}`);
   step("Joining the cluster");
   const local = await remote.local();
+  // Inside a private network, NAT may affect only the session.
+  const refusesNat = options.advertiseAddr === undefined && isExposed(checkedAddress(open[0]!).host);
+  const knowsTunnels = async (): Promise<boolean> =>
+    (await local.info({})).description?.capabilities.wireguard !== undefined;
   const joined = await local.join({
     token: tokens[options.role],
     remoteAddrs: [...open, ...blocked],
     tunnel: options.tunnel,
     site: options.site,
-    // The managers then refuse NAT. Inside a private network, it may affect only the session.
-    addrIsDefault: options.advertiseAddr === undefined && isExposed(checkedAddress(open[0]!).host),
+    addrIsDefault: (refusesNat && (await knowsTunnels())) || undefined,
     advertiseAddr,
     listenAddr: "",
   });
