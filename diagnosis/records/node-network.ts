@@ -12,6 +12,7 @@ const obstacleOf = ({ tunnel, description }: Node): string => {
 export const nodeNetworkOf = (node: Node) => {
   const peer = tunnelPeerOf(node);
   const translation = !node.tunnel?.carriesOverlays && harmfulTranslation(node, node.status?.addr ?? "");
+  const isPlain = !node.tunnel?.carriesOverlays && isExposed(node.status?.addr ?? "");
   const silentNodes = node.description?.tunnel?.silentNodes ?? [];
   return {
     ...(node.spec?.site && { site: node.spec.site }),
@@ -20,6 +21,8 @@ export const nodeNetworkOf = (node: Node) => {
     /** Set if it has no tunnel, and connects from another public address than it advertises. */
     ...(translation && { translation }),
     /** Its overlays use a public address without a tunnel. */
-    ...(!node.tunnel?.carriesOverlays && isExposed(node.status?.addr ?? "") && { isExposed: true }),
+    ...(isPlain && { isExposed: true }),
+    /** It should get a tunnel, but can't yet. */
+    ...((isPlain || translation) && node.description?.capabilities.wireguard !== "" && { lacksWireGuard: true }),
   };
 };

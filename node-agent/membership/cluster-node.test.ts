@@ -31,7 +31,7 @@ import { CaDefinition } from "#proto/gen/ca.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { ManagerList } from "#proto/gen/dispatcher.ts";
 import { InitRequest, JoinRequest, type RestorePiece } from "#proto/gen/node.ts";
-import { ClusterSpec, NodeRole, type NodeSpec } from "#proto/gen/types.ts";
+import { ClusterSpec, NodeDescription, NodeRole, type NodeSpec } from "#proto/gen/types.ts";
 import { newJoinToken } from "#proto/model/join-token.ts";
 import { createServers, listenSecurely } from "#proto/rpc/listener.ts";
 import { identitySource } from "#proto/rpc/security.ts";
@@ -176,7 +176,7 @@ describe("membership of a node", () => {
       logger: silentLogger,
       supervisor: createSupervisor({ clock, logger: silentLogger, onChange: () => {} }),
       session: {
-        description: () => Promise.reject(new Error("not asked for")),
+        description: async () => NodeDescription.fromPartial({}),
         statuses: () => [],
         onAccepted: () => {},
         onAssignments: () => {},

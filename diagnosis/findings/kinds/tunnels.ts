@@ -104,35 +104,46 @@ const relayLost = declareKind({
   },
 });
 
+const arePrepared = (nodes: readonly Node[]): boolean => !nodes.some((node) => node.isReady && node.lacksWireGuard);
+
+const addTunnel = ({ nodeRef, isPrepared }: { nodeRef: string; isPrepared: boolean }): string =>
+  isPrepared ? commandLine`tsctl node update --tunnel ${nodeRef}` : "sudo apt-get install wireguard-tools";
+
+const preparation = (isPrepared: boolean): string =>
+  isPrepared ? "" : ". Before `tsctl node update --tunnel`, all hosts need WireGuard and this version of tswarm";
+
 const addressTranslated = declareKind({
   code: "address_translated",
   severity: "wrong",
-  example: { ...NODE, source: "203.0.113.7", isForwarded: true as boolean },
+  example: { ...NODE, source: "203.0.113.7", isForwarded: true as boolean, isPrepared: true as boolean },
   title: ({ node, isForwarded }) =>
     isForwarded ? `The public address of ${node} has changed` : `${node} is behind NAT`,
-  text: ({ address, source, isForwarded }) =>
-    `It connects from ${source}, but the other nodes send its overlay traffic to ${address}. Give it a tunnel${isForwarded ? `, or start its agent once with --advertise-addr ${source}` : ""}`,
-  remedy: ({ nodeRef }) => commandLine`tsctl node update --tunnel ${nodeRef}`,
+  text: ({ address, source, isForwarded, isPrepared }) =>
+    `It connects from ${source}, but the other nodes send its overlay traffic to ${address}. Give it a tunnel${isForwarded ? `, or start its agent once with --advertise-addr ${source}` : ""}${preparation(isPrepared)}`,
+  remedy: addTunnel,
   find: ({ nodes }) =>
     nodes.flatMap((node) =>
-      node.isReady && node.translation ? { ...onNode(node, 0, node.translation), breaks: [underlayOf(node.id)] } : [],
+      node.isReady && node.translation
+        ? { ...onNode(node, 0, { ...node.translation, isPrepared: arePrepared(nodes) }), breaks: [underlayOf(node.id)] }
+        : [],
     ),
 });
 
 export const overlaysExposed = declareKind({
   code: "overlays_exposed",
   severity: "advice",
-  example: { nodes: ["node1", "node2"], nodeRef: "node1", networks: ["ingress"] },
+  example: { nodes: ["node1", "node2"], nodeRef: "node1", networks: ["ingress"], isPrepared: true as boolean },
   title: ({ nodes }) => `Overlays of ${count(nodes.length, "node")} use public addresses without encryption`,
-  text: ({ nodes, networks }) =>
-    `Others on the way can read the packets of ${someOf(networks, MAX_NAMES)}, and can send their own unless a firewall stops them. Give ${someOf(nodes, MAX_NAMES)} a tunnel`,
-  remedy: ({ nodeRef }) => commandLine`tsctl node update --tunnel ${nodeRef}`,
+  text: ({ nodes, networks, isPrepared }) =>
+    `Others on the way can read the packets of ${someOf(networks, MAX_NAMES)}, and can send their own unless a firewall stops them. Give ${someOf(nodes, MAX_NAMES)} a tunnel${preparation(isPrepared)}`,
+  remedy: addTunnel,
   find({ nodes, networks }) {
     const exposed = nodes.filter(({ isExposed, isReady }) => isExposed && isReady);
     const plain = networks.filter(({ driver, cipher }) => driver === "overlay" && cipher === "");
     if (exposed.length === 0 || nodes.length < 2 || plain.length === 0) return [];
     const args = {
       nodes: exposed.map(({ name }) => name),
+      isPrepared: arePrepared(nodes),
       nodeRef: exposed[0]!.ref,
       networks: plain.map(({ name }) => name),
     };
