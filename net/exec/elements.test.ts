@@ -16,8 +16,17 @@ const setOf = (name: string, backends: readonly string[]) => ({ name, family: 4,
 
 const writing = (sets: ReturnType<typeof setOf>[], keyType: string, replaces: boolean): Op<"nft-set"> => {
   const chain = { name: "output", hook: "nat hook output priority -100", rules: ["tcp dport 80 goto web"] };
-  const { digest, text, backends, senders } = makeRuleset([chain], sets)!;
-  return { op: "nft-set", ns: "", digest, ruleset: text.replaceAll(NUMGEN, keyType), backends, senders, replaces };
+  const { digest, text, backends, senders, nodes } = makeRuleset([chain], sets)!;
+  return {
+    op: "nft-set",
+    ns: "",
+    digest,
+    ruleset: text.replaceAll(NUMGEN, keyType),
+    backends,
+    senders,
+    nodes,
+    replaces,
+  };
 };
 
 const CLIENT = `const net = require("net"), reached = new Set();

@@ -5,8 +5,9 @@ import { addressBytes, addressText, macBytes, macText } from "#net/codec/address
 import { encodeChanges, type NftChange, type NftElement } from "#net/codec/nft-transaction.ts";
 import { indexKey, indexOfKey } from "#net/codec/nft-translation.ts";
 import { readString } from "#net/codec/nlmsg.ts";
+import { nodeChanges } from "#net/exec/node-elements.ts";
 import type { Family } from "#net/model/cidr.ts";
-import type { BackendsBySet, IndexedBackends, Senders } from "#net/model/host-state.ts";
+import type { BackendsBySet, IndexedBackends, NodeElements, Senders } from "#net/model/host-state.ts";
 import { elementsOf, SENDER_SETS } from "#net/plan/nat/senders.ts";
 
 export const TABLE = "tswarm";
@@ -69,14 +70,18 @@ const addBackends = (sets: BackendsBySet): Uint8Array => {
   return encodedBackends.get(sets)!;
 };
 
-type Content = { readonly backends: BackendsBySet; readonly senders: Senders };
+type Content = { readonly backends: BackendsBySet; readonly senders: Senders; readonly nodes: NodeElements };
 
 /** The changes that fill the empty sets and maps of a ruleset. */
-export const addElements = ({ backends, senders }: Content): Uint8Array => {
+export const addElements = ({ backends, senders, nodes }: Content): Uint8Array => {
   const changes = SENDER_SETS.map(({ name, family }): NftChange => {
     return { op: "add-elements", map: name, elements: senderKeys([...senders], family).map((key) => ({ key })) };
   });
-  return Buffer.concat([addBackends(backends), encodeChanges(TABLE, changes, "bridge")]);
+  return Buffer.concat([
+    addBackends(backends),
+    encodeChanges(TABLE, changes, "bridge"),
+    nodeChanges(TABLE, "add-elements", nodes),
+  ]);
 };
 
 /** The changes that give the sets and maps of a ruleset their elements, instead of those of `renderInterimElements`. */
@@ -84,5 +89,10 @@ export const replaceElements = (content: Content): Uint8Array => {
   const flush = (map: string): NftChange => ({ op: "flush-elements", map });
   const maps = [...content.backends].flatMap(([name, backends]) => (backends.length > 0 ? flush(name) : []));
   const sets = content.senders.size > 0 ? SENDER_SETS.map(({ name }) => flush(name)) : [];
-  return Buffer.concat([encodeChanges(TABLE, maps), encodeChanges(TABLE, sets, "bridge"), addElements(content)]);
+  return Buffer.concat([
+    encodeChanges(TABLE, maps),
+    encodeChanges(TABLE, sets, "bridge"),
+    nodeChanges(TABLE, "flush-elements", content.nodes),
+    addElements(content),
+  ]);
 };

@@ -5,7 +5,7 @@ import type { Rule } from "#net/codec/rule.ts";
 import type { Policy } from "#net/codec/xfrm.ts";
 import type { Kernel } from "#net/exec/kernel.ts";
 import { recordingForwarding } from "#net/exec/own-forwarding.ts";
-import { changeBackends, changeSenders, removeTables, writeTables } from "#net/exec/tables.ts";
+import { changeBackends, changeNodes, changeSenders, removeTables, writeTables } from "#net/exec/tables.ts";
 import { createNetns, deleteNetns } from "#net/kernel/netns.ts";
 import type { LinkAdd, NeighOp, RouteSpec } from "#net/kernel/rtnl.ts";
 import { writeSysctl } from "#net/kernel/sysctl.ts";
@@ -175,6 +175,7 @@ const EXECUTORS: Executors = {
   "nft-set": writeTables,
   "nft-backends": changeBackends,
   "nft-senders": changeSenders,
+  "nft-nodes": changeNodes,
   "nft-del": removeTables,
 };
 

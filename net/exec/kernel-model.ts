@@ -171,6 +171,7 @@ export class KernelModel {
           nftDigest: op.digest,
           nftBackends: op.backends,
           nftSenders: op.senders,
+          nftNodes: op.nodes,
           nftListing: "",
         });
         return;
@@ -180,8 +181,17 @@ export class KernelModel {
       case "nft-senders":
         this.#changeSenders(op);
         return;
+      case "nft-nodes":
+        Object.assign(this.#ns(op), { nftNodes: op.after, nftListing: "" });
+        return;
       case "nft-del":
-        Object.assign(this.#ns(op), { nftDigest: "", nftBackends: new Map(), nftSenders: new Set(), nftListing: "" });
+        Object.assign(this.#ns(op), {
+          nftDigest: "",
+          nftBackends: new Map(),
+          nftSenders: new Set(),
+          nftNodes: new Set(),
+          nftListing: "",
+        });
         return;
     }
   }

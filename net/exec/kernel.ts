@@ -18,7 +18,7 @@ import { type EspPort, espPortKey, type NamespaceState } from "#net/model/host-s
 import { isContainerNs, isOverlayNs, VPN_NS } from "#net/model/ifname.ts";
 
 /** The content of our tables in a namespace, as last listed or written. */
-export type SeenTable = Pick<NamespaceState, "nftDigest" | "nftBackends" | "nftSenders" | "nftListing">;
+export type SeenTable = Pick<NamespaceState, "nftDigest" | "nftBackends" | "nftSenders" | "nftNodes" | "nftListing">;
 
 type KnownTable = {
   /** Identifies the namespace. */

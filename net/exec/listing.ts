@@ -5,14 +5,16 @@ import { isIP } from "node:net";
 import { addressBytes } from "#net/codec/address.ts";
 import type { NftElement, TableFamily } from "#net/codec/nft-transaction.ts";
 import { backendsIn, senderElementText, TABLE } from "#net/exec/elements.ts";
+import { nodeElementText } from "#net/exec/node-elements.ts";
 import { listTable } from "#net/kernel/nft.ts";
 import type { NftSocket } from "#net/kernel/nft-socket.ts";
 import { unlessErrno } from "#net/kernel/unless-errno.ts";
 import { familyOf } from "#net/model/cidr.ts";
 import { digestHex } from "#net/model/digest.ts";
-import type { BackendsBySet, IndexedBackends, Senders } from "#net/model/host-state.ts";
+import type { BackendsBySet, IndexedBackends, NodeElements, Senders } from "#net/model/host-state.ts";
 import { isContainerNs } from "#net/model/ifname.ts";
 import { isBucketMap, modulusOf } from "#net/plan/nat/backend-sets.ts";
+import { nodeSetType } from "#net/plan/nat/node-sets.ts";
 import { SENDER_SETS, sendersWith } from "#net/plan/nat/senders.ts";
 import { isVipSet, VIP_INDEX, vipOfSet } from "#net/plan/nat/vip-index.ts";
 
@@ -25,6 +27,8 @@ export type Listing = {
   readonly backendSets: BackendsBySet | undefined;
   /** undefined: some port has missing or additional elements. */
   readonly senders: Senders | undefined;
+  /** undefined: an element does not have the type of its set. */
+  readonly nodes: NodeElements | undefined;
   /** Digest of the listing without virtual IPs, backends, senders and handles. Handles differ each time that a table is written. */
   readonly digest: string;
 };
@@ -66,7 +70,11 @@ export const listOurTables = (path: string | null, ns: string, socket: NftSocket
     sound &&= backends !== undefined;
     backendSets.set(map.name, backends ?? []);
   }
-  const index = objects.flatMap(({ map, set }) => map ?? set ?? []).filter(({ name }) => INDEX_NAMES.has(name));
+  const sets = objects.flatMap(({ map, set }) => map ?? set ?? []);
+  const nodes = sets
+    .filter(({ name }) => nodeSetType(name))
+    .flatMap((set) => elementsIn(set).map((element) => nodeElementText(set.name, element)));
+  const index = sets.filter(({ name }) => INDEX_NAMES.has(name));
   const indexed = index.flatMap((set) => elementsIn(set).map((element) => indexEntry(set.name, element)));
   sound &&= isIndexed(indexed, [...backendSets.keys()].filter(isVipSet));
   const elements = objects.flatMap(({ set }) => {
@@ -92,6 +100,7 @@ export const listOurTables = (path: string | null, ns: string, socket: NftSocket
     translates,
     backendSets: sound ? backendSets : undefined,
     senders,
+    nodes: nodes.every((element) => element !== undefined) ? new Set(nodes) : undefined,
     digest: digestHex(text),
   };
 };

@@ -423,9 +423,13 @@ const observeTable = (kernel: Kernel, ns: string): SeenTable => {
   return seen;
 };
 
-const seenTable = ({ baseChains, comments, backendSets, senders, digest }: Listing): SeenTable => ({
-  nftDigest: backendSets === undefined || senders === undefined ? "damaged" : digestOfDump(baseChains, comments),
+const seenTable = ({ baseChains, comments, backendSets, senders, nodes, digest }: Listing): SeenTable => ({
+  nftDigest:
+    backendSets === undefined || senders === undefined || nodes === undefined
+      ? "damaged"
+      : digestOfDump(baseChains, comments),
   nftBackends: backendSets ?? new Map(),
   nftSenders: senders ?? new Set(),
+  nftNodes: nodes ?? new Set(),
   nftListing: digest,
 });

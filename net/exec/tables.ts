@@ -10,6 +10,7 @@ import { encodeChanges, type NftChange } from "#net/codec/nft-transaction.ts";
 import { indexKey, translation } from "#net/codec/nft-translation.ts";
 import { addElements, backendElement, replaceElements, senderKeys, TABLE } from "#net/exec/elements.ts";
 import type { Kernel, SeenTable } from "#net/exec/kernel.ts";
+import { nodeChanges } from "#net/exec/node-elements.ts";
 import { DELETE_UDP_TABLE, udpTableCommands } from "#net/exec/udp-timeouts.ts";
 import { addVip, removeVip } from "#net/exec/vip-changes.ts";
 import type { IndexedBackends } from "#net/model/host-state.ts";
@@ -35,21 +36,28 @@ export const namespaceInode = (path: string | null): number => statSync(path ?? 
 
 /** Replaces our tables in a namespace by a whole ruleset. */
 export const writeTables = (op: Op<"nft-set">, kernel: Kernel): void => {
-  const { ns, digest, ruleset, backends, senders, replaces } = op;
+  const { ns, digest, ruleset, backends, senders, nodes, replaces } = op;
   // libnftables can't add our messages to its transaction, so the elements follow in a second one.
-  const text = replaces ? deleteTables(ns) + ruleset + renderInterimElements(backends, senders) : ruleset;
+  const text = replaces ? deleteTables(ns) + ruleset + renderInterimElements(backends, senders, nodes) : ruleset;
   const elements = replaces ? replaceElements(op) : addElements(op);
   run(kernel, ns, text + udpTableCommands(op, kernel), {
     nftDigest: digest,
     nftBackends: backends,
     nftSenders: senders,
+    nftNodes: nodes,
     nftListing: "",
   });
   if (elements.length > 0) change(kernel, ns, "backends and senders", elements, {});
 };
 
 /** What is known of a namespace without tables of ours. */
-export const NO_TABLE: SeenTable = { nftDigest: "", nftBackends: new Map(), nftSenders: new Set(), nftListing: "" };
+export const NO_TABLE: SeenTable = {
+  nftDigest: "",
+  nftBackends: new Map(),
+  nftSenders: new Set(),
+  nftNodes: new Set(),
+  nftListing: "",
+};
 
 /** Deletes our tables in a namespace. */
 export const removeTables = ({ ns }: Op<"nft-del">, kernel: Kernel): void =>
@@ -79,6 +87,12 @@ export const changeSenders = ({ ns, added, removed, after }: Op<"nft-senders">, 
     { op: "add-elements", map: name, elements: senderKeys(added, family).map((key) => ({ key })) },
   ]);
   change(kernel, ns, "senders", encodeChanges(TABLE, changes, "bridge"), { nftSenders: after });
+};
+
+/** Changes only the elements of node sets. */
+export const changeNodes = ({ ns, added, removed, after }: Op<"nft-nodes">, kernel: Kernel): void => {
+  const changes = [nodeChanges(TABLE, "del-elements", removed), nodeChanges(TABLE, "add-elements", added)];
+  change(kernel, ns, "nodes", Buffer.concat(changes), { nftNodes: after });
 };
 
 /**

@@ -51,7 +51,7 @@ export type NamespaceState = {
   /** The UDP ports on which the host receives ESP packets, by `espPortKey`. */
   readonly espPorts: Map<string, EspPort>;
   /**
-   * Digest of the ruleset in our table, without backends and senders. "": no table. "damaged": the table is not as it
+   * Digest of the ruleset in our table, without elements. "": no table. "damaged": the table is not as it
    * was written.
    */
   nftDigest: string;
@@ -59,8 +59,10 @@ export type NamespaceState = {
   nftBackends: BackendsBySet;
   /** The senders in our table. Never changed in place. */
   nftSenders: Senders;
+  /** Never changed in place. */
+  nftNodes: NodeElements;
   /**
-   * Digest of the table's content as the kernel lists it, without backends and senders. "" once it was compared, or
+   * Digest of the table's content as the kernel lists it, without elements. "" once it was compared, or
    * when unknown.
    */
   nftListing: string;
@@ -101,6 +103,9 @@ export type BackendsBySet = ReadonlyMap<string, IndexedBackends>;
 
 /** What may be sent through the ports of containers, each as "port MAC address…" (net/plan/nat/senders.ts). */
 export type Senders = ReadonlySet<string>;
+
+/** The elements of node sets, each as "set key" or "map key value" (net/plan/nat/node-sets.ts). */
+export type NodeElements = ReadonlySet<string>;
 
 export type VxlanState = {
   readonly vni: number;
@@ -305,5 +310,6 @@ export const freshNamespace = (): NamespaceState => ({
   nftDigest: "",
   nftBackends: new Map(),
   nftSenders: new Set(),
+  nftNodes: new Set(),
   nftListing: "",
 });

@@ -69,7 +69,9 @@ const planned = (desired: HostNetworks): string => {
   const ops = planHost(withoutInvalid(desired).valid, emptyHost());
   return (
     renderPlan(ops) +
-    ops.map((op) => (op.op === "nft-set" ? op.ruleset + renderInterimElements(op.backends, op.senders) : "")).join("")
+    ops
+      .map((op) => (op.op === "nft-set" ? op.ruleset + renderInterimElements(op.backends, op.senders, op.nodes) : ""))
+      .join("")
   );
 };
 

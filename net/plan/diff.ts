@@ -112,7 +112,7 @@ const diffNamespace = (pass: Pass): void => {
   if (want.ruleset === undefined) {
     if (have.nftDigest !== "") ops.push({ op: "nft-del", ns });
   } else if (have.nftDigest !== want.ruleset.digest) {
-    const { digest, text, backends, senders } = want.ruleset;
+    const { digest, text, backends, senders, nodes } = want.ruleset;
     ops.push({
       op: "nft-set",
       ns,
@@ -120,15 +120,18 @@ const diffNamespace = (pass: Pass): void => {
       ruleset: text,
       backends,
       senders,
+      nodes,
       translates: want.ruleset.translates,
       replaces: have.nftDigest !== "",
     });
   } else {
     const { changes, after } = backendSetChanges(have.nftBackends, want.ruleset);
     if (changes.length > 0) ops.push({ op: "nft-backends", ns, changes, after });
-    const { senders } = want.ruleset;
+    const { senders, nodes } = want.ruleset;
     const { added, removed } = senderChange(have.nftSenders, senders);
     if (added.length + removed.length > 0) ops.push({ op: "nft-senders", ns, added, removed, after: senders });
+    const change = senderChange(have.nftNodes, nodes);
+    if (change.added.length + change.removed.length > 0) ops.push({ op: "nft-nodes", ns, ...change, after: nodes });
   }
 };
 

@@ -246,6 +246,8 @@ const differenceOf = (op: NetOp, target: Target, observed: HostState): Found | u
     }
     case "nft-senders":
       return changedElements("senders in table bridge tswarm", op.added.join(", "), op.removed.join(", "));
+    case "nft-nodes":
+      return changedElements("nodes in the tables tswarm", op.added.join(", "), op.removed.join(", "));
     case "nft-del":
       return unexpected("nftables", "table inet tswarm");
   }

@@ -8,6 +8,7 @@ import type {
   EspPolicy,
   EspPort,
   EspState,
+  NodeElements,
   PortFlags,
   RouteState,
   RuleState,
@@ -115,6 +116,7 @@ export type NetOp =
       readonly ruleset: string;
       readonly backends: BackendsBySet;
       readonly senders: Senders;
+      readonly nodes: NodeElements;
       readonly translates: boolean;
       readonly replaces: boolean;
     }
@@ -130,6 +132,8 @@ export type NetOp =
    * then.
    */
   | ({ readonly op: "nft-senders"; readonly ns: string; readonly after: Senders } & SenderChange)
+  /** The same for the elements of node sets. */
+  | ({ readonly op: "nft-nodes"; readonly ns: string; readonly after: NodeElements } & SenderChange)
   | { readonly op: "nft-del"; readonly ns: string };
 
 export type OpName = NetOp["op"];

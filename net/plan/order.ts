@@ -40,6 +40,7 @@ const RANK: { readonly [K in OpName]: number } = {
   "sysctl-set": 12,
   "nft-backends": 15,
   "nft-senders": 15,
+  "nft-nodes": 15,
   "nft-set": 15,
   "link-add": 16, // to 18, see NEW_LINK_RANK: bridges before their ports
   "link-set": 19,

@@ -34,7 +34,7 @@ The agent recognises its objects, restores them when somebody changes them, and 
 The digest does not cover what changes all the time. When backends change, the agent changes the elements of
 their map and the \`mod\` of its rule. When containers start or stop, it changes the elements of \`senders4\` and
 \`senders6\`. A new service adds a map and a chain \`vip_…\`, and elements of \`services4\` and \`vips4\`, or of those for IPv6.
-Backends and senders are written by netlink, so this page shows them in comments after the rules.
+A node that joins adds one element to each set of nodes. Backends, senders and nodes are written by netlink, so this page shows them in comments after the rules.
 
 The tests write this page (\`UPDATE_GOLDENS=1 npx mocha net/plan/plan-host.test.ts\`) and fail when it is out of
 date.
@@ -42,10 +42,11 @@ date.
 
 const block = (language: string, text: string): string => `\`\`\`${language}\n${text.trimEnd()}\n\`\`\`\n`;
 
-const elementsText = ({ backends, senders }: Op<"nft-set">): string =>
+const elementsText = ({ backends, senders, nodes }: Op<"nft-set">): string =>
   [
     ...[...backends].map(([name, own]) => `# backends in ${name}: ${own.join(", ") || "none"}\n`),
     ...[...senders].map((sender) => `# sender: ${sender}\n`),
+    ...[...nodes].map((element) => `# node: ${element}\n`),
   ].join("");
 
 const written = ({ title, about, desired, limits }: Example): string => {

@@ -86,7 +86,8 @@ export const render = (op: NetOp): string => {
     case "nft-backends":
       return `${where}: nft backends ${op.changes.map(renderBackendChange).join(", ")}`;
     case "nft-senders":
-      return `${where}: nft senders ${[...op.added.map((s) => `+ ${s}`), ...op.removed.map((s) => `- ${s}`)].join(" ")}`;
+    case "nft-nodes":
+      return `${where}: ${op.op.replace("-", " ")} ${[...op.added.map((s) => `+ ${s}`), ...op.removed.map((s) => `- ${s}`)].join(" ")}`;
     case "nft-del":
       return `${where}: nft del`;
   }

@@ -16,6 +16,7 @@ import {
   fdbKey,
   type IndexedBackends,
   type NeighbourState,
+  type NodeElements,
   neighbourKey,
   type PortFlags,
   type RouteState,
@@ -94,14 +95,15 @@ export type TargetNamespace = {
 };
 
 export type Ruleset = {
-  /** Digest of everything except virtual IPs, backends and senders. */
+  /** Digest of everything except virtual IPs, backends, senders and nodes. */
   readonly digest: string;
-  /** The ruleset in nft's syntax, without backends and senders. */
+  /** The ruleset in nft's syntax, without elements. */
   readonly text: string;
   readonly backendSets: readonly BackendSet[];
   /** The backends of `backendSets`, by name of the set. */
   readonly backends: BackendsBySet;
   readonly senders: Senders;
+  readonly nodes: NodeElements;
   /** Whether it has a chain of the type nat. The namespace then needs the table of nat/udp-timeouts.ts too. */
   readonly translates: boolean;
   /** The same ruleset with other backends in its sets. */

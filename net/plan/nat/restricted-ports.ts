@@ -13,6 +13,7 @@ import { egressName, OVERLAY_UPLINK } from "#net/model/ifname.ts";
 import { HOP_RANGES, hopAddress, WORKLOAD_RANGES, workloadAddress } from "#net/model/workload-address.ts";
 import type { NetworkOnHost } from "#net/plan/drivers/driver.ts";
 import type { GatewayLink } from "#net/plan/nat/gateway-link.ts";
+import { addressSetsOf, type NodeSet, nodeMap } from "#net/plan/nat/node-sets.ts";
 import { anyOf, type Chain, ipOf, quoted } from "#net/plan/nat/ruleset.ts";
 import { byFamily } from "#net/plan/routing/common.ts";
 import { MARK } from "#net/plan/routing/ingress.ts";
@@ -26,10 +27,10 @@ const BEFORE_MASQUERADE = "nat hook postrouting priority 98";
 const WORKLOADS = byFamily(Object.values(WORKLOAD_RANGES));
 const HOPS = byFamily(Object.values(HOP_RANGES));
 
-const translations = (kind: "snat" | "dnat", pairs: readonly Pair[]): string[] =>
+const translations = (pairs: readonly Pair[]): string[] =>
   [...Map.groupBy(new Map(pairs.toSorted()), ([from]) => ipOf(from))].map(([ip, list]) => {
     const map = anyOf(list.map((pair) => pair.join(" : ")));
-    return `${kind} ${ip} to ${ip} ${kind === "snat" ? "saddr" : "daddr"} map ${map}`;
+    return `snat ${ip} to ${ip} saddr map ${map}`;
   });
 
 /** Ports with the same match share a rule. */
@@ -38,11 +39,15 @@ const jumps = (ports: readonly RestrictedPort[], matchOf: (port: RestrictedPort)
     ([match, list]) => `${match} vmap ${anyOf([...new Set(list.map(({ port }) => `${port} : jump ${chain}`))])}`,
   );
 
-const destinationOf = ({ addresses }: RestrictedPort): string => `${ipOf(addresses[0]!)} daddr ${anyOf(addresses)}`;
-const beforeTranslation = (port: RestrictedPort): string => `${destinationOf(port)} ${port.protocol} dport`;
+type PortSets = ReadonlyMap<RestrictedPort, NodeSet>;
+
+const destinationOf = (port: RestrictedPort, sets: PortSets): string =>
+  `${ipOf(port.addresses[0]!)} daddr @${sets.get(port)!.name}`;
+const beforeTranslation = (port: RestrictedPort, sets: PortSets): string =>
+  `${destinationOf(port, sets)} ${port.protocol} dport`;
 /** A host also has addresses that the cluster does not know. */
-const afterTranslation = (port: RestrictedPort): string => {
-  const address = port.isLocal && port.hostIp === "" ? "" : `ct original ${destinationOf(port)} `;
+const afterTranslation = (port: RestrictedPort, sets: PortSets): string => {
+  const address = port.isLocal && port.hostIp === "" ? "" : `ct original ${destinationOf(port, sets)} `;
   return `ct status dnat ${address}meta l4proto ${port.protocol} ct original proto-dst`;
 };
 
@@ -77,14 +82,16 @@ export const restrictedOverlayChains = (on: NetworkOnHost): Chain[] => {
   if (on.restricted === undefined || on.transit === undefined) return [];
   const relayed = arrivals(on);
   const unmasqueraded = WORKLOADS.map(({ ip, set }) => `ct status dnat ${ip} saddr ${set} snat ${ip} to ${ip} saddr`);
-  const leaving = (port: RestrictedPort): string => `oifname "${OVERLAY_UPLINK}" ${beforeTranslation(port)}`;
+  const sets = addressSetsOf(on.restricted.ports);
+  const leaving = (port: RestrictedPort): string => `oifname "${OVERLAY_UPLINK}" ${beforeTranslation(port, sets)}`;
   const hops = clientsOn(on).map(({ address, hop }): Pair => [address, hop]);
   return [
     ...(relayed.length === 0 ? [] : [{ name: "restricted_arrival", hook: BEFORE_PUBLISHED, rules: relayed }]),
-    { name: "restricted_client", rules: translations("snat", hops) },
+    { name: "restricted_client", rules: translations(hops) },
     {
       name: "restricted_source",
       hook: BEFORE_MASQUERADE,
+      sets: [...sets.values()],
       rules: [
         ...(relayed.length === 0 ? [] : unmasqueraded),
         ...jumps(on.restricted.ports, leaving, "restricted_client"),
@@ -144,6 +151,10 @@ export const wantRestrictedPorts = (
   for (const { family } of WORKLOADS)
     if (ingress && hasFamily(ingress.network, family)) wantRouteTo(host, ingress, WORKLOAD_RANGES[family]);
   const relays = ingress === undefined ? [] : restricted.relays.map(({ address, via }): Pair => [address, via]);
+  const relayMaps = [...Map.groupBy(relays.toSorted(), ([from]) => familyOf(from))]
+    .sort(([a], [b]) => a - b)
+    .map(([family, pairs]) => ({ ip: ipOf(pairs[0]![0]), ...nodeMap(`restricted_relays${family}`, pairs) }));
+  const sets = addressSetsOf(restricted.ports);
   const links = anyOf(quoted(gatewayLinks.map(({ link }) => link)));
   const internal = quoted(gatewayLinks.filter((each) => each.internal).map(({ link }) => link));
   const ofContainers = byFamily(gatewayLinks.flatMap(({ prefixes }) => prefixes.map(({ prefix }) => prefix)));
@@ -151,13 +162,14 @@ export const wantRestrictedPorts = (
   return [
     {
       name: "restricted_relay",
+      sets: relayMaps,
       rules: [
         // Its flow was deleted (older-flows.ts). The server's link would drop it silently.
         "tcp flags & syn == 0 reject with tcp reset",
         "fib daddr type local return",
         ...internal.map((link) => `iifname ${link} drop`),
         `ct mark set ct mark | ${MARK}`,
-        ...translations("dnat", relays),
+        ...relayMaps.map(({ ip, name }) => `dnat ${ip} to ${ip} daddr map @${name}`),
         // Over the underlay, the container would pass for its node.
         "meta l4proto tcp reject with tcp reset",
         "drop",
@@ -166,7 +178,8 @@ export const wantRestrictedPorts = (
     {
       name: "restricted_destination",
       hook: BEFORE_PUBLISHED,
-      rules: jumps(restricted.ports, (port) => `iifname ${links} ${beforeTranslation(port)}`, "restricted_relay"),
+      sets: [...sets.values()],
+      rules: jumps(restricted.ports, (port) => `iifname ${links} ${beforeTranslation(port, sets)}`, "restricted_relay"),
     },
     {
       name: "restricted_client",
@@ -174,14 +187,14 @@ export const wantRestrictedPorts = (
         ...WORKLOADS.map(({ ip, set }) => `${notRelayed}${ip} saddr ${set} drop`),
         ...HOPS.map(({ ip, set }) => `iifname != ${links} ${ip} saddr ${set} drop`),
         "fib saddr type local return",
-        ...translations("snat", wantSources(host, networks)),
+        ...translations(wantSources(host, networks)),
         ...[...ofContainers, ...HOPS].map(({ ip, set }) => `${ip} saddr ${set} drop`),
       ],
     },
     {
       name: "restricted_source",
       hook: BEFORE_MASQUERADE,
-      rules: jumps(restricted.ports, (port) => `oifname ${links} ${afterTranslation(port)}`, "restricted_client"),
+      rules: jumps(restricted.ports, (port) => `oifname ${links} ${afterTranslation(port, sets)}`, "restricted_client"),
     },
   ];
 };

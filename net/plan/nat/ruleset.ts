@@ -4,14 +4,15 @@
 //
 // Every base chain ends with a rule whose comment carries a digest of the ruleset. A dump therefore shows whether the
 // table is still the one that was written, and a flush removes the digest with the rules. The digest leaves out
-// virtual IPs, backends and senders: these change individually, and can be read from their maps and sets.
+// virtual IPs, backends, senders and nodes: these change individually, and can be read from their maps and sets.
 
 import { fieldError } from "#base/errors.ts";
 import { familyOf } from "#net/model/cidr.ts";
 import { digestHex } from "#net/model/digest.ts";
-import type { BackendsBySet, Senders } from "#net/model/host-state.ts";
+import type { BackendsBySet, NodeElements, Senders } from "#net/model/host-state.ts";
 import { isContainerNs, isNameForRules } from "#net/model/ifname.ts";
 import { backendSetRule, interimBackends, isBucketMap, renderMap } from "#net/plan/nat/backend-sets.ts";
+import { byNodeSet, type NodeSet, nodeSetType, renderNodeSet, splitNodeElement } from "#net/plan/nat/node-sets.ts";
 import { interimSenders, renderSenderSets, SENDER_SETS, senderRules } from "#net/plan/nat/senders.ts";
 import { isVipSet, renderVipIndex } from "#net/plan/nat/vip-index.ts";
 import type { BackendSet, Ruleset } from "#net/plan/target.ts";
@@ -25,12 +26,17 @@ export type Chain = {
   /** "nat hook output priority -100"; absent: a chain that others jump to. All base chains have policy accept. */
   readonly hook?: string;
   readonly rules: readonly string[];
+  /** The node sets that this chain adds to its table. */
+  readonly sets?: readonly NodeSet[];
 };
 
 /** For input chains that drop the doctor's test packets (net/firewall). Other firewalls must see these first. */
 export const AFTER_FIREWALLS = "filter hook input priority 200";
 
 const NOBODY: Senders = new Set();
+
+const withoutSets = ({ sets: _, ...chain }: Chain): Chain => chain;
+const nodeSetsOf = (chains: readonly Chain[]): NodeSet[] => [...new Set(chains.flatMap(({ sets = [] }) => sets))];
 
 /**
  * The ruleset with these chains, and a chain and a map for each backend set. Senders add the table `bridge tswarm`,
@@ -53,7 +59,8 @@ export const makeRuleset = (
       ];
   if (chains.length + guard.length === 0) return undefined;
   const fixedSets = backendSets.filter(({ name }) => !isVipSet(name)).map(({ backends: _, ...set }) => set);
-  const digest = digestHex(JSON.stringify([chains, fixedSets, ...guard]));
+  const digest = digestHex(JSON.stringify([chains.map(withoutSets), fixedSets, ...guard.map(withoutSets)]));
+  const nodes = new Set(nodeSetsOf([...chains, ...guard]).flatMap(({ elements }) => elements));
   const withBackends = (sets: readonly BackendSet[]): Ruleset => {
     let text: string | undefined;
     return {
@@ -61,6 +68,7 @@ export const makeRuleset = (
       backendSets: sets,
       backends: new Map(sets.map(({ name, backends }) => [name, backends])),
       senders,
+      nodes,
       translates: chains.some(({ hook }) => hook?.startsWith("nat ")),
       withBackends,
       // Rendered on first use: most plans change at most backends or senders, and never need the text.
@@ -85,11 +93,14 @@ const renderTables = (
   const body = [
     ...renderVipIndex(backendSets.map(({ name }) => name)),
     ...backendSets.map(renderMap),
+    ...nodeSetsOf(chains).map(renderNodeSet),
     ...[...setChains, ...chains].map((chain) => renderChain(chain, digest)),
   ].join("");
   const table = `table ${TABLE} {\n${body}}\n`;
   if (guard.length === 0) return table;
-  const guarding = guard.map((chain) => renderChain(chain, digest)).join("");
+  const guarding = [...nodeSetsOf(guard).map(renderNodeSet), ...guard.map((chain) => renderChain(chain, digest))].join(
+    "",
+  );
   return `${table}table ${BRIDGE_TABLE} {\n${renderSenderSets()}${guarding}}\n`;
 };
 
@@ -97,12 +108,18 @@ const renderTables = (
  * The nft commands that fill the sets and maps of a ruleset's text. They serve the packets that arrive between the transaction
  * that replaces a table and the one that writes its elements by netlink.
  */
-export const renderInterimElements = (backends: BackendsBySet, senders: Senders): string => {
+export const renderInterimElements = (
+  backends: BackendsBySet,
+  senders: Senders,
+  nodes: NodeElements = NOBODY,
+): string => {
+  const entry = (element: string): string => splitNodeElement(element).slice(1).join(" : ");
   const add = (table: string, name: string, elements: readonly string[]): string =>
     elements.length === 0 ? "" : `add element ${table} ${name} ${anyOf(elements)}\n`;
   return [
     ...[...backends].map(([name, own]) => add(TABLE, name, interimBackends(own))),
     ...SENDER_SETS.map(({ name, family }) => add(BRIDGE_TABLE, name, interimSenders(senders, family))),
+    ...byNodeSet(nodes).map(([name, own]) => add(`${nodeSetType(name)!.table} tswarm`, name, own.map(entry))),
   ].join("");
 };
 

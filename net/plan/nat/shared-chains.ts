@@ -22,4 +22,5 @@ export const joinChains = (chains: readonly Chain[]): Chain[] =>
   [...Map.groupBy(chains, ({ name }) => name).values()].map((same) => ({
     ...same[0]!,
     rules: same.flatMap(({ rules }) => rules),
+    sets: same.flatMap(({ sets = [] }) => sets),
   }));

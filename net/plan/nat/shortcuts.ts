@@ -8,6 +8,7 @@ import type { Shortcut } from "#net/model/host-networks.ts";
 import { MAIN_TABLE, OWN_NETWORKS, RETURN_ROUTES } from "#net/model/host-state.ts";
 import type { Placement } from "#net/plan/nat/backend-sets.ts";
 import { balancedSet } from "#net/plan/nat/balanced-sets.ts";
+import { addressSet, addressSetsOf, type NodeSet } from "#net/plan/nat/node-sets.ts";
 import { anyOf, type Chain } from "#net/plan/nat/ruleset.ts";
 import { type BackendSet, type TargetNamespace, wantRule } from "#net/plan/target.ts";
 
@@ -23,28 +24,34 @@ export type ShortcutRules = {
 const familyOfShortcut = ({ addresses }: Shortcut): Family => familyOf(addresses[0]!);
 const ipOf = (shortcut: Shortcut): string => (familyOfShortcut(shortcut) === 4 ? "ip" : "ip6");
 
-const setName = ({ protocol, port, addresses }: Shortcut): string =>
-  `${protocol}_${port}_${addresses[0]!.replaceAll(/[.:]/g, "_")}`;
+/** With the set of its addresses. */
+type Port = Shortcut & { readonly nodes: NodeSet };
+
+const setName = ({ protocol, port, nodes }: Port): string => `${nodes.name}_${protocol}_${port}`;
 
 /** Ports with the same addresses share a rule. */
-const dispatchRules = (shortcuts: readonly Shortcut[]): string[] => {
-  const matchOf = (shortcut: Shortcut): string =>
-    `${ipOf(shortcut)} daddr ${anyOf(shortcut.addresses)} ${shortcut.protocol} dport`;
+const dispatchRules = (shortcuts: readonly Port[]): string[] => {
+  const matchOf = (shortcut: Port): string =>
+    `${ipOf(shortcut)} daddr @${shortcut.nodes.name} ${shortcut.protocol} dport`;
   return [...Map.groupBy(shortcuts, matchOf)].map(
     ([match, ports]) => `${match} vmap ${anyOf(ports.map((each) => `${each.port} : goto ${setName(each)}`))}`,
   );
 };
 
-const sourceChains = (shortcuts: readonly Shortcut[]): Chain[] => {
+const sourceChains = (shortcuts: readonly Port[]): Chain[] => {
   const families = [...Map.groupBy(shortcuts, ipOf)];
+  const sets = shortcuts.map(({ nodes }) => nodes);
   const marks = families.map(([ip, ports]) => {
-    const addresses = anyOf([...new Set(ports.flatMap((port) => port.addresses))]);
-    return `ct status dnat ct original ${ip} daddr ${addresses} meta mark set ${MARK}`;
+    const all = addressSet("shortcut", familyOfShortcut(ports[0]!), [
+      ...new Set(ports.flatMap((port) => port.addresses)),
+    ]);
+    sets.push(all);
+    return `ct status dnat ct original ${ip} daddr @${all.name} meta mark set ${MARK}`;
   });
   // The container is its own backend. A UDP server answers a local address from that same address.
   const toItself = families.map(([ip]) => `meta mark ${MARK} oifname "lo" snat ${ip} to ${ip} daddr`);
   return [
-    { name: "shortcut_route", hook: "route hook output priority -99", rules: marks },
+    { name: "shortcut_route", hook: "route hook output priority -99", rules: marks, sets },
     // For a strict reverse path filter.
     { name: "shortcut_answers", hook: "filter hook prerouting priority -150", rules: marks },
     {
@@ -57,7 +64,8 @@ const sourceChains = (shortcuts: readonly Shortcut[]): Chain[] => {
 
 export const shortcutRules = (all: readonly Shortcut[], placement: Placement): ShortcutRules => {
   if (all.length === 0) return { dispatch: [], chains: [], backendSets: [] };
-  const shortcuts = [...Map.groupBy(all, setName).values()].map(([first]) => first!);
+  const ports = [...addressSetsOf(all)].map(([shortcut, nodes]): Port => ({ ...shortcut, nodes }));
+  const shortcuts = [...Map.groupBy(ports, setName).values()].map(([first]) => first!);
   const backendSets = shortcuts.map((shortcut) => {
     const { protocol, target } = shortcut;
     const spec = { name: setName(shortcut), family: familyOfShortcut(shortcut), port: { protocol, target } };

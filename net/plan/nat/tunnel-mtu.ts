@@ -4,6 +4,7 @@
 import { familyOf } from "#net/model/cidr.ts";
 import type { HostNetworks } from "#net/model/host-networks.ts";
 import { isTunnelled } from "#net/model/host-networks.ts";
+import { addressSet } from "#net/plan/nat/node-sets.ts";
 import { anyOf, type Chain } from "#net/plan/nat/ruleset.ts";
 import { earlyPrerouting } from "#net/plan/nat/shared-chains.ts";
 import { NUMBERS } from "#net/plan/nat/stale-flows.ts";
@@ -31,8 +32,12 @@ const dropErrors = (own: string, peers: string): Chain => ({
 /** For the host's namespace. */
 export const tunnelMtuChains = (desired: HostNetworks): Chain[] => {
   const { vtep, tunnel } = desired.node;
-  const plain = peersOf(desired).filter((peer) => !isTunnelled(desired.node, peer));
-  const peers = [...plain, ...(tunnel ? [tunnel.subnet] : [])].filter((peer) => familyOf(peer) === familyOf(vtep));
-  if (peers.length === 0) return [];
-  return [(familyOf(vtep) === 4 ? allowFragments : dropErrors)(vtep, anyOf(peers.sort()))];
+  const family = familyOf(vtep);
+  const plain = peersOf(desired).filter((peer) => familyOf(peer) === family && !isTunnelled(desired.node, peer));
+  const set = addressSet("vxlan", family, plain);
+  const chainFor = family === 4 ? allowFragments : dropErrors;
+  return [
+    ...(plain.length > 0 || tunnel ? [{ ...chainFor(vtep, `@${set.name}`), sets: [set] }] : []),
+    ...(tunnel && familyOf(tunnel.subnet) === family ? [chainFor(vtep, tunnel.subnet)] : []),
+  ];
 };

@@ -13,11 +13,11 @@ describe("routing mesh", () => {
     const network = { ...overlayNetwork(1, { subnets }), mesh: { self: member("10.1.0.3", 1), others } };
     const ops = planHost(host({ networks: [network], containers: [container("t", attach(network, 4))] }), emptyHost());
     const own = ops.filter(({ ns }) => ns === "o-4097");
-    const text = own.find(({ op }) => op === "nft-set").ruleset;
+    const { nodes } = own.find(({ op }) => op === "nft-set");
     for (const [i, number] of [2, 14, 18, 30, 34, 46].entries())
-      expect(text)
-        .to.include(`${others[i].mac} : ${number}`)
-        .and.to.include(`${2 ** 24 + number} : ${others[i].mac}`);
+      expect(nodes)
+        .to.include(`mesh_marks ${others[i].mac} ${number}`)
+        .and.to.include(`mesh_macs ${2 ** 24 + number} ${others[i].mac}`);
     expect(own.filter(({ op }) => op === "rule-add")).to.have.length(1);
   });
 });

@@ -16,7 +16,8 @@ import { contains, familyOf, GROUP_PREFIXES, parseAddress, splitPrefix } from "#
 import type { HostNetwork, Mesh, MeshMember, RemoteEndpoint } from "#net/model/host-networks.ts";
 import { DEFAULT_ROUTE, MAIN_TABLE, RETURN_ROUTES } from "#net/model/host-state.ts";
 import { OVERLAY_BRIDGE, OVERLAY_UPLINK, OVERLAY_VXLAN } from "#net/model/ifname.ts";
-import { anyOf, type Chain, ipOf } from "#net/plan/nat/ruleset.ts";
+import { type NodeSet, nodeMap } from "#net/plan/nat/node-sets.ts";
+import { type Chain, ipOf } from "#net/plan/nat/ruleset.ts";
 import { type TargetNamespace, wantAddress, wantFdb, wantNeighbour, wantRoute, wantRule } from "#net/plan/target.ts";
 
 const MOST_ZONES = 0xffff;
@@ -91,17 +92,25 @@ export const meshChains = (network: HostNetwork, mesh: Mesh): readonly Chain[] =
   // Connections from this host are answered over it, even if another host used the same ports before.
   const rules = [`iifname "${OVERLAY_UPLINK}" ct direction original ct mark set 0 accept`];
   const zones: string[] = [];
+  const sets: NodeSet[] = [];
   if (mesh.others.length > 0) {
-    const byMac = (numberFor: (member: MeshMember) => number) =>
-      `ether saddr map ${anyOf(mesh.others.map((member) => `${member.mac} : ${numberFor(member)}`))}`;
-    zones.push(`${fromBridge} ct original zone set ${byMac((member) => numberOf(member, network) & MOST_ZONES)}`);
-    rules.push(`${fromBridge} ct direction original ct mark set ${byMac((member) => numberOf(member, network))}`);
+    const byMac = (name: NodeSet["name"], mask: number): string => {
+      sets.push(
+        nodeMap(
+          name,
+          mesh.others.map((member) => [member.mac, `${numberOf(member, network) & mask}`]),
+        ),
+      );
+      return `ether saddr map @${name}`;
+    };
+    zones.push(`${fromBridge} ct original zone set ${byMac("mesh_zones", MOST_ZONES)}`);
+    rules.push(`${fromBridge} ct direction original ct mark set ${byMac("mesh_marks", ~WAY_BACK.mask)}`);
   }
   // Answers come from a backend, or from this host if the connection was relayed to it (nat/restricted-ports.ts).
   rules.push(`ct direction reply ct mark != 0 meta mark set ct mark | ${WAY_BACK.mark}`);
   return [
     // Before conntrack (priority -200).
-    { name: "zones", hook: "filter hook prerouting priority -300", rules: zones },
+    { name: "zones", hook: "filter hook prerouting priority -300", rules: zones, sets },
     { name: "prerouting", hook: "filter hook prerouting priority -150", rules },
   ];
 };
@@ -122,14 +131,15 @@ export const neighbourRules = ({ mesh, subnets }: HostNetwork): string[] => {
 /** For the table of the bridge: gives each answer the MAC of the member that has accepted its connection. */
 export const wayBackChains = (network: HostNetwork): Chain[] => {
   const macs = (network.mesh?.others ?? []).map(
-    (member) => `${WAY_BACK.mark + numberOf(member, network)} : ${member.mac}`,
+    (member) => [`${WAY_BACK.mark + numberOf(member, network)}`, member.mac] as const,
   );
   if (macs.length === 0) return [];
+  const map = nodeMap("mesh_macs", macs);
   const rules = [
     `meta mark & ${WAY_BACK.mask} != ${WAY_BACK.mark} accept`,
     // The VXLAN device would route its packet by the mark, and without its cache.
-    `ether daddr set meta mark map ${anyOf(macs)} meta mark set 0 accept`,
+    `ether daddr set meta mark map @${map.name} meta mark set 0 accept`,
     "drop",
   ];
-  return [{ name: "way_back", hook: "filter hook output priority 0", rules }];
+  return [{ name: "way_back", hook: "filter hook output priority 0", rules, sets: [map] }];
 };

@@ -1,0 +1,69 @@
+// Named sets and maps with an element for each node. No rule lists nodes, so one that joins or leaves changes only its own elements.
+
+import { type Family, familyOf, formatIpv6, parseAddress } from "#net/model/cidr.ts";
+
+/** The types of keys and values, as the expressions from which nft derives them. */
+export type NodeField = "ip daddr" | "ip6 daddr" | "ether saddr" | "meta mark" | "ct zone";
+export type NodeSetType = { readonly table: "inet" | "bridge"; readonly key: NodeField; readonly value?: NodeField };
+
+const TYPES = {
+  nodes4: { table: "inet", key: "ip daddr" },
+  nodes6: { table: "inet", key: "ip6 daddr" },
+  relays4: { table: "inet", key: "ip daddr", value: "ip daddr" },
+  relays6: { table: "inet", key: "ip6 daddr", value: "ip6 daddr" },
+  zones: { table: "inet", key: "ether saddr", value: "ct zone" },
+  marks: { table: "inet", key: "ether saddr", value: "meta mark" },
+  macs: { table: "bridge", key: "meta mark", value: "ether saddr" },
+} as const satisfies Record<string, NodeSetType>;
+const TYPE_BY_SUFFIX: ReadonlyMap<string, NodeSetType> = new Map(Object.entries(TYPES));
+
+/** The last word of a name gives the type, so that the elements of a listed set can be read. */
+type Name = `${string}_${keyof typeof TYPES}`;
+
+/** `elements`: see `NodeElements`. */
+export type NodeSet = { readonly name: Name; readonly elements: readonly string[] };
+
+/** Undefined for other sets. */
+export const nodeSetType = (name: string): NodeSetType | undefined => TYPE_BY_SUFFIX.get(name.split("_").at(-1)!);
+
+export const nodeElement = (name: string, entry: readonly string[]): string => {
+  const isIpv6 = nodeSetType(name)!.key === "ip6 daddr";
+  return [name, ...entry.map((text) => (isIpv6 ? formatIpv6(parseAddress(text)) : text))].join(" ");
+};
+
+export const splitNodeElement = (element: string): [name: string, key: string, value?: string] =>
+  element.split(" ") as [string, string];
+
+/** The last value of a key counts. */
+export const nodeMap = (name: Name, entries: readonly (readonly [string, string])[]): NodeSet => ({
+  name,
+  elements: [...new Map(entries)].map((entry) => nodeElement(name, entry)),
+});
+
+export const addressSet = (purpose: string, family: Family, addresses: readonly string[]): NodeSet => {
+  const name = `${purpose}_nodes${family}` as const;
+  return { name, elements: addresses.map((address) => nodeElement(name, [address])) };
+};
+
+/** The set of each port. Ports with the same addresses share one. */
+export const addressSetsOf = <Port extends { readonly addresses: readonly string[] }>(
+  ports: readonly Port[],
+): ReadonlyMap<Port, NodeSet> => {
+  const sets = new Map<Port, NodeSet>();
+  for (const [i, group] of [...Map.groupBy(ports, ({ addresses }) => addresses.join()).values()].entries()) {
+    const { addresses } = group[0]!;
+    const set = addressSet(`ports${i}`, familyOf(addresses[0]!), addresses);
+    for (const port of group) sets.set(port, set);
+  }
+  return sets;
+};
+
+/** In nft's syntax, without elements. */
+export const renderNodeSet = ({ name }: NodeSet): string => {
+  const { key, value } = nodeSetType(name)!;
+  return `  ${value ? "map" : "set"} ${name} {\n    typeof ${key}${value ? ` : ${value}` : ""}\n  }\n`;
+};
+
+export const byNodeSet = (elements: Iterable<string>): [name: string, elements: string[]][] => [
+  ...Map.groupBy(elements, (element) => splitNodeElement(element)[0]),
+];
