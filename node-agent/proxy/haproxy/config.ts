@@ -7,13 +7,12 @@ import { behindProxies, direct, isTrusted, type Scheme } from "./forwarded.ts";
 import { logRules, SAMPLING, SUCCESSOR } from "./request-lines.ts";
 import { answer, field, found, inFolder, mapPath, ofRoute } from "./syntax.ts";
 import type { ProxiedTask } from "./types.ts";
-import { BAD_GATEWAY, LOAD_UNANSWERED, type Requests, unansweredRules, WATCH, watchRules } from "./unanswered.ts";
+import { BAD_GATEWAY, LOAD_UNANSWERED, unansweredRules } from "./unanswered.ts";
 
 export const CERTIFICATE_LIST = "certificates.list";
 
 const COOKIE = "tswarm_task";
 const GRPC = "-grpc";
-const WATCHED = "-watched";
 const PASSED = "-tls";
 
 /**
@@ -28,16 +27,11 @@ export const LEAVING = "leaving";
 /** What the tasks of a pool speak. "tls" is passed through. */
 export type PoolProtocol = "http" | "https" | "h2c" | "tls";
 
-/** A pool is the tasks of one service with one port and protocol. gRPC and watched requests (unanswered.ts) have backends of their own. */
+/** A pool is the tasks of one service with one port and protocol. gRPC has a backend of its own. */
 export const backendsOf = (pool: number, protocol?: PoolProtocol): string[] =>
-  protocol === "tls" ? [`pool${pool}${PASSED}`] : [`pool${pool}`, `pool${pool}${GRPC}`, `pool${pool}${WATCHED}`];
+  protocol === "tls" ? [`pool${pool}${PASSED}`] : [`pool${pool}`, `pool${pool}${GRPC}`];
 export const poolOf = (backend: string): number => Number(/^pool(\d+)/.exec(backend)?.[1]);
 export const isPassedThrough = (backend: string): boolean => backend.endsWith(PASSED);
-
-const requestsOf = (backend: string): Requests => {
-  if (backend.endsWith(GRPC)) return "grpc";
-  return backend.endsWith(WATCHED) ? "watched" : "plain";
-};
 
 /**
  * Servers that are added at run time ignore `default-server`. An idle connection lasts three to about ten purge delays. With
@@ -197,16 +191,15 @@ frontend ${scheme} from common
   http-response track-sc0 be_name table ${REJECTIONS} if { status 400 421 }
 
   use_backend %[var(txn.backend,successor-${scheme})]${GRPC} if { req.fhdr(content-type) -i -m reg '^application/grpc($|[+;])' }
-  ${watchRules(`%[var(txn.backend,successor-${scheme})]${WATCHED}`)}
   use_backend %[var(txn.backend,successor-${scheme})]
-${["", GRPC, WATCHED].map((suffix) => successor(scheme, suffix)).join("\n")}`;
+${["", GRPC].map((suffix) => successor(scheme, suffix)).join("\n")}`;
 };
 
 /** A replaced process gets no more changes, so it passes new requests on its connections to the current process. */
 const successor = (scheme: Scheme, suffix: string): string => `
 backend successor-${scheme}${suffix} from common
   http-reuse never
-  ${WATCH[requestsOf(suffix)]}
+  ${unansweredRules(suffix === GRPC)}
   server ${SUCCESSOR} abns@${scheme} send-proxy-v2${suffix === GRPC ? " proto h2" : ""}`;
 
 const CONNECTIONS = `
@@ -281,7 +274,7 @@ const FOR_REQUESTS = `
 
 const rulesOf = (backend: string): string => {
   if (isPassedThrough(backend)) return "from connections";
-  return `from common\n  ${unansweredRules(requestsOf(backend))}${FOR_REQUESTS}`;
+  return `from common\n  ${unansweredRules(backend.endsWith(GRPC))}${FOR_REQUESTS}`;
 };
 
 /** `target` is an address with a port. Previews have a second server for a task of the canary, so that they are counted apart. */

@@ -38,7 +38,7 @@ import { type Ask, askAt } from "./runtime-api.ts";
 import { Servers } from "./servers.ts";
 import { MAPS, mapFile } from "./syntax.ts";
 import type { CountedAttempts, ProxyChanges, ProxyOptions, RunningProxy, ServiceCounters } from "./types.ts";
-import { INTERIM_FILE, STREAMING_FILE, UNANSWERED_FILE, UNANSWERED_SCRIPT } from "./unanswered.ts";
+import { UNANSWERED_FILE, UNANSWERED_SCRIPT } from "./unanswered.ts";
 
 const USERS_FILE = "users.json";
 const MIN_POOLS = 64;
@@ -276,7 +276,6 @@ class Haproxy implements RunningProxy {
     writeShared(this.#folder, USERS_FILE, JSON.stringify(features.userLists));
     writeShared(this.#folder, APR1_FILE, APR1_SCRIPT);
     writeShared(this.#folder, UNANSWERED_FILE, UNANSWERED_SCRIPT);
-    for (const learned of [INTERIM_FILE, STREAMING_FILE]) writeShared(this.#folder, learned, "");
     takeMapChanges(this.#maps, this.#desired);
     for (const map of MAPS) writeShared(this.#folder, mapFile(map), mapText(this.#maps[map]));
     const saved = this.#certificates.saved();

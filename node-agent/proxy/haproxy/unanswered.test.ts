@@ -9,7 +9,8 @@ import { setImmediate } from "node:timers/promises";
 import { connect as connectTls } from "node:tls";
 import { withNetns } from "#net/kernel/netns.ts";
 import { certificate, Site, service, until } from "./testing/site.ts";
-import { CHEAP_PER_SECOND } from "./unanswered.ts";
+
+const HINTS = "HTTP/1.1 103 Early Hints\r\n\r\n";
 
 describe("a request whose task dies", function () {
   this.timeout(120_000);
@@ -18,11 +19,13 @@ describe("a request whose task dies", function () {
 
   const task = createServer((request, response) => {
     const { url, socket } = request;
-    if (request.headers.host === "hints.test") response.writeEarlyHints({ link: "</a.css>; rel=preload" });
+    if (request.headers.host === "hints.test" && url !== "/")
+      response.writeEarlyHints({ link: "</a.css>; rel=preload" });
     if (url === "/form")
       return response
         .setHeader("content-type", "text/html")
         .end("<form method=post action=/close></form><script>document.forms[0].submit()</script>");
+    if (url === "/unread") return response.writeHead(401).end("no ");
     if (url === "/refuse" || url === "/midway") {
       runs++;
       if (url === "/refuse") return response.writeHead(413, { connection: "close" }).end();
@@ -185,8 +188,8 @@ describe("a request whose task dies", function () {
       if (!call.destroyed) await new Promise((ended) => call.resume().on("close", ended));
       return call.rstCode !== 0;
     };
-    const begin = async (body) => {
-      const call = get("/silent");
+    const begin = async (body, path = "/silent") => {
+      const call = get(path);
       const [, response] = await once(task, "request");
       response.writeHead(201).write(body);
       await once(call, "readable");
@@ -218,12 +221,20 @@ describe("a request whose task dies", function () {
       assert.equal(await isReset(get("/h2c")), true);
     });
 
-    it("resets its stream on a busy proxy", async () => {
-      const whole = await begin("a");
-      whole.response.end();
-      await Promise.all(Array.from({ length: CHEAP_PER_SECOND * 3 }, () => isReset(get("/"))));
-      const { call, response } = await begin("a");
+    it("resets the first such stream of a service on a busy proxy", async () => {
+      await site.update({ fresh: service([2], { path: "/fresh", port: 8100, stripPath: true }) });
+      await Promise.all(Array.from({ length: 2_000 }, () => isReset(get("/"))));
+      const { call, response } = await begin("a", "/fresh/silent");
       response.socket.end();
+      assert.equal(await isReset(call), true);
+    });
+
+    it("resets its stream after an interim answer", async () => {
+      const call = get("/silent");
+      const [{ socket }] = await once(task, "request");
+      socket.write(`${HINTS}HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n`);
+      await once(call, "data");
+      socket.end();
       assert.equal(await isReset(call), true);
     });
 
@@ -236,6 +247,41 @@ describe("a request whose task dies", function () {
       await until(() => site.requests.some(({ status }) => status === 410));
     });
   });
+
+  describe("or lives, and sends an interim answer together with", () => {
+    const [SIZED, CHUNKED] = ["200 OK\r\nContent-Length: 2\r\n\r\n", "200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"];
+    const ANSWERS = {
+      "the headers": [SIZED, "ab"],
+      "a part of the body": [`${SIZED}a`, "b"],
+      "the whole body": [`${SIZED}ab`, ""],
+      "a part of a chunk": [`${CHUNKED}2\r\na`, "b\r\n0\r\n\r\n"],
+      "the first chunk": [`${CHUNKED}1\r\na\r\n`, "1\r\nb\r\n0\r\n\r\n"],
+      "all chunks": [`${CHUNKED}2\r\nab\r\n0\r\n\r\n`, ""],
+      "a body that ends with the connection": ["200 OK\r\nConnection: close\r\n\r\nab", ""],
+      "a status without a body": ["304 Not Modified\r\nContent-Length: 2\r\n\r\n", "", ""],
+    };
+    for (const flags of ["--http1.1", "--http2"].flatMap((version) => [[version], [version, "-da=1"]]))
+      for (const [name, [start, rest, body = "ab"]] of Object.entries(ANSWERS))
+        it(`${name}: arrives whole with ${flags.join(" ")}`, async () => {
+          const curl = ["curl", "-sk", "-m10", ...flags, "-w%{exitcode}", "--connect-to", "::127.0.0.1:"];
+          const received = site.run([...curl, "https://a.test/silent"]);
+          const [{ socket }] = await once(task, "request");
+          process.kill(site.proxy.pid(), "SIGSTOP");
+          await new Promise((sent) => socket[/close/.test(start) ? "end" : "write"](`${HINTS}HTTP/1.1 ${start}`, sent));
+          process.kill(site.proxy.pid(), "SIGCONT");
+          await site.ask("show version");
+          if (rest !== "") socket.write(rest);
+          assert.equal(await received.finally(() => socket.end()), `${body}0`);
+          await until(() => socket.destroyed);
+        });
+  });
+
+  for (const method of ["POST", "GET"])
+    it(`or answers before an unfinished ${method} ends, does not take the next request for its body`, async () => {
+      const curl = ["curl", "-sk", "-m10", "--http2", "-w%{http_code}", "--connect-to", "::127.0.0.1:"];
+      for (let run = 0; run < 6; run++)
+        assert.equal(await site.run([...curl, `-X${method}`, ...upload(), "https://a.test/unread"]), "no 401");
+    });
 
   it("runs once for a form in Chromium", async () => {
     const flags = ["--headless", "--no-sandbox", "--ignore-certificate-errors", "--virtual-time-budget=5000"];

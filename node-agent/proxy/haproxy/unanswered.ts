@@ -4,8 +4,13 @@
 // request that is not idempotent gets 502. A rule waits for the task's first headers, and runs a script if the connection ends before them.
 // That costs almost nothing, but the rule can't look past an interim answer (1xx), and HAProxy 2.6 skips it during an upload.
 //
-// Such requests are *watched*: their backend has a filter, which runs a script at the end of every request. The filter also makes up for
-// two faults of older versions: HAProxy 2.6 ends a truncated answer like a complete one in HTTP/2, and before 3.0 it has no lingering close.
+// Such requests are *watched* by a filter. The filter also makes up for faults of older versions:
+// - HAProxy 2.6 ends a truncated answer like a complete one in HTTP/2.
+// - Before 3.0, it has no lingering close.
+// - Before 3.3, it can take the end of an interim answer for the end of the final one.
+//
+// A filter can't be added once the answer shows the need, and each call of it is expensive. So every request has a filter without
+// methods, and rules add them.
 import { found, inFolder } from "./syntax.ts";
 
 export const BAD_GATEWAY =
@@ -13,17 +18,11 @@ export const BAD_GATEWAY =
 
 export const UNANSWERED_FILE = "unanswered.lua";
 
-/** An empty file. In memory, this map has the pools that have sent an interim answer unasked, such as 103 Early Hints. */
-export const INTERIM_FILE = "interim.map";
-
-/** Like INTERIM_FILE, for the pools that have sent an answer of unknown length. */
-export const STREAMING_FILE = "streaming.map";
-
-/** Below this rate of a frontend, a pool is watched before it is known to need that. */
-export const CHEAP_PER_SECOND = 200;
-
 /** How long a client has to read an error, before the rest of its upload resets the connection. */
 const LINGER_MS = 1_000;
+
+/** RFC 9110, section 9.2.2 */
+const IDEMPOTENT = ["GET", "HEAD", "PUT", "DELETE", "OPTIONS", "TRACE"];
 
 /**
  * If the client has given up, HAProxy has closed the connection itself, and the task is not to blame. A task that refuses a stream has not
@@ -31,10 +30,11 @@ const LINGER_MS = 1_000;
  */
 export const UNANSWERED_SCRIPT: string = `
 local REFUSED_STREAM = 7
+local IDEMPOTENT = { ${IDEMPOTENT.map((method) => `${method} = true`).join(", ")} }
 
 local function answer(txn)
   local is_refused = txn.f.bs_rst_code and txn.f:bs_rst_code() == REFUSED_STREAM
-  if is_refused or txn.res:may_recv() then return end
+  if is_refused or txn.res:may_recv() or IDEMPOTENT[txn.f:method()] then return end
   txn:set_var("txn.replaced", 1)
   txn:done(txn:reply({
     status = 502,
@@ -44,22 +44,14 @@ local function answer(txn)
 end
 
 core.register_action("unanswered", { "tcp-res" }, function(txn)
+  while txn.res:input() == 0 and txn.res:may_recv() do coroutine.yield() end
   if txn.res:input() > 0 then return act.CONTINUE end
-  if txn.res:may_recv() then return act.YIELD end
   local has_client_left = txn.req:output() == 0 and not txn.req:may_recv()
   if not has_client_left then answer(txn) end
   return act.CONTINUE
 end)
 
-core.register_action("note_interim", { "tcp-res" }, function(txn)
-  core.set_map("${inFolder(INTERIM_FILE)}", txn:get_var("txn.backend"), "1")
-end)
-
-local Watch = { id = "watch", flags = filter.FLT_CFG_FL_HTX }
-Watch.__index = Watch
-function Watch:new() return setmetatable({}, self) end
-
-function Watch:linger(txn)
+local function linger(self, txn)
   if not txn:get_var("txn.lingers") then return filter.CONTINUE end
   local now = txn.f:date(0, "ms")
   self.deadline = self.deadline or now + ${LINGER_MS}
@@ -69,105 +61,115 @@ function Watch:linger(txn)
   return filter.WAIT
 end
 
+local Watch = { id = "watch", flags = filter.FLT_CFG_FL_HTX }
+Watch.__index = Watch
+
+-- Only for answers whose body is still arriving.
+function Watch:http_headers(txn, message)
+  message:unset_eom()
+  -- HTTP/2 has no status 101, so it makes HAProxy reset the stream. The second reply only restores the status in logs and counters.
+  self.replies = txn:get_var("txn.streamed") and { 101, txn.f:status() }
+  local ends_with_connection = not txn.f:res_fhdr("content-length") and not txn.f:res_fhdr("transfer-encoding")
+  if self.replies or ends_with_connection then filter.register_data_filter(self, message.channel) end
+end
+-- Without this function, HAProxy miscounts the forwarded bytes.
+function Watch:http_payload() end
+function Watch:http_end(_, message)
+  self.replies = nil
+  message:set_eom()
+end
+
 function Watch:end_analyze(txn, channel)
   if not channel:is_resp() then return filter.CONTINUE end
-  if self.has_ended then return self:linger(txn) end
+  local status = self.replies and table.remove(self.replies, 1)
+  if status then txn:done(txn:reply({ status = status })) end
+  if self.has_ended then return linger(self, txn) end
   self.has_ended = true
   -- After the action, a stream with a filter would wait for the task forever.
   if txn:get_var("txn.replaced") then return filter.ERROR end
-  if not txn:get_var("txn.answered") then answer(txn) end
-  return self:linger(txn)
+  if txn:get_var("txn.awaited") then answer(txn) end
+  return linger(self, txn)
+end
+
+-- The constructor and the converters of one request run in the same coroutine.
+local filters, running = setmetatable({}, { __mode = "kv" }), coroutine.running
+function Watch.new()
+  local self = {}
+  filters[running()] = self
+  return self
 end
 core.register_filter("watch", Watch, function(class) return class end)
 
-local Body = { id = "watch_body", flags = Watch.flags, new = Watch.new, linger = Watch.linger }
-Body.__index = Body
-function Body:http_headers(txn, message)
-  if not txn:get_var("txn.streamed") then return end
-  -- HTTP/2 has no status 101, so it makes HAProxy reset the stream. The second reply only restores the status in logs and counters.
-  self.replies = { 101, txn:get_var("txn.answered") }
-  filter.register_data_filter(self, message.channel)
+local function register(name, change)
+  core.register_converters(name, function(value)
+    change(filters[running()])
+    return value
+  end)
 end
--- Without this function, HAProxy miscounts the forwarded bytes.
-function Body:http_payload() end
-function Body:http_end() self.replies = nil end
-function Body:end_analyze(txn, channel)
-  local status = self.replies and channel:is_resp() and table.remove(self.replies, 1)
-  if status then txn:done(txn:reply({ status = status })) end
-  return Watch.end_analyze(self, txn, channel)
-end
-core.register_filter("watch_body", Body, function(class) return class end)
+register("watch_end", function(self) self.end_analyze = Watch.end_analyze end)
+register("ignore_end", function(self) self.end_analyze = nil end)
+register("watch_body", function(self) setmetatable(self, Watch) end)
 `;
 
-const before = (version: string, rules: string, otherwise = ""): string => `
+const before = (version: string, rules: string): string => `
 .if version_before(${version})
   ${rules}
-.else
-  ${otherwise}
 .endif`;
 
 export const LOAD_UNANSWERED: string = `lua-load-per-thread ${inFolder(UNANSWERED_FILE)}`;
 
-/** RFC 9110, section 9.2.2 */
-const IS_IDEMPOTENT = "{ method GET HEAD PUT DELETE OPTIONS TRACE }";
-
-const INTERIM_POOL = `var(txn.backend),map_str(${inFolder(INTERIM_FILE)})`;
-const STREAMING_POOL = `var(txn.backend),map_str(${inFolder(STREAMING_FILE)})`;
 const IS_HTTP2 = "{ fc_http_major 2 }";
+const IS_AWAITED = found("var(txn.awaited)");
 
-/** For a frontend. The third line never matches: it only sets the variable for the fourth, which finds a body that is still to come. */
-export const watchRules = (backend: string): string => `acl watched ${INTERIM_POOL} -m found
-  acl watched req.fhdr_cnt(content-length) eq 0
-  acl watched req.body_len,set-var(txn.received) -m int lt 0
-  acl watched req.hdr_val(content-length),sub(txn.received) gt 0
-  use_backend ${backend} if !${IS_IDEMPOTENT} watched || ${found("req.fhdr(expect)")}
-  ${before(
-    "2.7",
-    `acl may_stream fe_req_rate lt ${CHEAP_PER_SECOND}
-  acl may_stream ${STREAMING_POOL} -m found
-  acl may_stream stopping
-  use_backend ${backend} if ${IS_HTTP2} may_stream`,
-  )}`;
+const HAS_LENGTH = found("req.fhdr(content-length)");
+
+/**
+ * With HTTP/2, a client can end an upload before its length, which curl does after an error. HAProxy would reuse the connection, and the
+ * task would take the next request for the missing part. So that connection is closed, but the task is not told, because it might reset it.
+ */
+const UPLOADS = `http-request set-var(txn.missing) req.hdr_val(content-length)
+  http-request set-var(txn.missing) req.body_len,neg,add(txn.missing)
+  http-request set-header connection close if { var(txn.missing) -m int gt 0 } ${IS_HTTP2}
+  option http-pretend-keepalive`;
+
+/**
+ * The delay is the longest possible one, so that only the other timeouts limit a request. While a condition waits, HAProxy 2.6 may pass
+ * the task's close to a client that still sends, ahead of the answer. So uploads wait in the script.
+ */
+const AWAIT_HEADERS = `http-request set-var(txn.awaited) int(1),lua.watch_end unless { var(txn.missing) -m int 0 }
+  tcp-response inspect-delay 24d
+  tcp-response content accept if METH_GET
+  tcp-response content lua.unanswered if ${IS_AWAITED}
+  tcp-response content accept if { status 101 200:999 }
+  tcp-response content set-var(txn.awaited) int(1),lua.watch_end
+  tcp-response content lua.unanswered
+  http-response set-var(txn.awaited) int(1),lua.ignore_end if ${IS_AWAITED} { status lt 400 }
+  http-after-response unset-var(txn.awaited) if ${IS_AWAITED} { status 101 200:999 }`;
+
+/** The answer is marked as complete, but a part of its length or its last chunk is missing. */
+const FALSE_END = `acl whole internal.htx_blk.type(tail) -m str HTX_BLK_EOT
+  acl whole res.hdr_val(content-length),sub(res.received) -m int 0
+  acl whole status 101 204 304
+  acl whole method HEAD
+  acl whole res.ver -m beg 2
+  http-response set-var(txn.false_end) int(1),lua.watch_body if { internal.htx.has_eom } ${found("res.body_len,set-var(res.received)")} !whole`;
 
 /** The body has no length, but a marked end. One that ends with its connection always looks complete. */
-const STREAMED = `acl delimited res.fhdr(transfer-encoding) -m found
-  acl delimited res.ver -m beg 2`;
-const IS_STREAMED = `${IS_HTTP2} !${found("res.fhdr(content-length)")} delimited`;
-
-const NOTE_STREAMING = `${STREAMED}
-  http-response set-map(${inFolder(STREAMING_FILE)}) %[var(txn.backend)] 1 if ${IS_STREAMED} !${found(STREAMING_POOL)}`;
-
-const WATCH_BODY = `filter lua.watch_body
-  ${STREAMED}
-  http-response set-var(txn.streamed) int(1) if ${IS_STREAMED}`;
+const STREAMED = `acl unfinished internal.htx.has_eom -m int 0
+  acl unfinished var(txn.false_end) -m found
+  acl delimited res.fhdr(transfer-encoding) -m found
+  acl delimited res.ver -m beg 2
+  http-response set-var(txn.streamed) int(1),lua.watch_body if ${IS_HTTP2} unfinished delimited !${found("res.fhdr(content-length)")}`;
 
 const LINGER = `acl large req.hdr_val(content-length) gt 65536
   acl large req.fhdr(transfer-encoding) -m found
-  http-request set-var(txn.large) int(1) if !${IS_HTTP2} large
-  http-after-response set-header connection close if { status ge 400 } ${found("var(txn.large),set-var(txn.lingers)")}`;
+  http-request set-var(txn.large) int(1) if ${IS_AWAITED} !${IS_HTTP2} large
+  http-after-response set-header connection close if ${found("var(txn.large)")} { status ge 400 } ${found("int(1),set-var(txn.lingers)")}`;
 
-const NOTE_ANSWER = "http-after-response set-var(txn.answered) status if { status 101 200:999 }";
-
-export type Requests = "plain" | "watched" | "grpc";
+const FOR_OLDER_VERSIONS = before("3.3", FALSE_END) + before("3.0", LINGER) + before("2.7", STREAMED);
 
 /** For a backend. Clients of gRPC know a truncated answer by its missing trailers. */
-export const WATCH: Readonly<Record<Requests, string>> = {
-  plain: "",
-  watched: `${NOTE_ANSWER}${before("2.7", WATCH_BODY, "filter lua.watch")}${before("3.0", LINGER)}`,
-  grpc: `${NOTE_ANSWER}\n  filter lua.watch`,
-};
-
-/**
- * While a condition waits, HAProxy 2.6 may pass the task's close to a client that still sends, ahead of the answer. So watched
- * requests wait in the script.
- */
-const AWAIT_HEADERS = `tcp-response content accept if { status ge 200 }
-  tcp-response content lua.note_interim if { status 100 102:199 } !${found(INTERIM_POOL)}
-  tcp-response content accept if ${found("status")}`;
-
-/** For a backend. The delay is the longest possible one, so that only the other timeouts limit a request. */
-export const unansweredRules = (requests: Requests): string => `tcp-response inspect-delay 24d
-  ${requests === "plain" ? AWAIT_HEADERS : ""}
-  tcp-response content lua.unanswered unless ${IS_IDEMPOTENT}
-  ${WATCH[requests]}
-  ${requests === "grpc" ? "" : before("2.7", NOTE_STREAMING)}`;
+export const unansweredRules = (isGrpc: boolean): string => `filter lua.watch
+  http-request allow if METH_GET !${HAS_LENGTH}
+  ${UPLOADS}
+  ${AWAIT_HEADERS}${isGrpc ? "" : FOR_OLDER_VERSIONS}`;
