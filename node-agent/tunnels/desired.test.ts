@@ -67,6 +67,13 @@ describe("the peers of a tunnel", () => {
 });
 
 describe("a new node's tunnel", () => {
+  it("needs a configured link if no other node could answer", () => {
+    for (const others of [[], [{ isLost: true }]]) {
+      const mesh = { self: { hasTunnel: true, vtep: "a", address: "a" }, others };
+      expect([false, true].map((hasLink) => hasConnected(mesh, () => false, hasLink))).to.eql([false, true]);
+    }
+  });
+
   it("is confirmed by a public node, not by a neighbour", () => {
     const [server, neighbour] = [{ publicAddr: "192.0.2.1" }, { publicAddr: "" }];
     const mesh = { self: { hasTunnel: true, vtep: "a", address: "a" }, others: [server, neighbour] };

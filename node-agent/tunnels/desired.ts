@@ -32,11 +32,19 @@ export const tunnelMeshOf = ({ tunnels, tunnelPeers }: View, nodeId: string): Tu
 export const partnersOf = ({ self, others }: TunnelMesh): TunnelPeer[] =>
   others.filter((peer) => self.hasTunnel || peer.hasTunnel || (self.publicAddr === "") !== (peer.publicAddr === ""));
 
-/** A node that still has another path leaves it only when all nodes answer. The others need an answer from a public address. */
-export const hasConnected = ({ self, others }: TunnelMesh, answers: (peer: TunnelPeer) => boolean): boolean => {
+/**
+ * A node that still has another path leaves it only when all nodes answer. The others need an answer from a public address.
+ * @param hasLink whether the link has its key and port, which is all that a node without others can show
+ */
+export const hasConnected = (
+  { self, others }: TunnelMesh,
+  answers: (peer: TunnelPeer) => boolean,
+  hasLink: boolean,
+): boolean => {
   const present = others.filter(({ isLost }) => !isLost);
   const isEnough = self.vtep === self.address && present.some((peer) => peer.publicAddr !== "" && answers(peer));
-  return self.hasTunnel && (self.hasConnected || isEnough || present.every(answers));
+  const isComplete = present.length === 0 ? hasLink : present.every(answers);
+  return self.hasTunnel && (self.hasConnected || isEnough || isComplete);
 };
 
 const plainVtepOf = ({ vtep, address }: TunnelPeer): string[] =>

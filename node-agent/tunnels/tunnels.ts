@@ -38,6 +38,7 @@ export class Tunnels {
   #mesh: TunnelMesh | undefined;
   #key: WireGuardKey | undefined;
   #report: TunnelReport | undefined;
+  #hasLink = false;
   #cancelRound: (() => void) | undefined;
 
   constructor(options: Options) {
@@ -98,6 +99,7 @@ export class Tunnels {
   stop(): void {
     this.#cancelRound?.();
     this.#cancelRound = undefined;
+    this.#hasLink = false;
     this.#pinger.close();
   }
 
@@ -109,8 +111,9 @@ export class Tunnels {
 
   #round(): void {
     const { clock, logger } = this.#options;
-    const { others, relayId } = this.#mesh!;
+    const { self, others, relayId } = this.#mesh!;
     this.#cancelRound = clock.after(ROUND_MS, () => this.#round());
+    if (self.hasTunnel && !self.hasConnected) void this.#checkLink(self);
     const due = new Set(this.#liveness.round(this.#pinger.read(), relayId));
     try {
       for (const { nodeId, address } of others)
@@ -121,12 +124,24 @@ export class Tunnels {
     this.#updateReport();
   }
 
+  async #checkLink({ port }: TunnelPeer): Promise<void> {
+    // The reconciler reports why a link is missing.
+    const link = await readWireGuard(null, TUNNEL_LINK).catch(() => undefined);
+    if (this.#cancelRound === undefined) return;
+    this.#hasLink = link?.port === port && link.publicKey === this.#key?.publicKey;
+    if (this.#hasLink) this.#updateReport();
+  }
+
   #updateReport(): void {
     const mesh = this.#mesh;
     const silent = mesh?.others.filter(({ nodeId }) => this.#liveness.isSilent(nodeId)) ?? [];
     const silentNodes = silent.map(({ nodeId }) => nodeId).sort();
     const answers = ({ nodeId }: TunnelPeer): boolean => this.#liveness.answers(nodeId);
-    const report = mesh && { publicKey: this.#key!.publicKey, hasConnected: hasConnected(mesh, answers), silentNodes };
+    const report = mesh && {
+      publicKey: this.#key!.publicKey,
+      hasConnected: hasConnected(mesh, answers, this.#hasLink),
+      silentNodes,
+    };
     if (sameData(report, this.#report)) return;
     this.#report = report;
     this.#options.onChange();
