@@ -52,7 +52,7 @@ const CLSACT = { handle: 0xffff_0000, parent: 0xffff_fff1 } as const;
 const INGRESS = { handle: 0, parent: 0xffff_fff2 } as const;
 const EGRESS = { handle: 0, parent: 0xffff_fff3 } as const;
 const HOOKS = { ingress: INGRESS, egress: EGRESS } as const;
-type Hook = keyof typeof HOOKS;
+export type Hook = keyof typeof HOOKS;
 /** Our redirect is the filter with this priority. It comes after that of policies, because no filter sees its packets again. */
 const REDIRECT_PRIORITY = 0x7473;
 /** ETH_P_ALL in network byte order. */
@@ -278,3 +278,16 @@ export const isCurrentDnsFilter = (payload: Uint8Array): boolean =>
 
 export const isDnsFilter = (payload: Uint8Array): boolean =>
   u32At(payload, 4) === LOOPBACK_INDEX && u32At(payload, 16) >>> 16 === DNS_FILTER.priority;
+
+/** The filters of a tunnel (net/kernel/tunnel-programs.ts). */
+const TUNNEL_FILTER = { priority: DNS_FILTER.priority - 1, name: "tswarm-tunnel" } as const;
+
+export const encodeTunnelFilterSet = (linkIndex: number, hook: Hook, programFd: number): Uint8Array =>
+  encodeProgramSet({ linkIndex, ...HOOKS[hook] }, TUNNEL_FILTER.priority, programFd, TUNNEL_FILTER.name);
+
+export const encodeTunnelFilterDump = (linkIndex: number, hook: Hook): Uint8Array =>
+  encodeFiltersDump({ linkIndex, ...HOOKS[hook] }, TUNNEL_FILTER.priority);
+
+/** Undefined for filters with other priorities. */
+export const decodeTunnelFilter = (payload: Uint8Array): { readonly linkIndex: number } | undefined =>
+  u32At(payload, 16) >>> 16 === TUNNEL_FILTER.priority ? { linkIndex: u32At(payload, 4) } : undefined;

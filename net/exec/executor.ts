@@ -155,10 +155,12 @@ const EXECUTORS: Executors = {
     kernel.rtnl(ns).stampDel(link);
   },
   "dns-filter-set": ({ ns }, kernel) => kernel.rtnl(ns).dnsFilterSet(),
+  "tunnel-filters-set": ({ ns, link }, kernel) => kernel.rtnl(ns).tunnelFiltersSet(link),
   "addr-add": ({ ns, link, address }, kernel) => kernel.rtnl(ns).addrAdd({ link, cidr: address }),
   "addr-del": ({ ns, link, address }, kernel) => kernel.rtnl(ns).addrDel({ link, cidr: address }),
   "route-restore": (op, kernel) => kernel.rtnl(op.ns).routeAppend(kernelRouteOf(op)),
-  "route-set": (op, kernel) => kernel.rtnl(op.ns).routeReplace(routeOf(op)),
+  "route-set": (op, kernel) =>
+    kernel.rtnl(op.ns).routeReplace({ ...routeOf(op), type: op.link ? "unicast" : "unreachable" }),
   "route-del": (op, kernel) => kernel.rtnl(op.ns).routeDel(routeOf(op)),
   "rule-add": (op, kernel) => kernel.rtnl(op.ns).ruleAdd(ruleOf(op)),
   "rule-del": (op, kernel) => kernel.rtnl(op.ns).ruleDel(ruleOf(op)),
@@ -294,6 +296,7 @@ const linksOf = (op: NetOp): string[] => {
       return [`${op.ns}/${op.name}`];
     case "redirect-add":
       return [`${op.ns}/${op.link}`, `${op.ns}/${op.to}`];
+    case "tunnel-filters-set":
     case "stamp-set":
     case "policer-set":
     case "queue-set":

@@ -86,6 +86,9 @@ export class KernelModel {
       case "dns-filter-set":
         this.#ns(op).links.set(op.link, { ...this.#link(op, op.link), hasDnsFilter: true });
         return;
+      case "tunnel-filters-set":
+        this.#ns(op).links.set(op.link, { ...this.#link(op, op.link), hasTunnelFilters: true });
+        return;
       case "policer-set":
       case "policer-del": {
         const { policedBits: _, ...link } = this.#link(op, op.link);
@@ -311,7 +314,7 @@ export class KernelModel {
   }
 
   #routeSet(op: Op<"route-set">): void {
-    if (!this.#link(op, op.link).up) throw refused("invalid", op, "the link is down");
+    if (op.link !== "" && !this.#link(op, op.link).up) throw refused("invalid", op, "the link is down");
     const { op: _op, ns: _ns, ...route } = op;
     this.#ns(op).routes.set(routeKey(op), route);
   }

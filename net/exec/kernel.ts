@@ -69,10 +69,11 @@ export class Kernel {
    * same.
    */
   readonly tables = new Map<string, KnownTable>();
-  readonly wireguard = new WireGuardLinks();
+  readonly wireguard: WireGuardLinks;
 
   constructor(place: KernelPlace) {
     this.#place = place;
+    this.wireguard = new WireGuardLinks(place.runDir);
     keepDescriptorsForNft();
   }
 

@@ -174,7 +174,7 @@ export const linkStateOf = (link: Link, names: Names, lowerName: (link: Link) =>
   };
 };
 
-/** Sets `queue`, `policedBits`, `redirect` and `stamp` of our links. */
+/** Sets `queue`, `policedBits`, `redirect`, `stamp` and `hasTunnelFilters` of our links. */
 const observeLimits = (rtnl: Rtnl, ns: string, links: NamespaceState["links"], names: Names): void => {
   for (const { linkIndex, queue, holdsFilters } of rtnl.qdiscDump()) {
     const link = links.get(names.get(linkIndex) ?? "");
@@ -187,6 +187,7 @@ const observeLimits = (rtnl: Rtnl, ns: string, links: NamespaceState["links"], n
       ...link,
       ...(policedBits !== undefined && { policedBits }),
       ...(toIndex !== undefined && { redirect: names.get(toIndex) ?? "" }),
+      ...(link.kind !== "veth" && rtnl.hasTunnelFilters(linkIndex, link.name) && { hasTunnelFilters: true }),
       ...(rtnl.hasStamp(linkIndex) && { stamp: link.stamp ? "whole" : "partial" }),
     });
   }
@@ -231,13 +232,16 @@ const markLostRoutes = (
 /** The metric of an IPv6 route that was added without one (linux/ipv6_route.h, IP6_RT_PRIO_USER). */
 const IPV6_METRIC = 1024;
 
+/** 0: none. The kernel reports unreachable routes of IPv6 on the loopback link. */
+export const linkIndexOf = ({ type, linkIndex = 0 }: ReportedRoute): number => (type === "unreachable" ? 0 : linkIndex);
+
 const observeRoutes = (routes: readonly ReportedRoute[], names: Names): NamespaceState["routes"] => {
   const found: NamespaceState["routes"] = new Map();
   for (const route of routes) {
     if (route.protocol !== ROUTE_PROTOCOL) continue;
     const family = route.family === "inet" ? 4 : 6;
     const destination = route.destination === "default" ? DEFAULT_ROUTE[family] : route.destination;
-    const link = (route.linkIndex !== undefined && names.get(route.linkIndex)) || "";
+    const link = names.get(linkIndexOf(route)) ?? "";
     const unasked = family === 4 ? 0 : IPV6_METRIC;
     const metric = route.metric === unasked ? {} : { metric: route.metric };
     const seen = { table: route.table, destination, via: route.gateway ?? "", link, ...metric };

@@ -11,7 +11,15 @@
 
 import { type Link, namesByIndex } from "#net/codec/link.ts";
 import type { Kernel } from "#net/exec/kernel.ts";
-import { espPolicyOf, espStateOf, fdbStateOf, isOurPolicy, linkStateOf, ruleStateOf } from "#net/exec/observe.ts";
+import {
+  espPolicyOf,
+  espStateOf,
+  fdbStateOf,
+  isOurPolicy,
+  linkIndexOf,
+  linkStateOf,
+  ruleStateOf,
+} from "#net/exec/observe.ts";
 import type { KernelEvent } from "#net/kernel/events.ts";
 import { NamespaceEvents } from "#net/kernel/namespace-events.ts";
 import { routesOfAddress } from "#net/model/address-routes.ts";
@@ -251,7 +259,8 @@ export class Watch {
         return state.addresses.has(addressKey({ link, address })) === event.gone;
       }
       case "route": {
-        const { table, destination, gateway = "", linkIndex, family, metric, protocol } = event.route;
+        const { table, destination, gateway = "", family, metric, protocol } = event.route;
+        const linkIndex = linkIndexOf(event.route);
         if (protocol !== ROUTE_PROTOCOL)
           return event.gone && isOfOurAddress(ns, state, this.#nameOf(ns, linkIndex), event.route);
         const known = [...routeKeys(table, destination, family, metric)].map((key) => state.routes.get(key));

@@ -24,6 +24,7 @@ import {
   decodeQdisc,
   decodeRedirect,
   decodeStamp,
+  decodeTunnelFilter,
   isDnsFilter,
   LOOPBACK_INDEX,
   type ReportedQdisc,
@@ -90,8 +91,8 @@ export const eventOf = (m: NetlinkMessage): KernelEvent | undefined => {
       const guard = decodeGuard(m.payload);
       if (guard && (m.type === RTM_FILTER.DEL || !guard.isOurs))
         return { topic: "filters", linkIndex: guard.linkIndex };
-      const stamp = m.type === RTM_FILTER.DEL && decodeStamp(m.payload);
-      if (stamp) return { topic: "filters", ...stamp };
+      const deleted = m.type === RTM_FILTER.DEL && (decodeStamp(m.payload) ?? decodeTunnelFilter(m.payload));
+      if (deleted) return { topic: "filters", ...deleted };
       if (m.type === RTM_FILTER.DEL && isDnsFilter(m.payload)) return { topic: "filters", linkIndex: LOOPBACK_INDEX };
       const policer = decodePolicer(m.payload);
       if (policer) return { topic: "policer", ...policer, ...(m.type === RTM_FILTER.DEL && { rateBits: undefined }) };

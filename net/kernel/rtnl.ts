@@ -11,9 +11,10 @@
 //   queueSet(name, Bucket) queueDel(name) qdiscDump() redirectAdd(name, to) redirectDel(name) redirectOf(index)
 //   guardClose(name) guardDel(name) stampAdd(name) stampDel(name) hasStamp(index)
 //   policerSet(name, Policer) policerDel(name) policedBits(index)
-//   dnsFilterSet() hasDnsFilter()
+//   dnsFilterSet() hasDnsFilter() tunnelFiltersSet(name) hasTunnelFilters(index, name)
 //   neighDump() fdbDump()
 //   neighBatch(ops)                                            many neighbour and fdb changes in one send
+
 import { TswarmError } from "#base/errors.ts";
 import { closeFd, openFd } from "#base/linux/descriptors.ts";
 import type { Family } from "#net/codec/address.ts";
@@ -28,6 +29,7 @@ import { withDnsProgram } from "./dns-program.ts";
 import { NETLINK_ROUTE, NetlinkSocket } from "./netlink-socket.ts";
 import { withPolicerProgram } from "./policer-program.ts";
 import { withStampProgram } from "./stamp-program.ts";
+import { tunnelFiltersOf, withTunnelProgram } from "./tunnel-programs.ts";
 import { unlessErrno } from "./unless-errno.ts";
 
 type WithParent<K> = K extends { readonly parentIndex: number }
@@ -316,6 +318,20 @@ export class Rtnl {
   }
   hasStamp(linkIndex: number): boolean {
     return this.#socket.dump(tc.encodeStampDump(linkIndex), "filter dump").length > 0;
+  }
+
+  tunnelFiltersSet(name: string): void {
+    const index = this.linkIndex(name);
+    this.#socket.request(tc.encodeClsactAdd(index), `qdisc add dev ${name} clsact`);
+    for (const { hook, lines } of tunnelFiltersOf(name))
+      withTunnelProgram(lines, (fd) =>
+        this.#socket.request(tc.encodeTunnelFilterSet(index, hook, fd), `filter add dev ${name} bpf`),
+      );
+  }
+  hasTunnelFilters(index: number, name: string): boolean {
+    return tunnelFiltersOf(name).every(
+      ({ hook }) => this.#socket.dump(tc.encodeTunnelFilterDump(index, hook), "filter dump").length > 0,
+    );
   }
 
   dnsFilterSet(): void {

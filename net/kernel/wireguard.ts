@@ -1,8 +1,9 @@
 // WireGuard links. They are the kernel's, or else those of wireguard-go, which ends when its link is deleted. `wg` configures both kinds.
 
 import { spawnSync } from "node:child_process";
-import { existsSync } from "node:fs";
+import { existsSync, readFileSync, writeSync } from "node:fs";
 import { TswarmError } from "#base/errors.ts";
+import { closeFd, pipe } from "#base/linux/descriptors.ts";
 import { installCommand } from "#base/linux/installed-programs.ts";
 import { captureProgram, cleanMessage } from "#base/linux/program.ts";
 import { findProgram, isInstalled } from "#base/linux/spawn.ts";
@@ -12,16 +13,23 @@ import { type LinkAdd, Rtnl } from "./rtnl.ts";
 import { unlessErrno } from "./unless-errno.ts";
 
 const LIMIT_MS = 5_000;
+/** With the line break. A much longer file would block a pipe. */
+const KEY_FILE_BYTES = 45;
 
 const NO_TOOL = `the program wg is missing. Install it: ${installCommand(["wireguard-tools"])}`;
 const NO_MODULE = `the kernel has no module wireguard. Install a replacement: ${installCommand(["wireguard-go"])}`;
 
-const run = (netnsPath: string | null, program: "wg" | "wireguard-go", args: readonly string[]): string => {
+const run = (
+  netnsPath: string | null,
+  program: "wg" | "wireguard-go",
+  args: readonly string[],
+  inputFd?: number,
+): string => {
   const file = findProgram(program);
   if (file === undefined) throw new TswarmError("unsupported", program === "wg" ? NO_TOOL : NO_MODULE);
   const options = { encoding: "utf8", env: {}, cwd: "/", timeout: LIMIT_MS, killSignal: "SIGKILL" } as const;
   // In a session of its own, wireguard-go gets no signal from the agent's terminal.
-  const detached = { ...options, detached: true, maxBuffer: 64 << 20 };
+  const detached = { ...options, detached: true, maxBuffer: 64 << 20, stdio: [inputFd] };
   const { status, stdout, stderr, error } = withNetns(netnsPath, () => spawnSync(file, args, detached));
   if (status === 0) return stdout;
   // wireguard-go logs to stdout, where `wg` may have printed the private key.
@@ -81,8 +89,17 @@ export const wireGuardProblem = (): string => {
     : NO_MODULE;
 };
 
-export const changeWireGuard = (netnsPath: string | null, link: string, change: WireGuardChange): void =>
-  void run(netnsPath, "wg", ["set", link, ...wgArguments(change)]);
+export const changeWireGuard = (netnsPath: string | null, link: string, change: WireGuardChange): void => {
+  // Ubuntu's AppArmor profile lets `wg` open no file outside /etc/wireguard, but pipes. Those of Node.js are sockets, which can't be opened.
+  const [input, output] = pipe();
+  using _ = { [Symbol.dispose]: () => closeFd(input) };
+  try {
+    if (change.device) writeSync(output, readFileSync(change.device.key.file).subarray(0, KEY_FILE_BYTES));
+  } finally {
+    closeFd(output);
+  }
+  run(netnsPath, "wg", ["set", link, ...wgArguments(change)], input);
+};
 
 export type ReportedPeer = WireGuardPeer & {
   /** In ms since 1970. 0: never. */

@@ -140,6 +140,8 @@ export type LinkState = {
   readonly stamp?: "whole" | "partial";
   /** Only on the loopback link of a container. See net/kernel/dns-program.ts. */
   readonly hasDnsFilter?: true;
+  /** See net/kernel/tunnel-programs.ts. */
+  readonly hasTunnelFilters?: true;
 } & PortFlags;
 
 export type QueueState = { readonly bytesPerSecond: number; readonly limitBytes: number };
@@ -184,13 +186,13 @@ export type AddressState = {
   readonly lostRoutes?: readonly AddressRoute[];
 };
 export type AddressRoute = Pick<RouteState, "table" | "destination">;
-/** `via`: the gateway; "" for destinations that are directly on the link. */
+/** `via`: the gateway; "" for destinations that are directly on the link. `link` "": they are unreachable. */
 export type RouteState = {
   readonly table: number;
   readonly destination: string;
   readonly via: string;
   readonly link: string;
-  /** Absent: the kernel's default, as in all routes of ours. */
+  /** Absent: the kernel's default. */
   readonly metric?: number;
 };
 /** `from` "" and `mark` 0 match everything. */

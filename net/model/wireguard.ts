@@ -10,7 +10,7 @@ export type WireGuardPeer = {
   readonly keepaliveSeconds: number;
 };
 
-/** Only `wg` reads the private key from its file, so no plan or log contains it. */
+/** The private key goes from its file straight to `wg`, so no plan or log contains it. */
 export type WireGuardKey = { readonly publicKey: string; readonly file: string };
 
 export type WireGuardDevice = { readonly key: WireGuardKey; readonly port: number };
@@ -29,6 +29,7 @@ export const UNCONFIGURED: WireGuardState = { publicKey: "", port: 0, peers: new
 export type WireGuardChange = {
   /** Absent: unchanged. */
   readonly device?: WireGuardDevice;
+  /** A peer with an empty endpoint keeps its present one. */
   readonly put: readonly WireGuardPeer[];
   /** Public keys. */
   readonly remove: readonly string[];
@@ -36,6 +37,12 @@ export type WireGuardChange = {
 
 /** A session's keys are void after this time (the WireGuard paper, section 6.1). */
 export const SESSION_MS = 180_000;
+
+/**
+ * The priority of packets that came from the tunnel between nodes, or may enter it. Unlike a mark, it survives the way through a
+ * VXLAN device into another namespace. It is not sent, and a veth clears it, so neither other machines nor containers can forge it.
+ */
+export const TUNNEL_PRIORITY = 0x7473_7700;
 
 /** 32 bytes. The last character has two unused bits. */
 export const WIREGUARD_KEY = /^[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=$/;
@@ -51,7 +58,9 @@ export const wireGuardChange = (
   have: WireGuardState = UNCONFIGURED,
 ): WireGuardChange | undefined => {
   const wanted = new Set(peers.map(({ publicKey }) => publicKey));
-  const put = peers.filter((peer) => !fits(peer, have.peers.get(peer.publicKey)));
+  const put = peers
+    .filter((peer) => !fits(peer, have.peers.get(peer.publicKey)))
+    .map((peer) => (peer.endpoint === have.peers.get(peer.publicKey)?.endpoint ? { ...peer, endpoint: "" } : peer));
   const remove = [...have.peers.keys()].filter((publicKey) => !wanted.has(publicKey));
   if (key.publicKey !== have.publicKey || port !== have.port) return { device: { key, port }, put, remove };
   return put.length + remove.length > 0 ? { put, remove } : undefined;
@@ -63,13 +72,14 @@ export const withWireGuardChange = (
 ): WireGuardState => {
   const peers = new Map(before.peers);
   for (const publicKey of remove) peers.delete(publicKey);
-  for (const peer of put) peers.set(peer.publicKey, peer);
+  for (const peer of put)
+    peers.set(peer.publicKey, { ...peer, endpoint: peer.endpoint || (peers.get(peer.publicKey)?.endpoint ?? "") });
   return { publicKey: device?.key.publicKey ?? before.publicKey, port: device?.port ?? before.port, peers };
 };
 
-/** The words after `wg set LINK`. */
+/** The words after `wg set LINK`. With `device`, its input must be the private key. */
 export const wgArguments = ({ device, put, remove }: WireGuardChange): string[] => [
-  ...(device ? ["private-key", device.key.file, "listen-port", `${device.port}`] : []),
+  ...(device ? ["private-key", "/dev/stdin", "listen-port", `${device.port}`] : []),
   ...remove.flatMap((publicKey) => ["peer", publicKey, "remove"]),
   ...put.flatMap(({ publicKey, endpoint, allowedIps, keepaliveSeconds }) => [
     ...["peer", publicKey, "allowed-ips", allowedIps.join(), "persistent-keepalive", `${keepaliveSeconds}`],

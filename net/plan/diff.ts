@@ -357,8 +357,10 @@ const diffPolicers = ({ ns, want, have, ops }: Pass, stays: Stays): void => {
 };
 
 const diffWireGuard = ({ ns, want, have, ops }: Pass, stays: Stays): void => {
-  for (const { name: link, wireguard } of want.links.values()) {
-    const change = wireguard && wireGuardChange(wireguard, stays(link) ? have.links.get(link)?.wireguard : undefined);
+  for (const { name: link, wireguard, hasTunnelFilters } of want.links.values()) {
+    const existing = stays(link) ? have.links.get(link) : undefined;
+    if (hasTunnelFilters && !existing?.hasTunnelFilters) ops.push({ op: "tunnel-filters-set", ns, link });
+    const change = wireguard && wireGuardChange(wireguard, existing?.wireguard);
     if (change) ops.push({ op: "wireguard-set", ns, link, ...change });
   }
 };

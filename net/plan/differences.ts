@@ -159,6 +159,8 @@ const differenceOf = (op: NetOp, target: Target, observed: HostState): Found | u
     }
     case "stamp-set":
       return have?.links.has(op.link) ? missing("link", `stamp filter of ${op.link}`) : undefined;
+    case "tunnel-filters-set":
+      return missing("link", `filters of ${op.link}`);
     case "dns-filter-set":
       return missing("link", `DNS filter of ${op.link}`);
     case "stamp-del":

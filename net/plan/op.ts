@@ -76,6 +76,7 @@ export type NetOp =
   | { readonly op: "stamp-set"; readonly ns: string; readonly link: string }
   | { readonly op: "stamp-del"; readonly ns: string; readonly link: string }
   | { readonly op: "dns-filter-set"; readonly ns: string; readonly link: "lo" }
+  | { readonly op: "tunnel-filters-set"; readonly ns: string; readonly link: string }
   | { readonly op: "addr-add"; readonly ns: string; readonly link: string; readonly address: string }
   | { readonly op: "addr-del"; readonly ns: string; readonly link: string; readonly address: string }
   /** Adds a route of an address as the kernel did, behind other routes to the same destination. */

@@ -46,6 +46,7 @@ const RANK: { readonly [K in OpName]: number } = {
   "link-set": 19,
   "stamp-set": 19,
   "dns-filter-set": 19,
+  "tunnel-filters-set": 19,
   "queue-set": 19,
   "policer-set": 19,
   "addr-add": 20,

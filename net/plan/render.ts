@@ -48,6 +48,8 @@ export const render = (op: NetOp): string => {
       return `${where}: redirect add dev ${op.link} to ${op.to}`;
     case "dns-filter-set":
       return `${where}: DNS filter set dev ${op.link}`;
+    case "tunnel-filters-set":
+      return `${where}: tunnel filters set dev ${op.link}`;
     case "stamp-set":
     case "stamp-del":
     case "queue-del":
@@ -61,7 +63,7 @@ export const render = (op: NetOp): string => {
       return `${where}: ${commandOf(op.op)} ${op.destination} dev ${op.link}`;
     case "route-set":
     case "route-del":
-      return `${where}: ${commandOf(op.op)} ${op.destination}${op.via === "" ? "" : ` via ${op.via}`} dev ${op.link}${op.table === MAIN_TABLE ? "" : ` table ${op.table}`}`;
+      return `${where}: ${commandOf(op.op)} ${op.destination}${op.via === "" ? "" : ` via ${op.via}`} ${op.link ? `dev ${op.link}` : "unreachable"}${op.table === MAIN_TABLE ? "" : ` table ${op.table}`}`;
     case "rule-add":
     case "rule-del":
       return `${where}: ${commandOf(op.op)} priority ${op.priority} from ${op.from || (op.family === 4 ? "0.0.0.0/0" : "::/0")}${selectorsOf(op)} lookup ${op.table}`;

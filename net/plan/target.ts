@@ -65,6 +65,7 @@ export type TargetLink = {
   readonly policer?: Policer;
   readonly redirect?: string;
   readonly isStamped?: true;
+  readonly hasTunnelFilters?: true;
   /** See `Attachment`. */
   readonly isGuarded?: true;
 } & Partial<PortFlags>;

@@ -43,7 +43,9 @@ export const containerOf = (cluster: TestCluster, node: string): { pid: number; 
 export const startEchoes = (cluster: TestCluster, from: string, to: string): Echoes => {
   const [{ pid }, { address }] = [containerOf(cluster, from), containerOf(cluster, to)];
   const child = spawn("nsenter", [`--net=/proc/${pid}/ns/net`, "socat", "-", `tcp:${address}:${ECHO_PORT}`]);
-  const ended = once(child, "close").then(() => Promise.reject(new Error(`the connection to ${address} has ended`)));
+  let reason = "";
+  child.stderr.on("data", (data: Buffer) => (reason += data));
+  const ended = once(child, "close").then(() => Promise.reject(new Error(`${from} has lost ${to}: ${reason}`)));
   ended.catch(() => {});
   let [missing, sentAt, longestMs] = [0, 0, 0];
   const send = (): void => {

@@ -211,6 +211,17 @@ describe("tunnels between nodes", function () {
     expect(readFileSync(file).includes(MARKER)).to.equal(false);
   });
 
+  it("keep relaying after a flush while the agents are stopped", async () => {
+    using echoes = startEchoes(cluster, "node3", "node4");
+    for (const server of [first, second]) {
+      await killAgent(server);
+      await server.sh("nft flush ruleset");
+    }
+    await echoes.continues();
+    for (const { name } of [first, second]) await cluster.startAgent(name);
+    await relay();
+  });
+
   it("get a wrong key and a removed peer repaired by the doctor", async () => {
     await homeA.sh("wg genkey | wg set tswg0 private-key /dev/stdin peer $(wg show tswg0 peers | head -1) remove");
     expect(outputOf("net doctor --repair --node node3")).to.match(/wireguard.*tswg0.*repaired/s);

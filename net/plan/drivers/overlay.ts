@@ -70,6 +70,8 @@ export const planOverlay: PlanNetwork = (on, target) => {
     noLearning: true,
     alias,
     ...(replicate === "multicast" && { noBroadcast: true }),
+    // A new VTEP replaces the device, so its filter never has to be removed.
+    ...(node.vtep === node.tunnel?.address && { hasTunnelFilters: true }),
     vxlan: {
       vni: network.vni,
       port: overlayPort(node.dataPathPort, cipher),

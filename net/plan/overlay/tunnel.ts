@@ -5,6 +5,7 @@ import { overlayPorts } from "#net/model/encryption.ts";
 import type { NodeDataPath } from "#net/model/host-networks.ts";
 import { type HostState, NO_FOREIGN_RULES } from "#net/model/host-state.ts";
 import { mark, TUNNEL_LINK } from "#net/model/ifname.ts";
+import { TUNNEL_PRIORITY } from "#net/model/wireguard.ts";
 import { wantForwarding } from "#net/plan/forwarding.ts";
 import { AFTER_FIREWALLS, anyOf, type Chain, ipOf, quoted } from "#net/plan/nat/ruleset.ts";
 import { earlyPrerouting } from "#net/plan/nat/shared-chains.ts";
@@ -12,6 +13,10 @@ import { LOOSE_RP_FILTER, ownRulePriority } from "#net/plan/routing/common.ts";
 import { type TargetNamespace, wantAddress, wantLink, wantRoute, wantRule } from "#net/plan/target.ts";
 
 const TUNNEL_TABLE = 29_815;
+/** Above the default metrics of both families. */
+const FALLBACK_METRIC = 2_048;
+/** In nft's syntax. */
+const PRIORITY = `${(TUNNEL_PRIORITY >>> 16).toString(16)}:${(TUNNEL_PRIORITY & 0xffff).toString(16)}`;
 
 export const wantTunnel = (
   host: TargetNamespace,
@@ -22,10 +27,22 @@ export const wantTunnel = (
   const { address, subnet, mtuBytes, plainVteps, mayRelay } = tunnel;
   const [link, table, family] = [TUNNEL_LINK, TUNNEL_TABLE, familyOf(address)];
   const alias = mark("tunnel");
-  wantLink(host, { name: link, kind: "wireguard", mac: "", master: "", mtuBytes, alias, wireguard: tunnel });
+  wantLink(host, {
+    name: link,
+    kind: "wireguard",
+    mac: "",
+    master: "",
+    mtuBytes,
+    alias,
+    wireguard: tunnel,
+    hasTunnelFilters: true,
+  });
   wantAddress(host, link, `${address}/${splitPrefix(subnet).length}`);
-  for (const destination of [subnet, ...plainVteps.map(hostPrefix)])
+  for (const destination of [subnet, ...plainVteps.map(hostPrefix)]) {
     wantRoute(host, { table, destination, via: "", link });
+    // It outlasts the link, so that packets never take the default route.
+    wantRoute(host, { table, destination, via: "", link: "", metric: FALLBACK_METRIC });
+  }
   const rule = { family, priority: ownRulePriority(foreignRules[family]), mark: 0, table };
   wantRule(host, { ...rule, from: subnet });
   wantRule(host, { ...rule, from: "", to: subnet });
@@ -70,11 +87,11 @@ export const tunnelChains = (
         `oifname ${link} iifname != ${link} drop`,
       ],
     },
-    // After the translation of sources (100).
+    // After the translation of sources (100). The link's filter drops forwarded packets that lack the priority.
     {
       name: "tunnel_postrouting",
       hook: "filter hook postrouting priority 200",
-      rules: [...confine("oifname"), redirects, ...translateOut],
+      rules: [...confine("oifname"), redirects, ...translateOut, `oifname ${link} meta priority set ${PRIORITY}`],
     },
   ];
 };
