@@ -5,7 +5,7 @@ import { restoresOf } from "#control-plane/scheduler/saved-volumes.ts";
 import { volumesOfService, volumesOn } from "#control-plane/scheduler/volumes.ts";
 import { volumeKey, volumesBy, volumesOfNode } from "#control-plane/state/node-volumes.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
-import type { Node, Service, Task } from "#proto/gen/types.ts";
+import type { Node, Service, Task, VolumeRecord } from "#proto/gen/types.ts";
 import { isUnfinished } from "#proto/model/backup.ts";
 import { lossRemedy, withLoss } from "#proto/model/lost-data.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
@@ -19,6 +19,17 @@ const MOST_NAMED = 20;
 
 const listed = (names: readonly string[]): string => listSome(names, MOST_NAMED);
 
+/** Whether the node's host has joined again as another node, and still has this very volume. */
+const hasReturned = (tx: Tx, { description }: Node, { name, createdAt, usedAt }: VolumeRecord): boolean =>
+  Boolean(description?.linkMac && createdAt) &&
+  volumesBy(tx, volumeKey.name(name)).some(
+    (other) =>
+      tx.get("node", other.nodeId)?.description?.linkMac === description!.linkMac &&
+      other.createdAt === createdAt &&
+      other.usedAt >= usedAt &&
+      !other.isMissing,
+  );
+
 /** Records in each service which of its volumes were on a node that has just been removed. Returns the warnings for the user. */
 export const giveUpVolumes = (tx: Tx, ctx: WriteContext, node: Node): string[] => {
   const tasks = tx.tasksOfNode(node.id);
@@ -27,6 +38,7 @@ export const giveUpVolumes = (tx: Tx, ctx: WriteContext, node: Node): string[] =
     ...records.map(({ name }) => name),
     ...tasks.filter((task) => !hasEnded(task)).flatMap(volumesOn),
   ]);
+  for (const record of records) if (hasReturned(tx, node, record)) volumes.delete(record.name);
   if (volumes.size === 0) return [];
   const holdersOf = (name: string): Node[] =>
     volumesBy(tx, volumeKey.name(name)).map(({ nodeId }) => tx.get("node", nodeId)!);
@@ -80,7 +92,7 @@ export const giveUpVolumes = (tx: Tx, ctx: WriteContext, node: Node): string[] =
   // A replica that is removed or scaled down now would begin empty later, and its backups would hide the last good one.
   for (const owner of records.flatMap(({ owners }) => owners.slice(0, 1))) {
     const snapshot = snapshots.get(owner.volume);
-    if (snapshot !== undefined && !awaited.has(owner.volume))
+    if (snapshot !== undefined && volumes.has(owner.volume) && !awaited.has(owner.volume))
       recordLoss(tx, { ...owner, snapshot, node: name, at: ctx.now });
   }
   return warnings;

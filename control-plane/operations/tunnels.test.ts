@@ -1,10 +1,11 @@
 import { expect } from "chai";
-import { Cluster, NodeAvailability, NodeDescription, NodeRole, NodeState } from "#proto/gen/types.ts";
+import { Cluster, NodeAvailability, NodeDescription, NodeRole, NodeState, Task } from "#proto/gen/types.ts";
 import { dataPathAddress, dialledAddress } from "#proto/model/tunnel.ts";
 import { managerAddressFor, tunnelPeerOf } from "#specs/network/tunnels.ts";
 import { applyNodeSession, registerNode, removeNode, setNodeState, updateNode } from "./nodes.ts";
 import { operatedCluster } from "./testing/operated-cluster.ts";
 import { settleTunnels } from "./tunnels.ts";
+import { strandedClients } from "./vpn-clients.ts";
 
 describe("the tunnels in the state", () => {
   let world = null;
@@ -104,6 +105,13 @@ describe("the tunnels in the state", () => {
     update("server", { tunnel: true, site: "x", publicAddr: "2001:DB8::1" });
     update("server", { tunnel: undefined, site: undefined, publicAddr: undefined });
     expect(node("server").spec).to.include({ tunnel: true, site: "x", publicAddr: "2001:db8::1" });
+  });
+
+  it("name the VPN clients of a node that is removed", () => {
+    const client = Task.fromPartial({ id: "t", name: "laptop", nodeId: "server", vpn: { publicKey: "key" } });
+    world.run((tx) => tx.put("task", client));
+    expect(strandedClients(world.state, node("server")).join()).to.include("tsctl vpn rm laptop");
+    expect(strandedClients(world.state, node("boss"))).to.eql([]);
   });
 
   it("let no node take the key of another", () => {

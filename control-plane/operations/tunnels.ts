@@ -118,6 +118,19 @@ export const checkTunnelChange = (tx: ReadTx, before: Node, after: Node): void =
   if (after.spec?.tunnel) checkFirstTunnel(tx);
 };
 
+/** Throws `conflict` if a host joins a site whose nodes are behind another router, because it would dial them in its own LAN. */
+export const checkSiteOfNewHost = (tx: ReadTx, site: string, source: string): void => {
+  const members = [...tx.all("node")].filter((node) => node.spec?.site === site && isReady(node) && isBehindNat(node));
+  const [other] = members;
+  if (other === undefined || members.some(({ status }) => (status?.sourceAddr ?? source) === source)) return;
+  throw fieldError(
+    "conflict",
+    "site",
+    `${nodeName(other)} in site ${site} connects from ${other.status!.sourceAddr}, and this host from ${source}`,
+    "Give each LAN its own site. If they do share one, join without a site, and then run `tsctl node update --site`",
+  );
+};
+
 /** Clients that don't know these settings leave them as they are. */
 export const withTunnelSettings = ({ spec: before, tunnels }: Cluster, spec: ClusterSpec): ClusterSpec => {
   const { tunnel = before?.tunnel, tunnelSubnet = before?.tunnelSubnet, tunnelMtu = before?.tunnelMtu } = spec;

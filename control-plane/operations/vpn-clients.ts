@@ -120,6 +120,16 @@ const withFullPeer = (tx: ReadTx, rule: PolicyRule, networks: readonly Network[]
   throw fieldError("invalid", "allowTo", `${rule.peer} can mean ${peer} or ${other}`, "Write the full name");
 };
 
+/** The warnings for a node that is removed. */
+export const strandedClients = (tx: ReadTx, node: Node): string[] =>
+  tx
+    .tasksOfNode(node.id)
+    .filter(isVpnClient)
+    .map(
+      ({ name }) =>
+        `VPN client ${name} dials ${nodeName(node)}, so it needs a new file: run tsctl vpn rm ${name}, and add it again`,
+    );
+
 /** Must be written alone, because keys and indexes are no unique keys of the state. */
 export const addVpnClient = (tx: Tx, ctx: WriteContext, input: AddVpnClientRequest): AddVpnClientResponse => {
   const { name, publicKey, lifetimeMs } = input;

@@ -179,6 +179,11 @@ export const MOVE_VOLUME = "To move a volume, use tsctl volume move";
 
 const namesOf = (nodes: readonly Candidate[]): string => nodes.map(({ node }) => nodeName(node)).join(", ");
 
+const ifLeft = (nodes: readonly Candidate[]): string =>
+  nodes.length === 1 && nodes[0]!.node.status?.left
+    ? `, which has left the cluster. Once its host has joined again, run tsctl node rm ${nodes[0]!.node.id}`
+    : "";
+
 const splitData = (
   nodes: readonly Candidate[],
   holders: ReadonlyMap<string, ReadonlySet<string>>,
@@ -208,7 +213,10 @@ export const nodesWithData = <C extends Candidate>(
   const only = (allowed: readonly C[]): DataPlacement<C> | undefined =>
     allowed.length === 0
       ? undefined
-      : { nodes: allowed, text: `the data of volume ${[...names].join(", ")} is on ${namesOf(allowed)}` };
+      : {
+          nodes: allowed,
+          text: `the data of volume ${[...names].join(", ")} is on ${namesOf(allowed)}${ifLeft(allowed)}`,
+        };
   const service = tx.get("service", task.serviceId);
   const sharers = [...tx.all("service")].filter(
     (other) => other.id !== task.serviceId && volumesOfService(other).some((name) => names.has(name)),

@@ -108,7 +108,7 @@ const requireFreePorts = (task: Task): void => {
 };
 
 /** Keeps `inputs.self`, which follows from the node's membership and from the tunnels in its view. */
-const followSelf = ({ host: { inputs, applyRunner, encryption }, tunnels }: Parts) => {
+const followSelf = ({ host: { inputs, applyRunner, applyView, encryption }, tunnels }: Parts) => {
   let plain = inputs.self;
   let view = emptyView;
   const refresh = (): void => {
@@ -117,6 +117,10 @@ const followSelf = ({ host: { inputs, applyRunner, encryption }, tunnels }: Part
     inputs.self = self;
     if (self.nodeId !== "") encryption.setSelf(self);
   };
+  tunnels.relayChanges.subscribe(() => {
+    refresh();
+    applyView();
+  });
   return {
     setSelf(next: Omit<Self, "dataPathPort">): void {
       plain = { ...next, dataPathPort: plain.dataPathPort };

@@ -23,7 +23,7 @@ const PEERS = [
 
 const pathOf = (self, all = PEERS) =>
   dataPathIn(
-    { subnet: "198.18.192.0/18", mtu: 1420, self, others: all.filter((peer) => peer !== self) },
+    { subnet: "198.18.192.0/18", mtu: 1420, relayId: "n0", self, others: all.filter((peer) => peer !== self) },
     { vtep: self.lanAddr, ownVtep: self.lanAddr },
     { publicKey: self.publicKey, file: "key" },
   );

@@ -8,6 +8,7 @@ import type { View } from "#node-agent/session/view.ts";
 import type { TunnelPeer, TunnelSettings } from "#proto/gen/tunnel.ts";
 import { dialledAddress, needsRelay } from "#proto/model/tunnel.ts";
 import { TUNNELS_KEY } from "#proto/node-view/keys.ts";
+import type { Liveness } from "./liveness.ts";
 
 /** After the public address of a node has changed, its peers find it with its next packet. */
 const KEEPALIVE_SECONDS = 2;
@@ -47,11 +48,22 @@ export const hasConnected = (
   return self.hasTunnel && (self.hasConnected || isEnough || isComplete);
 };
 
+/** The leader may have failed with its relay. So all nodes that miss it choose the same substitute, until the leader names another one. */
+export const workingRelay = (
+  { self, others }: TunnelMesh,
+  liveness: Pick<Liveness, "answers" | "isSilent">,
+): string => {
+  const appointed = others.find(({ isRelay }) => isRelay)?.nodeId ?? "";
+  if (self.publicAddr !== "" || !liveness.isSilent(appointed)) return appointed;
+  const substitutes = others.filter(({ publicAddr, nodeId }) => publicAddr !== "" && liveness.answers(nodeId));
+  return substitutes.map(({ nodeId }) => nodeId).sort()[0] ?? appointed;
+};
+
 const plainVtepOf = ({ vtep, address }: TunnelPeer): string[] =>
   vtep !== "" && vtep !== address && familyOf(vtep) === familyOf(address) ? [vtep] : [];
 
 /** The relay gets the whole subnet. The longer prefixes of direct peers take precedence. */
-const peersOf = ({ self, others, subnet }: TunnelMesh): WireGuardPeer[] => {
+const peersOf = ({ self, others, subnet, relayId }: TunnelMesh): WireGuardPeer[] => {
   // A lost node may have left its address to another one, and a prefix can belong to only one peer.
   const lostFirst = others.toSorted((a, b) => Number(b.isLost) - Number(a.isLost));
   const owners = new Map(lostFirst.map((peer) => [peer.vtep, peer]));
@@ -62,7 +74,7 @@ const peersOf = ({ self, others, subnet }: TunnelMesh): WireGuardPeer[] => {
     .filter((peer) => peer.publicKey !== "" && !needsRelay(self, peer))
     .map((peer) => {
       const host = dialledAddress(self, peer);
-      const isOwnRelay = peer.isRelay && self.publicAddr === "";
+      const isOwnRelay = peer.nodeId === relayId && self.publicAddr === "";
       return {
         publicKey: peer.publicKey,
         endpoint: host && withPort(host, peer.port),

@@ -4,7 +4,7 @@ import { rmSync } from "node:fs";
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import { sameData } from "#base/same-data.ts";
-import { createTopic } from "#base/topic.ts";
+import { createTopic, type Topic } from "#base/topic.ts";
 import { createPinger } from "#net/kernel/pinger.ts";
 import { readWireGuard } from "#net/kernel/wireguard.ts";
 import { TUNNEL_LINK } from "#net/model/ifname.ts";
@@ -14,7 +14,7 @@ import type { Self } from "#node-agent/networking/desired-networks.ts";
 import type { View } from "#node-agent/session/view.ts";
 import type { TunnelPath, TunnelPeer, TunnelReport } from "#proto/gen/tunnel.ts";
 import { needsRelay } from "#proto/model/tunnel.ts";
-import { dataPathIn, hasConnected, partnersOf, type TunnelMesh, tunnelMeshOf } from "./desired.ts";
+import { dataPathIn, hasConnected, partnersOf, type TunnelMesh, tunnelMeshOf, workingRelay } from "./desired.ts";
 import { openKeyFile } from "./key-file.ts";
 import { Liveness } from "./liveness.ts";
 
@@ -31,6 +31,8 @@ type Options = {
 };
 
 export class Tunnels {
+  /** Published when `follow` would return another data path for the same view. */
+  readonly relayChanges: Topic = createTopic();
   readonly #options: Options;
   readonly #liveness = new Liveness();
   readonly #pinger = createPinger();
@@ -48,7 +50,8 @@ export class Tunnels {
   /** Returns this node with the data path that it has in the view. */
   follow(view: View, plain: Self): Self {
     const { clock, keyFile, logger } = this.#options;
-    const mesh = tunnelMeshOf(view, plain.nodeId);
+    const assigned = tunnelMeshOf(view, plain.nodeId);
+    const mesh = assigned && { ...assigned, relayId: workingRelay(assigned, this.#liveness) };
     this.#mesh = mesh;
     if (mesh === undefined) this.stop();
     else this.#key ??= openKeyFile(keyFile, logger);
@@ -115,6 +118,7 @@ export class Tunnels {
     this.#cancelRound = clock.after(ROUND_MS, () => this.#round());
     if (self.hasTunnel && !self.hasConnected) void this.#checkLink(self);
     const due = new Set(this.#liveness.round(this.#pinger.read(), relayId));
+    if (workingRelay(this.#mesh!, this.#liveness) !== relayId) void this.relayChanges.publish();
     try {
       for (const { nodeId, address } of others)
         if (due.has(nodeId)) this.#pinger.send({ netnsPath: null, source: "" }, address, nodeId);

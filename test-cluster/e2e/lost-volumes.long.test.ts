@@ -97,6 +97,20 @@ describe("a volume among 2,000 others", function () {
     expect(inTask("ls /data")).to.equal("rows\n");
   });
 
+  it("is not lost if its host leaves and joins again", async () => {
+    const token = at("cluster join-token -q worker").trim();
+    tsctl(cluster.node("node2"), "cluster", "leave");
+    tsctl(cluster.node("node2"), "cluster", "join", "--token", token, cluster.node("node1").ipv4);
+    const [remedy] = await eventually("it waits", 30_000, () =>
+      /node rm \w+/.exec(at("service ps --no-trunc shop_db")),
+    );
+    expect(said(remedy)).not.to.include("without the data");
+    await runs();
+    expect(inTask("ls /data")).to.equal("rows\n");
+    expect(said("status")).not.to.include("has lost");
+    at("backup now shop_data");
+  });
+
   it("stays lost with its node through releases and backups, until it is restored", async () => {
     const advice = said("node rm --force node2");
     for (const verb of ["plan", "deploy", "deploy"]) expect(deploy(verb)).to.include("lacks the data");

@@ -124,6 +124,7 @@ describe("tunnels between nodes", function () {
   });
 
   it("give no task to a node whose UDP is blocked, and name the port", async () => {
+    expect(refused(cluster, "node4", ...joining("--tunnel", "--site", "a"))).to.match(/node3 in site a connects from/);
     await drop(homeB.home, "forward", "udp dport 4793");
     expect(refused(cluster, "node4", ...joining("--tunnel", "--site", "b"))).to.contain("UDP port 4793");
     await untilStatus(/node4 has had no handshake with node[12].*UDP port 4793/s);
@@ -251,6 +252,26 @@ describe("tunnels between nodes", function () {
     await echoes.continues();
     await heal(on(lost));
     expect(await relay()).not.to.contain(lost.name);
+  });
+
+  it("keep connections when the relay is lost together with the only manager", async () => {
+    using echoes = startEchoes(cluster, "node3", "node4");
+    await echoes.continues();
+    const lost = (await relay()) === "relay node1" ? first : second;
+    const manager = cluster.managerPid("node1");
+    process.kill(manager, "SIGSTOP");
+    await drop(on(lost), "input", "udp dport 4793");
+    await echoes.continues().finally(() => process.kill(manager, "SIGCONT"));
+    await heal(on(lost));
+    await relay();
+  });
+
+  it("undo a site or public address at which a node does not answer", async () => {
+    for (const flag of ["--site=a", "--public-addr=192.0.2.222"]) {
+      expect(refused(cluster, "node1", "node", "update", flag, "node4")).to.match(/node4 gets no answer from node3/);
+      expect(await relay()).to.match(/^relay/);
+    }
+    expect(JSON.parse(at("node inspect node4"))[0].spec.site).to.equal("b");
   });
 
   it("return after a reboot without managers", async () => {

@@ -8,6 +8,7 @@ import {
 import { joinCommand, unlockHelp } from "#tsctl/cluster/help-texts.ts";
 import { clusterSpec, type InitFlags } from "#tsctl/cluster/spec.ts";
 import { tunnelSettingOptions } from "#tsctl/flags/tunnels.ts";
+import { untilTunnelWorks } from "#tsctl/node/tunnel.ts";
 import { collect } from "#tsctl/output/list.ts";
 
 export const clusterInit: Verb = (noun, cli) =>
@@ -59,4 +60,5 @@ To add a manager, run "tsctl cluster join-token manager" and follow the instruct
 `);
       if (datastore) cli.out.write(`\n${datastoreHelp(datastore)}`);
       if (answer.unlockKey) cli.out.write(`\n${unlockHelp(answer.unlockKey)}`);
+      if (spec?.tunnel) await untilTunnelWorks(cli, answer.nodeId, {});
     });

@@ -12,6 +12,7 @@ import { SITE_HELP } from "#tsctl/flags/tunnels.ts";
 import { changeNode } from "#tsctl/node/change.ts";
 import { followDrain } from "#tsctl/node/drain.ts";
 import { withMovedVolumes } from "#tsctl/node/move-volumes.ts";
+import { tryLocation } from "#tsctl/node/try-location.ts";
 import { measureTunnels, untilTunnelWorks } from "#tsctl/node/tunnel.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 import { collect } from "#tsctl/output/list.ts";
@@ -105,8 +106,11 @@ export const nodeUpdate: Verb = (noun, cli) =>
       const update = (leftMs = deadline): Promise<boolean> =>
         changeNode(cli, ref, change, further(leftMs), (warnings) => warn(cli, ...warnings));
       if (options.tunnel) await measureTunnels(cli);
+      const locationFlag = (options.publicAddr && "--public-addr") || (options.site && "--site");
+      const confirmLocation = locationFlag ? await tryLocation(cli, ref, locationFlag) : undefined;
       const changed = await (options.moveVolumes ? withMovedVolumes(cli, ref, options, update) : update());
       if (changed === undefined) return;
+      await confirmLocation?.();
       cli.out.write(`${ref}\n`);
       if (options.tunnel) await untilTunnelWorks(cli, ref, options);
       if (options.availability === "drain") await followDrain(cli, ref, options);

@@ -1,3 +1,4 @@
+import type { AddressInfo } from "node:net";
 import { TswarmError } from "#base/errors.ts";
 import { isSshHost, type Resolved } from "#tsctl/context.ts";
 
@@ -67,8 +68,10 @@ export const unreachable = (
   { host, reason, token }: Pick<Resolved, "host" | "reason" | "token">,
   cause: unknown,
 ): TswarmError => {
-  const { code = "", message } = cause as NodeJS.ErrnoException;
+  const { code = "", message, address, port } = cause as NodeJS.ErrnoException & Partial<AddressInfo>;
+  // With a token, an agent's socket only stands for the manager beside it.
+  const target = host.startsWith("unix:") && port ? `port ${port} of ${address}, the manager beside ${host}` : host;
   const problem = CONNECT_REASONS[code] ?? (code || message);
-  const text = `can't connect to ${host}: ${problem}. The address is set by: ${reason}. ${connectRemedy(host, code, token !== undefined)}`;
+  const text = `can't connect to ${target}: ${problem}. The address is set by: ${reason}. ${connectRemedy(host, code, token !== undefined)}`;
   return new TswarmError(code === "EACCES" ? "forbidden" : "unavailable", text, { cause });
 };

@@ -15,6 +15,7 @@ import { joinNode } from "#control-plane/operations/nodes.ts";
 import {
   checkFirstTunnel,
   checkNewManager,
+  checkSiteOfNewHost,
   checkTunnelHost,
   translatedSource,
 } from "#control-plane/operations/tunnels.ts";
@@ -130,6 +131,7 @@ export const createCaService = (
         checkTunnelHost(tx, "this host", host, joiner.addr);
         checkFirstTunnel(tx);
         if (role === NodeRole.MANAGER) checkNewManager(tx, joiner.hostname, joiner.addr);
+        if (sourceAddr && request.site) checkSiteOfNewHost(tx, request.site, sourceAddr);
       }
       return joinNode(tx, ctx, { ...joiner, role, joinKey, sourceAddr, tunnel, site: request.site });
     });

@@ -51,7 +51,7 @@ const tunnelSilent = declareKind({
   title: ({ node, peers, isNew }) =>
     `${node} has ${isNew ? "had no handshake with" : "lost its tunnel to"} ${someOf(peers, MAX_NAMES)}`,
   text: ({ port }) =>
-    `Pings in the tunnel get no answer. Unless a host has just gone offline, something blocks UDP port ${port} between them, or an address is wrong`,
+    `Pings in the tunnel get no answer. Unless a host has just gone offline, something blocks UDP port ${port} between them, or the --site or --public-addr of a node is wrong`,
   remedy: () => "tsctl net tunnels",
   find: (cluster) =>
     silentPairs(cluster, false).map((pair) => {

@@ -1,10 +1,12 @@
 // The calls of the Control API for nodes.
+
 import { fieldError } from "#base/errors.ts";
 import { keepSettings } from "#control-plane/api/control/lost-settings.ts";
 import { followSpecVersions } from "#control-plane/api/control/spec-versions.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { giveUpVolumes } from "#control-plane/operations/lost-data.ts";
 import { evictionWarnings } from "#control-plane/operations/replacement-warnings.ts";
+import { strandedClients } from "#control-plane/operations/vpn-clients.ts";
 import { reservedBy } from "#control-plane/scheduler/candidate.ts";
 import { checkManagerAddress, comesFrom } from "#control-plane/state/reports/node-report.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
@@ -42,9 +44,10 @@ export const nodeHandlers = ({ state, read, writeAlone, current }: StateAccess, 
     },
     async removeNode({ ref, force }, call) {
       const members = log.status().members.map(({ nodeId }) => nodeId);
-      return writeAlone(call, (tx, ctx) => ({
-        warnings: giveUpVolumes(tx, ctx, ops.removeNode(tx, ctx, { ref, force, members })),
-      }));
+      return writeAlone(call, (tx, ctx) => {
+        const node = ops.removeNode(tx, ctx, { ref, force, members });
+        return { warnings: [...giveUpVolumes(tx, ctx, node), ...strandedClients(tx, node)] };
+      });
     },
     async moveManager({ addr }, { peer }) {
       const { members } = log.status();

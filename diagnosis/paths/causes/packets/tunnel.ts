@@ -52,6 +52,6 @@ export const lostInTunnel = async (
     });
   }
   const reason = `${leaves}, and the tunnel from ${place.node} to ${far === relay ? "the relay " : ""}${place.peerNode} carries nothing`;
-  const remedy = `Check that both are online, and that UDP port ${far.tunnel!.port} is open between them. \`tsctl net tunnels\` shows their last handshake`;
+  const remedy = `Check that both are online, that UDP port ${far.tunnel!.port} is open between them, and that their --site and --public-addr are true. \`tsctl net tunnels\` shows their last handshake`;
   return tunnelDown({ place, reason, remedy });
 };
