@@ -27,7 +27,12 @@ export const status: Verb = (program, cli) =>
       if (format === "json") for (const finding of findings) cli.out.write(`${JSON.stringify(finding)}\n`);
       else {
         const summary = wrong.length === 0 ? "Nothing is wrong" : count(wrong.length, "problem");
-        const sizes = [count(nodes.length, "node"), count(services.length, "service"), count(tasks.length, "task")];
+        const containers = tasks.filter(({ task }) => !task.isVpnClient);
+        const sizes = [
+          count(nodes.length, "node"),
+          count(services.length, "service"),
+          count(containers.length, "task"),
+        ];
         const rest = isComplete ? sizes.join(", ") : "Without a leader, nothing else is known";
         cli.out.write(`${summary}. ${rest}.\n`);
         for (const [kind, own] of sections) {

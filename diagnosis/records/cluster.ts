@@ -32,7 +32,8 @@ export type Cluster = {
 };
 
 /** "6 tasks of 2 services on 3 nodes, and 1 standalone container" */
-export const sizeText = ({ tasks, services, nodes }: Cluster): string => {
+export const sizeText = ({ tasks: all, services, nodes }: Cluster): string => {
+  const tasks = all.filter(({ task }) => !task.isVpnClient);
   const standalone = tasks.filter(({ service }) => service === "").length;
   const text = `${count(tasks.length - standalone, "task")} of ${count(services.length, "service")} on ${count(nodes.length, "node")}`;
   return standalone === 0 ? text : `${text}, and ${count(standalone, "standalone container")}`;

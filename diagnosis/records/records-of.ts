@@ -339,6 +339,7 @@ export const taskRecord = (task: Task) => {
     errorCode: (errorInfoOf(task.status) ?? restartInfoOf(task.status))?.code ?? "",
     /** Why it can't leave its drained node. */
     ...(task.drainError && isRunning(task) && { drainError: task.drainError }),
+    ...(task.vpn && { isVpnClient: true }),
     ...reasonsOf(task),
     ...obstacleOf(task),
     ...waitsOf(task),

@@ -30,6 +30,7 @@ const portOf = ({ port, protocol }: Probe): string => `port ${port}/${protocol}`
 
 const packetsOf = ({ traffic, protocol, port }: Probe): string => {
   if (traffic === "tunnel") return `packets of tunnels (UDP port ${port})`;
+  if (traffic === "vpn") return `packets of VPN clients (UDP port ${port})`;
   if (traffic === "overlay") return `packets of overlays (${protocol === "esp" ? "ESP" : `UDP port ${port}`})`;
   if (traffic === "manager") return `connections of nodes to the manager (TCP port ${port})`;
   if (traffic === "node") return `${protocol === "icmp" ? "pings" : "connections"} of containers to this node`;
@@ -102,6 +103,7 @@ const judgeDrop = (result: Dropped, results: readonly Result[], context: RemedyC
   const { probe } = result;
   switch (probe.traffic) {
     case "outgoing":
+    case "vpn":
       return [blocked(result, alike(result, results).some(hasPassed), context)];
     case "published":
       return judgePublished(result, results, context);

@@ -15,7 +15,7 @@ import {
 } from "#net/model/cidr.ts";
 import { bridgeOptions, overlayOptions } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
-import { natPort, overlayPort } from "#net/model/encryption.ts";
+import { natPort, overlayPort, vpnPort } from "#net/model/encryption.ts";
 import type { HostNetworks, NodeDataPath } from "#net/model/host-networks.ts";
 import { isTunnelled } from "#net/model/host-networks.ts";
 import { bridgeName, egressName, TUNNEL_LINK } from "#net/model/ifname.ts";
@@ -39,9 +39,10 @@ export type Packet = {
  * - "published": from another machine to a published port
  * - "node": from a container to its node
  * - "overlay", "tunnel", "manager": from another node
+ * - "vpn": from a VPN client
  * - "input": from another machine to the host itself, for comparison
  */
-export type Traffic = "outgoing" | "published" | "node" | "overlay" | "tunnel" | "manager" | "input";
+export type Traffic = "outgoing" | "published" | "node" | "overlay" | "tunnel" | "vpn" | "manager" | "input";
 export type Probe = Packet & { readonly traffic: Traffic };
 
 export type LinkAddress = { readonly link: string; readonly cidr: string };
@@ -198,6 +199,12 @@ const toTunnel = ({ tunnel }: NodeDataPath, routes: HostRoutes): Probe[] => {
   ];
 };
 
+const fromVpnClients = ({ node, containers }: HostNetworks, outsides: readonly Outside[]): Probe[] => {
+  if (!containers.some(({ vpn }) => vpn)) return [];
+  const port = vpnPort(node.dataPathPort);
+  return outsides.map((outside) => ({ traffic: "vpn", ...fromOutside(outside), protocol: "udp", port }));
+};
+
 /**
  * The probes for a host.
  * @param withNotices include those that a well configured firewall drops, and may log
@@ -209,15 +216,17 @@ export const chooseProbes = (desired: HostNetworks, routes: HostRoutes, withNoti
   const outsides = outsidesOf(vtep, routes, gatewayLinks);
   const ofContainers = fromContainers(gateways, outsides, vtep);
   const published = toPublishedPorts(desired, outsides, routes);
-  const pings = outsides
-    .filter(({ remote }) => familyOf(remote) === familyOf(vtep))
-    .map((outside): Probe => ({ traffic: "input", ...fromOutside(outside), protocol: "icmp", port: 0 }));
+  const ofOwnFamily = outsides.filter(({ remote }) => familyOf(remote) === familyOf(vtep));
+  const pings = ofOwnFamily.map(
+    (outside): Probe => ({ traffic: "input", ...fromOutside(outside), protocol: "icmp", port: 0 }),
+  );
   const probes = [
     ...ofContainers,
     ...published,
     ...pings,
     ...fromNodes(desired, routes),
     ...toTunnel(desired.node, routes),
+    ...fromVpnClients(desired, ofOwnFamily),
   ];
   if (!withNotices) return probes.filter(({ traffic, protocol }) => traffic !== "node" || protocol === "icmp");
   return [...probes, ...published.map((probe): Probe => ({ ...probe, traffic: "input", untranslated: true }))];

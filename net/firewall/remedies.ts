@@ -58,7 +58,8 @@ const iptablesOf = ({ source }: Probe, { rule }: Drop): string =>
 const isFromNode = ({ traffic }: Probe): boolean => traffic === "overlay" || traffic === "manager";
 
 /** A relay's packets and all that WireGuard has authenticated need no rule for their source. */
-const isOfTunnel = ({ traffic, link }: Probe): boolean => traffic === "tunnel" || link === TUNNEL_LINK;
+const isOfTunnel = ({ traffic, link }: Probe): boolean =>
+  traffic === "tunnel" || traffic === "vpn" || link === TUNNEL_LINK;
 
 /** The directions in which a chain must accept the links of containers. Answers need the other one. */
 const directionsOf = ({ hook }: Drop): readonly ("i" | "o")[] => (hook === "forward" ? ["i", "o"] : ["i"]);
@@ -99,7 +100,7 @@ const forEachLink = (commands: readonly string[], { customLinks }: RemedyContext
 
 const scriptCommand = (probe: Probe, { script, dataPathPort, customLinks }: RemedyContext): string => {
   const flags = customLinks.map((link) => ` --link ${shellWord(link)}`);
-  if (isOfTunnel(probe)) flags.push(" --tunnels");
+  if (isOfTunnel(probe)) flags.push(probe.traffic === "vpn" ? " --vpn" : " --tunnels");
   if (probe.traffic === "overlay" || isOfTunnel(probe)) flags.push(` --data-path-port ${dataPathPort}`);
   if (probe.traffic === "manager" && probe.port !== MANAGER_PORT) flags.push(` --manager-port ${probe.port}`);
   return `${shellWord(script)} add${flags.join("")}`;

@@ -1908,7 +1908,7 @@ export interface Finding {
   action: string;
   /** ms; of the action */
   at: number;
-  /** what a firewall blocks: outgoing, published, node, overlay, tunnel, manager */
+  /** what a firewall blocks: outgoing, published, node, overlay, tunnel, vpn, manager */
   traffic?:
     | string
     | undefined;

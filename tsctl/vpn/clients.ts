@@ -1,11 +1,11 @@
 // Reads VPN clients.
 
-import { ignoring } from "#client/errors.ts";
+import { readTask, untilTask } from "#client/watch.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { isVpnClient } from "#proto/model/vpn.ts";
 import type { Cli } from "#tsctl/cli.ts";
+import { startWaiting } from "#tsctl/waiting.ts";
 
-const POLL_MS = 200;
 const PATIENCE_MS = 30_000;
 
 export const listClients = async (cli: Cli): Promise<Task[]> => {
@@ -19,10 +19,6 @@ export const waitForClient = async (
   id: string,
   isDone: (task: Task) => boolean,
 ): Promise<Task | undefined> => {
-  const control = await cli.control();
-  const interrupt = cli.interrupt();
-  for (const deadline = cli.now() + PATIENCE_MS; ; await cli.sleep(POLL_MS, interrupt)) {
-    const task = (await control.getTask({ ref: id }).catch(ignoring("not_found")))?.task;
-    if (task === undefined || isDone(task) || interrupt.aborted || cli.now() > deadline) return task;
-  }
+  const { signal, stop } = startWaiting(cli, { timeout: PATIENCE_MS });
+  return (await untilTask(cli, id, signal, isDone).finally(stop)) ?? readTask(await cli.control(), id);
 };
