@@ -21,6 +21,7 @@ import { connectVolumes } from "#node-agent/description/cluster-volumes.ts";
 import { describeNode } from "#node-agent/description/describe-node.ts";
 import { watchDescription } from "#node-agent/description/description-changes.ts";
 import { watchLargeRoutes } from "#node-agent/description/host-routes.ts";
+import { watchWireGuard } from "#node-agent/description/watch-wireguard.ts";
 import { createFloating, type Floating } from "#node-agent/floating/floating.ts";
 import { createDenials } from "#node-agent/flows/denials/denials.ts";
 import { createFlowMeter } from "#node-agent/flows/flow-meter.ts";
@@ -178,6 +179,7 @@ const startNetwork = ({ config, logger, supervisor, descriptionChanges, membersh
     denials,
     clock: realClock,
   });
+  watchWireGuard(descriptionChanges.publish);
   return { network, networking: network.networking, denials, flowMeter };
 };
 type Traffic = ReturnType<typeof startNetwork>;
@@ -305,7 +307,7 @@ const prepareStreams = (
   { config: { runDir }, logger, tasksDir, descriptionChanges, membership, kept }: Core,
   { images, registry, builder, supplyImage, tags }: ImageParts,
   { network, denials, flowMeter }: Traffic,
-  { runtime, volumes, volumeReports, tasks, containers, meter }: TaskParts,
+  { runtime, volumes, volumeReports, tasks, vpn, containers, meter }: TaskParts,
 ): StreamContext => {
   const policy = createPolicyProbing(denials, kept.current);
   const connected = network.host.inputs.tasks;
@@ -330,6 +332,7 @@ const prepareStreams = (
     registry,
     doctor: withUnfilteredNotices(network.doctor, { view: kept.current, enforcer: network.host.enforcer, runtime }),
     tunnels: network.tunnels,
+    vpn,
     faults: network.host.faults,
     prober,
     tracer,
@@ -478,7 +481,7 @@ const main = async (): Promise<void> => {
       onStream: serveStreams(streams, logger),
     },
     onMember: (member) => networking.setSelf(selfOf(config, member)),
-    tunnelConnected: () => network.tunnels.connected(),
+    tunnels: network.tunnels,
     onAccess: floating.setAccess,
     removeTasks: () => removeTasks(core, taskParts, networking),
   });

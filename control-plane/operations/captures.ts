@@ -4,7 +4,6 @@ import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { CaptureStarted } from "#proto/gen/tools.ts";
 import { objectName, stackOf } from "#proto/model/object-names.ts";
 import { hasEnded, isStandalone } from "#proto/model/task.ts";
-import { refuseVpnClient } from "#proto/model/vpn.ts";
 import { existingCluster, resolveNetwork, resolveService, resolveTask } from "./references.ts";
 
 type Target = CaptureStarted;
@@ -16,7 +15,6 @@ const FINDERS: Readonly<Record<string, (state: ReadTx, ref: string, ownNode: str
   },
   task(state, ref, ownNode) {
     const task = resolveTask(state, ref, ownNode);
-    refuseVpnClient(task, "Capture the server instead");
     return { type: isStandalone(task) ? "container" : "task", id: task.id, name: task.name };
   },
   network(state, ref, ownNode) {

@@ -28,7 +28,7 @@ const isOfTarget = ({ id, serviceId, attachments }: Task, targetId: string, name
 /** Resolves when the manager has ended the capture, and all packets are in `out`. Throws `invalid` for a wrong filter. */
 export const serveCapture = async (
   { targetId, start }: AgentCaptureRequest,
-  { tasks }: Pick<StreamContext, "tasks">,
+  { tasks, vpn }: Pick<StreamContext, "tasks" | "vpn">,
   out: Queue<AgentFrame>,
   input: AsyncIterable<ClientFrame>,
 ): Promise<void> => {
@@ -87,13 +87,29 @@ export const serveCapture = async (
     }
   };
 
+  // A VPN client has a namespace, but no process.
+  const reconcileClient = (id: string): void => {
+    const found = vpn?.get(id);
+    if (found === undefined || !isCaptured(found.task, targetId)) {
+      captured.get(id)?.stop();
+      return void captured.delete(id);
+    }
+    try {
+      if (!captured.has(id)) captured.set(id, { pid: 0, stop: captureTask(found.task, found.netnsPath) });
+    } catch (error) {
+      failed(found.task.name, error);
+    }
+  };
+
   const unwatch = tasks.watch(reconcile);
+  const unwatchClients = vpn?.watch(reconcileClient);
   try {
     for (const { id } of tasks.holders()) reconcile(id);
     send({ $case: "started", value: { type: "", id: "", name: "" } });
     for await (const { frame } of input) if (frame?.$case === "cancel") break;
   } finally {
     unwatch();
+    unwatchClients?.();
     for (const { stop } of captured.values()) stop();
     await Promise.all(sending);
   }

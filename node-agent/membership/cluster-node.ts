@@ -20,7 +20,7 @@ import { createControlChannel } from "#node-agent/membership/control-channel.ts"
 import type { Membership } from "#node-agent/membership/current-membership.ts";
 import { type AddressFollower, followAddress } from "#node-agent/membership/follow-address.ts";
 import { followCluster, followInstructions, renewCertificate } from "#node-agent/membership/follow-cluster.ts";
-import { lacksAddress } from "#node-agent/membership/host-identity.ts";
+import { isOtherHost, lacksAddress } from "#node-agent/membership/host-identity.ts";
 import { identityOf } from "#node-agent/membership/identity.ts";
 import { deleteJoinAttempt } from "#node-agent/membership/join-attempt.ts";
 import { type AddressSource, kernelAddresses, ownInterfaces } from "#node-agent/membership/kernel-addresses.ts";
@@ -36,6 +36,7 @@ import { knownManagers, type ManagerAccess, managerAccess } from "#node-agent/me
 import { type NodeState, subjectOf } from "#node-agent/membership/state/node-state.ts";
 import type { SessionOptions } from "#node-agent/session/options.ts";
 import { type Session, startSession } from "#node-agent/session/session.ts";
+import type { Tunnels } from "#node-agent/tunnels/tunnels.ts";
 import type {
   InfoResponse,
   InitRequest,
@@ -77,8 +78,7 @@ export type NodeOptions = {
   readonly onMember: (member: Member) => void;
   /** Called whenever `access` may have changed. */
   readonly onAccess?: (access: ManagerAccess | undefined) => void;
-  /** Waits for the tunnel of a node that has joined. Resolves to the problem if it does not work. */
-  readonly tunnelConnected?: () => Promise<string | undefined>;
+  readonly tunnels?: Pick<Tunnels, "connected" | "forgetKey">;
   /** Stops all tasks and removes their resources. */
   readonly removeTasks: () => Promise<void>;
   /** Replaces these functions in tests, so that they start no processes and don't depend on the host's addresses. */
@@ -225,6 +225,8 @@ export const createClusterNode = (options: NodeOptions): ClusterNode => {
     options.onAccess?.(managerAccess(store.state()));
     const member = memberOf(store.state());
     if (isDeepStrictEqual(member, announced)) return;
+    // With the original's key, a copy would divert its tunnels. A new key counts only after the leader has accepted this host.
+    if (!announced && isOtherHost(store.state().addresses!, parts.linkAddresses())) options.tunnels?.forgetKey();
     announced = member;
     if (member) options.onMember(member);
   });
@@ -236,7 +238,7 @@ export const createClusterNode = (options: NodeOptions): ClusterNode => {
     init: (request) => initCluster(parts, channel.get, request),
     async join(request) {
       const joined = await enterOther(parts, channel.get, request);
-      return joined.tunnel ? { ...joined, tunnelError: await options.tunnelConnected?.() } : joined;
+      return joined.tunnel ? { ...joined, tunnelError: await options.tunnels?.connected() } : joined;
     },
     leave: (force) => leaveCluster(parts, force),
     restore: (pieces, loadImages) => restoreCluster(parts, pieces, loadImages),

@@ -27,6 +27,12 @@ export const describeHost = (
   return { linkMac: /[^0:]/.test(mac) ? mac : "", ...(lacksAddress(addresses, all) && { addressMissing: true }) };
 };
 
+/** Whether this host has neither the address nor the MAC address that the disk remembers. False while its links have no address. */
+export const isOtherHost = (addresses: Addresses, all: readonly LinkAddress[]): boolean => {
+  const { linkMac, addressMissing = false } = describeHost(addresses, all);
+  return addressMissing && linkMac !== "" && linkMac !== addresses.place?.mac;
+};
+
 /** Why this node's manager must not start: it could be a copy, and would act as the original. Empty if it may. */
 export const managerHold = (addresses: Addresses, read: () => readonly LinkAddress[]): string => {
   if (!isOneOfSeveral(addresses)) return "";

@@ -17,6 +17,7 @@ import type { DiskOptions } from "#node-agent/usage/disk.ts";
 import type { LoadSources } from "#node-agent/usage/load.ts";
 import type { Meter } from "#node-agent/usage/meter.ts";
 import type { Volumes } from "#node-agent/volumes/volumes.ts";
+import type { VpnClients } from "#node-agent/vpn/clients.ts";
 import type { ProbeRequest } from "#proto/gen/control.ts";
 import type { AgentFrame } from "#proto/gen/dispatcher.ts";
 
@@ -44,6 +45,7 @@ export type StreamContext = {
   readonly tags: Pick<TagReports, "named">;
   readonly supplyImage: ImageSupply;
   readonly registry: Pick<Registry, "describe">;
+  readonly vpn?: Pick<VpnClients, "get" | "watch">;
   readonly tunnels: Pick<Tunnels, "measure">;
   readonly doctor: Pick<Doctor, "examine" | "follow">;
   readonly faults: Pick<FaultInjector, "confirm">;

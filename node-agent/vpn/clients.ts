@@ -3,6 +3,7 @@
 import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
+import { createTopic } from "#base/topic.ts";
 import type { View } from "#node-agent/session/view.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import { type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
@@ -34,6 +35,7 @@ type Client = {
 export class VpnClients {
   readonly #options: Options;
   readonly #clients = new Map<string, Client>();
+  readonly #changes = createTopic<string>();
   #cancelRound: (() => void) | undefined;
 
   constructor(options: Options) {
@@ -63,6 +65,19 @@ export class VpnClients {
       void this.#reconcile(client);
     }
     this.#scheduleRound();
+  }
+
+  /** Undefined unless this client is connected. */
+  get(id: string): { readonly task: Task; readonly netnsPath: string } | undefined {
+    const client = this.#clients.get(id);
+    if (client?.status?.state !== TaskState.TASK_RUNNING) return undefined;
+    return { task: client.task, netnsPath: this.#options.gateway.netnsPathOf(client.task) };
+  }
+
+  /** Calls `onChange` with the id of each client: now, and after each new status. Returns the function that stops that. */
+  watch(onChange: (id: string) => void): () => void {
+    for (const id of this.#clients.keys()) onChange(id);
+    return this.#changes.subscribe(onChange);
   }
 
   statuses(): TaskStatusUpdate[] {
@@ -145,5 +160,6 @@ export class VpnClients {
     const { clock, report } = this.#options;
     client.status = TaskStatus.fromPartial({ vpnKey: status?.vpnKey, ...fields, run, at: clock.now() });
     if (client.isAssigned) report({ taskId: id, status: client.status, addresses: [] });
+    void this.#changes.publish(id);
   }
 }

@@ -21,6 +21,7 @@ export type VpnGateway = {
   connect(task: Task): Promise<string>;
   /** Resolves when the client has no way into its networks. */
   disconnect(task: Task): Promise<void>;
+  netnsPathOf(task: Task): string;
   forgetKey(): void;
 };
 
@@ -65,6 +66,7 @@ export const createVpnGateway = (
       const failed = host.isMember() ? await errorIn(containerNs(id)) : undefined;
       if (failed !== undefined) throw new TswarmError("internal", describeError(failed));
     },
+    netnsPathOf: (task) => (networking.namespaceOf(task) as { path: string }).path,
     forgetKey() {
       inputs.vpnKey = undefined;
       rmSync(keyFile, { force: true });

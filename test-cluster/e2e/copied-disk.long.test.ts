@@ -17,6 +17,7 @@ describe("a copy of a node's disk", function () {
     await findCluster(NAME)?.down();
     cluster = await createCluster({ name: NAME, number: 151, nodes: 5 });
     await formCluster({ ...cluster, layout: { ...cluster.layout, nodes: cluster.layout.nodes.slice(0, 4) } }, 3);
+    at("node1", "node", "update", "--tunnel", WORKER);
   });
   after(() => cluster?.down());
 
@@ -84,6 +85,8 @@ describe("a copy of a node's disk", function () {
 
   it("stays refused while the original's agent restarts and the leader changes", async () => {
     await eventually("the copy has its own address", 15_000, () => logOf(SPARE).includes(`"link":"eth0"`));
+    const keyOf = (node: string): string => cluster.onHost(node, "wg", "show", "tswg0", "public-key");
+    expect(keyOf(SPARE)).not.to.equal(keyOf(WORKER));
     await stopAgent(WORKER);
     const leader = nodes().find(({ ManagerStatus }) => ManagerStatus === "Leader")!.Hostname!;
     signal(leader, cluster.managerPid(leader), "KILL");
@@ -106,5 +109,6 @@ describe("a copy of a node's disk", function () {
     at("node1", ...accept);
     await eventually("the copy is the node", 15_000, () => inspect(WORKER, "{{.Status.Addr}}") === ip(SPARE));
     await eventually("no finding is left", 30_000, () => !findings().includes("Two hosts"));
+    await eventually("its tunnels answer", 30_000, () => at("node1", "net", "tunnels"));
   });
 });

@@ -170,9 +170,39 @@ describe("VPN clients", function () {
       .to.throw()
       .with.property("stdout")
       .that.includes("tsctl update --allow-to-add shop_web,port=80 laptop");
-    expect(at("status")).to.include("Nothing is wrong");
-    for (const line of ["exec laptop ls", "kill laptop", "net capture laptop --duration 1s"])
-      expect(refusal(line)).to.include("is a VPN client");
+    expect(at("status")).to.include("Nothing is wrong. 2 nodes, 3 services, 3 tasks.");
+    for (const line of ["exec laptop ls", "kill laptop"]) expect(refusal(line)).to.include("is a VPN client");
+  });
+
+  it("reach two networks, and appear in flows and captures", async () => {
+    const networks = "--network shop_back --network shop_front";
+    const tablet = await dial(at(`vpn add tablet --node node2 ${networks} --allow-to db --allow-to site`));
+    const requests = `${QUERY} db && ${GET} site`;
+    await eventually("the tablet reaches both", 10_000, () => tablet(requests));
+    const pid = tablet(`(for i in $(seq 200); do ${requests}; sleep 0.2; done) >/dev/null 2>&1 & echo $!`);
+    try {
+      const flows = at("net flows");
+      expect(flows).to.match(/tablet .*shop_db.*5432/);
+      expect(flows).to.match(/tablet .*shop_site.*80/);
+      expect(at("net capture tablet --duration 3s")).to.match(/198\.18\..*10\.82\.0\./);
+    } finally {
+      process.kill(Number(pid));
+      at("vpn rm tablet");
+    }
+  });
+
+  it("get a finding if the firewall of their node blocks them", async () => {
+    onGateway("nft 'table inet test { chain in { type filter hook input priority 0; udp dport 4794 drop; }; }'");
+    try {
+      await eventually("there is a finding", 20_000, () =>
+        expect(() => at("status"))
+          .to.throw()
+          .with.property("stdout")
+          .that.matches(/VPN clients.*udp dport 4794 accept/s),
+      );
+    } finally {
+      onGateway("nft delete table inet test");
+    }
   });
 
   it("are refused with a wrong key, and for users who are no admins", () => {
