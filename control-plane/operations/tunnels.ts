@@ -102,6 +102,19 @@ export const checkNewManager = (tx: ReadTx, name: string, address: string): void
   );
 };
 
+/** Throws `conflict` if a host that joins from the internet would be told only private addresses of managers. */
+export const checkPublicManager = (tx: ReadTx, source: string): void => {
+  const managers = tx.managers();
+  if (!isExposed(source) || managers.some((node) => node.spec?.publicAddr || isExposed(advertisedAddress(node))))
+    return;
+  throw fieldError(
+    "conflict",
+    "tunnel",
+    `this host connects from ${source}, but the managers advertise only private addresses`,
+    `Say where it reaches them, and try again: tsctl node update --public-addr ADDRESS ${nodeName(managers[0]!)}`,
+  );
+};
+
 /** Throws `conflict` if the node's new spec would cut it off. */
 export const checkTunnelChange = (tx: ReadTx, before: Node, after: Node): void => {
   const name = nodeName(before);

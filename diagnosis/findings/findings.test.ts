@@ -109,6 +109,12 @@ const FAULTS: Readonly<Record<string, Changes>> = {
   event_bus_failing: { cluster: { cluster: sampleAbout({ busError: "x" }) } },
   node_down: node({ isReady: false, problem: "x" }),
   address_translated: node({ translation: { source: "203.0.113.7", isForwarded: true } }),
+  address_shared: {
+    node: {
+      "node-2": sampleNode({ name: "node-2", tunnel: { vtep: "10.0.0.2", lanAddr: "10.0.0.2", silentNodes: [] } }),
+      "node-3": sampleNode({ name: "node-3", tunnel: { vtep: "198.18.192.1", lanAddr: "10.0.0.2", silentNodes: [] } }),
+    },
+  },
   overlays_exposed: node({ isExposed: true }),
   tunnel_unavailable: node({ tunnel: { obstacle: "x", silentNodes: [] } }),
   tunnel_silent: silentTunnel("203.0.113.7"),

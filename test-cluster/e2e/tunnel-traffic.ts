@@ -6,7 +6,7 @@ import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import { sleep } from "#test-cluster/netns/system.ts";
 
 const ECHO_PORT = 7;
-const ECHO_COMMAND = ["socat", `tcp-listen:${ECHO_PORT},fork,reuseaddr`, "pipe"];
+const ECHO_COMMAND = ["socat", `tcp6-listen:${ECHO_PORT},fork,reuseaddr`, "pipe"];
 export const MARKER = "readable";
 
 /** Fills several packets of any MTU. */

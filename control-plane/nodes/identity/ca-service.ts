@@ -15,6 +15,7 @@ import { joinNode } from "#control-plane/operations/nodes.ts";
 import {
   checkFirstTunnel,
   checkNewManager,
+  checkPublicManager,
   checkSiteOfNewHost,
   checkTunnelHost,
   translatedSource,
@@ -130,6 +131,7 @@ export const createCaService = (
       if (tunnel || tx.cluster()?.tunnels) {
         checkTunnelHost(tx, "this host", host, joiner.addr);
         checkFirstTunnel(tx);
+        if (isBehindNat) checkPublicManager(tx, sourceAddr);
         if (role === NodeRole.MANAGER) checkNewManager(tx, joiner.hostname, joiner.addr);
         if (sourceAddr && request.site) checkSiteOfNewHost(tx, request.site, sourceAddr);
       }

@@ -129,6 +129,25 @@ const addressTranslated = declareKind({
     ),
 });
 
+const addressShared = declareKind({
+  code: "address_shared",
+  severity: "wrong",
+  example: { ...NODE, other: "node3" },
+  title: ({ node, other }) => `${other} has the address of ${node} in its own LAN`,
+  text: ({ node, other, address }) =>
+    `Its overlay traffic for ${address} never leaves ${other}. Give ${node} a tunnel too`,
+  remedy: ({ nodeRef }) => commandLine`tsctl node update --tunnel ${nodeRef}`,
+  find({ nodes }) {
+    const linked = nodes.filter(({ isReady, tunnel }) => isReady && tunnel?.vtep);
+    const byVtep = new Map(linked.map((node) => [node.tunnel!.vtep, node]));
+    return linked.flatMap((other) => {
+      const node = byVtep.get(other.tunnel!.lanAddr);
+      if (node === undefined || node === other) return [];
+      return { ...onNode(node, 0, { other: other.name }), breaks: [underlayOf(pathKey(node.id, other.id))] };
+    });
+  },
+});
+
 export const overlaysExposed = declareKind({
   code: "overlays_exposed",
   severity: "advice",
@@ -151,4 +170,10 @@ export const overlaysExposed = declareKind({
   },
 });
 
-export const TUNNEL_KINDS: readonly Kind[] = [addressTranslated, tunnelUnavailable, relayLost, tunnelSilent];
+export const TUNNEL_KINDS: readonly Kind[] = [
+  addressTranslated,
+  addressShared,
+  tunnelUnavailable,
+  relayLost,
+  tunnelSilent,
+];

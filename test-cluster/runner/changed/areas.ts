@@ -183,7 +183,7 @@ const FEATURES = [
   ),
   area(
     "node-agent/tunnels/** net/*/wireguard*.ts net/plan/overlay/tunnel.ts {control-plane/operations,specs/network,diagnosis/findings/kinds}/tunnels.ts control-plane/controllers/follow-tunnels.ts",
-    "e2e/tunnels.long hosts/homes vm:machines/tunnels",
+    "e2e/tunnels.long hosts/{homes,tunnel-addresses} vm:machines/tunnels",
   ),
   area("docs/guides/tunnels.md", "e2e/tunnels.long"),
   area(
