@@ -22,6 +22,7 @@ import { missingImageText, printRecovery } from "#tsctl/cluster/restore-reposito
 import { lossAdvice, printVolumes, readLosses } from "#tsctl/cluster/restore-volumes.ts";
 import { warn, writeLine } from "#tsctl/output/control-characters.ts";
 import { followServices } from "#tsctl/service/follow.ts";
+import { listClients } from "#tsctl/vpn/clients.ts";
 import { startWaiting, type TimeoutOption } from "#tsctl/waiting.ts";
 
 export type WaitOptions = TimeoutOption & { readonly startEmpty?: true };
@@ -90,6 +91,14 @@ const uses = (service: Service, { digest, name }: SavedImage): boolean =>
 const formerNodeText = (node: Node): string =>
   `the address of the former node ${nodeName(node)} answers. If that is another host now: tsctl node rm --force ${nodeName(node)}`;
 
+/** A client's file has the address and the key of its node, and no backup has that key. */
+const lostClientWarnings = async (cli: Cli): Promise<string[]> => {
+  const { nodes } = await (await cli.control()).listNodes({ filters: [] });
+  return (await listClients(cli))
+    .filter(({ nodeId }) => !nodes.some(({ node }) => node?.id === nodeId && isReady(node)))
+    .map(({ name }) => `the VPN client ${name} has lost its node. Run \`tsctl vpn rm ${name}\`, and add it again`);
+};
+
 /** Throws, or sets the exit code, unless all services run with their data. */
 export const awaitRecovery = async (
   cli: Cli,
@@ -129,6 +138,7 @@ export const awaitRecovery = async (
   printVolumes(cli, restores);
   warn(cli, ...otherLosses.map(lossAdvice));
   warn(cli, ...services.flatMap(undoneWarnings));
+  warn(cli, ...(await lostClientWarnings(cli)));
   const empty = restores.filter((restore) => hasFailed(restore) && restore.snapshot === "");
   warn(cli, ...empty.map(({ series }) => `${seriesText(series)} had no snapshot, and begins empty`));
   warn(cli, ...images.filter(({ isInUse }) => !isInUse).map(missingImageText));

@@ -108,8 +108,7 @@ const enter = async (first: Host, host: Host, role: "manager" | "worker", option
   if (options.firewall) await openFirewalls(host.remote, spec!.dataPathPort, address, progress);
   const member = await membershipOf(await host.cli.local());
   const nodeId =
-    member?.nodeId ??
-    (await joinCluster(cli, { host: first.url }, host.remote, { ...options, role }, address, progress));
+    member?.nodeId ?? (await joinCluster(cli, { host: first.url }, host.remote, { role }, address, progress));
   // The first host has failed to create its link, and would try again only after a minute.
   if (tunnels && member)
     await Array.fromAsync((await cli.control()).doctor({ node: nodeId, repair: true, watch: false }));

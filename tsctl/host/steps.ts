@@ -121,7 +121,7 @@ export const joinCluster = async (
   cli: Cli,
   context: Pick<Resolved, "host">,
   remote: RemoteHost,
-  options: JoinFlags & { readonly role: "worker" | "manager"; readonly advertiseAddr?: string },
+  options: JoinFlags & { readonly role: "worker" | "manager" },
   advertiseAddr: string,
   { step, warn }: Progress,
 ): Promise<string> => {
@@ -135,16 +135,11 @@ export const joinCluster = async (
   if (open.length < tokens.managerAddrs.length) warn(`${problem}. ${remedy}`);
   step("Joining the cluster");
   const local = await remote.local();
-  // Inside a private network, NAT may affect only the session.
-  const refusesNat = options.advertiseAddr === undefined && isExposed(checkedAddress(open[0]!).host);
-  const knowsTunnels = async (): Promise<boolean> =>
-    (await local.info({})).description?.capabilities.wireguard !== undefined;
   const joined = await local.join({
     token: tokens[options.role],
     remoteAddrs: [...open, ...blocked],
     tunnel: options.tunnel,
     site: options.site,
-    addrIsDefault: (refusesNat && (await knowsTunnels())) || undefined,
     advertiseAddr,
     listenAddr: "",
   });
@@ -153,13 +148,12 @@ export const joinCluster = async (
   if (!joined.tunnel) {
     for (const warning of await checkOverlays(cli, context, remote, own)) warn(warning);
     const source = (await (await cli.control()).getNode({ ref: joined.nodeId })).node?.node?.status?.sourceAddr;
+    const addTunnel = `\`tsctl host add --tunnel ${remote.name}\``;
     if (source !== undefined)
-      warn(
-        `NAT translates ${own} to ${source}. If the other nodes can't reach ${own}, repeat this command with --tunnel`,
-      );
+      warn(`NAT translates ${own} to ${source}. If the other nodes can't reach ${own}, run ${addTunnel}`);
     if (isExposed(own))
       warn(
-        `${own} is a public address, and overlays send plain text to it unless they are encrypted. To encrypt all of them, repeat this command with --tunnel for each host`,
+        `${own} is a public address, and overlays send plain text to it unless they are encrypted. To encrypt all of them, run ${addTunnel}, and the same for each other host`,
       );
   }
   cli.out.write(`Node ${joined.nodeId} joined the cluster as a ${options.role}.\n`);

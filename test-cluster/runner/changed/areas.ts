@@ -323,7 +323,7 @@ const SCENARIOS = [
 const INSTALLATION = [
   area(
     "tsctl/{deb,host}/** scripts/deb.ts scripts/deb/** deploy/install.sh deploy/{debian,systemd}/** bin/tswarm-{agent,compile-helpers,private-mounts}",
-    "install/{install,make-host,cluster-upgrade,host-restore} install/{machine,shutdown,https,arm64,tutorial}",
+    "install/{install,make-host,cluster-upgrade,host-restore,tunnels} install/{machine,shutdown,https,arm64,tutorial}",
   ),
   area(
     "base/host-packages.ts package*.json bin/{tsctl,*.cjs} scripts/{build,bundle-node,helpers,lazy-imports,version}.ts scripts/prepare.mjs",
