@@ -17,7 +17,7 @@ import { isInWideRoute } from "./route-conflicts.ts";
 /** By the family of the nodes' addresses. 198.18.0.0/15 is not routed on the internet (RFC 2544). */
 export const TUNNEL_SUBNETS = { 4: "198.18.192.0/18", 6: "fd74:7377:6172:70::/64" } as const;
 /** The least leaves overlays the 1,280 bytes that IPv6 needs. */
-export const TUNNEL_MTU = { least: 1_330, usual: 1_420, most: 9_000 } as const;
+export const TUNNEL_MTU = { least: 1_330, leastWithIpv6: 1_350, usual: 1_420, most: 9_000 } as const;
 const LEAST_ADDRESSES = 256n;
 
 export const tunnelSubnetOf = (spec: ClusterSpec | undefined, nodeAddress: string): string =>
@@ -28,7 +28,7 @@ export const tunnelPortOf = (spec: ClusterSpec | undefined): number => tunnelPor
 export const tunnelSettingsOf = ({ tunnels, spec }: Cluster): TunnelSettings | undefined =>
   tunnels && {
     subnet: tunnels.subnet,
-    mtu: spec?.tunnelMtu || TUNNEL_MTU.usual,
+    mtu: Math.max(spec?.tunnelMtu || TUNNEL_MTU.usual, familyOf(tunnels.subnet) === 6 ? TUNNEL_MTU.leastWithIpv6 : 0),
   };
 
 export const checkTunnelSettings = (issues: Issues, { tunnelSubnet, tunnelMtu }: ClusterSpec): void => {

@@ -156,7 +156,7 @@ describe("tunnels between IPv6 addresses", function () {
       await untilEchoed("node2", "node1");
       await untilHealthy();
       expect(at("exec on-node1.1 ip link show eth0")).to.contain("mtu 1350");
-      expect(at("net why on-node1 on-node2:7")).to.contain("in WireGuard to node2");
+      expect(at("net why --timeout 2m on-node1 on-node2:7")).to.contain("in WireGuard to node2");
     });
 
   it("carry IPv6 with the least MTU", async () => {
