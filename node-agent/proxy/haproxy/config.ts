@@ -250,6 +250,7 @@ defaults common
   mode http${CONNECTIONS}
   option idle-close-on-response
   option abortonclose
+  option http-no-delay
   timeout http-request 30s
   timeout http-keep-alive ${idleTimeout(settings)}
   http-error ${answer(502, BAD_GATEWAY)}

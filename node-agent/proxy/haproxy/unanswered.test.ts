@@ -46,6 +46,7 @@ describe("a request whose task dies", function () {
       if (headers[":path"] === "/grpc/ok")
         return stream.resume().on("end", () => stream.respond({}, { endStream: true }));
       if (headers[":path"] === "/grpc/refuse") return stream.on("error", () => {}).close(7);
+      if (headers[":path"] === "/h2c/silent") return stream.on("error", () => {});
       runs++;
       stream.on("error", () => {});
       if (headers[":path"] === "/h2c") {
@@ -274,6 +275,72 @@ describe("a request whose task dies", function () {
           assert.equal(await received.finally(() => socket.end()), `${body}0`);
           await until(() => socket.destroyed);
         });
+  });
+
+  for (const flags of [["--http1.1"], ["--http2"], ["--http1.1", "-HExpect: 100-continue", "-da=1"]])
+    for (const rest of ["b", ""])
+      it(`or sends an interim answer in HTTP/2, passes "a${rest}" whole with ${flags.join(" ")}`, async () => {
+        const curl = ["curl", "-sk", "-m10", ...flags, "-w%{exitcode}", "--connect-to", "::127.0.0.1:"];
+        const received = site.run([...curl, "https://a.test/h2c/silent"]);
+        const [stream] = await once(grpcTask, "stream");
+        process.kill(site.proxy.pid(), "SIGSTOP");
+        stream.resume().additionalHeaders({ ":status": 100 });
+        stream.respond();
+        await new Promise((sent) => stream[rest === "" ? "end" : "write"]("a", sent));
+        process.kill(site.proxy.pid(), "SIGCONT");
+        await site.ask("show version");
+        if (rest !== "") stream.end(rest);
+        assert.equal(await received, `a${rest}0`);
+      });
+
+  for (const body of ["12345", "1234"])
+    for (const end of ["data", "an empty frame", "trailers"])
+      it(`or answers early, keeps its connection only after a whole upload: ${body.length} of 5 bytes, and ${end}`, async () => {
+        const frame = (type, flags, text, id = 1) =>
+          Buffer.from([0, 0, text.length, type, flags, 0, 0, 0, id, ...Buffer.from(text)]);
+        const sized = (text) => String.fromCharCode(text.length) + text;
+        const fields = (all) =>
+          Object.entries(all)
+            .map((field) => `\0${field.map(sized).join("")}`)
+            .join("");
+        const head = {
+          ":method": "POST",
+          ":scheme": "https",
+          ":path": "/silent",
+          ":authority": "a.test",
+          "content-length": "5",
+        };
+        const client = (await site.connectTls("a.test", "h2")).resume();
+        client.write("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
+        client.write(Buffer.concat([frame(4, 0, "", 0), frame(1, 4, fields(head))]));
+        const [request, response] = await once(task, "request");
+        request.resume();
+        await new Promise((sent) => response.end(sent));
+        await site.ask("show version");
+        client.write(frame(0, Number(end === "data"), body));
+        if (end !== "data") client.write(end === "trailers" ? frame(1, 5, fields({ sum: "1" })) : frame(0, 1, ""));
+        await site.ask("show version");
+        for (let run = 0; run < 3; run++)
+          assert.equal(await secondStatus("https://a.test/", "--http2", "--fail-early"), 200);
+        client.destroy();
+        assert.deepEqual([request.complete, site.warnings], [body.length === 5, []]);
+      });
+
+  it("or answers before it reads, gets the whole upload", async () => {
+    const socket = await site.connectTls("a.test", "h2");
+    const session = connect("https://a.test", { createConnection: () => socket });
+    const body = randomBytes(1_000_000);
+    const call = session.request({ ":method": "POST", ":path": "/silent", "content-length": body.length });
+    call.resume().end(body);
+    const [request, response] = await once(task, "request");
+    let bytes = 0;
+    request.on("data", (chunk) => {
+      if (bytes === 0) response.writeHead(202).end();
+      bytes += chunk.length;
+      request.pause();
+      setTimeout(() => request.resume(), 15);
+    });
+    await until(() => bytes === body.length).finally(() => session.destroy());
   });
 
   for (const method of ["POST", "GET"])

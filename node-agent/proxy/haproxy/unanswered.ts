@@ -4,13 +4,15 @@
 // request that is not idempotent gets 502. A rule waits for the task's first headers, and runs a script if the connection ends before them.
 // That costs almost nothing, but the rule can't look past an interim answer (1xx), and HAProxy 2.6 skips it during an upload.
 //
-// Such requests are *watched* by a filter. The filter also makes up for faults of older versions:
+// Such requests are *watched* by a filter. The filter also makes up for faults of HAProxy:
 // - HAProxy 2.6 ends a truncated answer like a complete one in HTTP/2.
+// - It takes an upload that ends too early for complete.
 // - Before 3.0, it has no lingering close.
 // - Before 3.3, it can take the end of an interim answer for the end of the final one.
 //
 // A filter can't be added once the answer shows the need, and each call of it is expensive. So every request has a filter without
 // methods, and rules add them.
+import { PROXY_HEADERS } from "#proto/model/route.ts";
 import { found, inFolder } from "./syntax.ts";
 
 export const BAD_GATEWAY =
@@ -64,22 +66,51 @@ end
 local Watch = { id = "watch", flags = filter.FLT_CFG_FL_HTX }
 Watch.__index = Watch
 
--- Only for answers whose body is still arriving.
+-- An answer in HTTP/2 has no last chunk that would confirm its end.
+local function has_stream_ended(txn)
+  local channel = txn.res
+  if not txn:get_var("txn.false_end") or txn.sf:res_ver():sub(1, 1) ~= "2" then return false end
+  local follows_interim = channel:output() > 0
+  local is_closed = not channel:may_recv() and not channel:is_full()
+  return not follows_interim or is_closed or (txn:get_var("txn.ended_or_full") and channel:input() < ${PROXY_HEADERS.bytes / 2})
+end
+
+-- Only for answers whose body may still be arriving.
 function Watch:http_headers(txn, message)
+  if has_stream_ended(txn) then return end
   message:unset_eom()
   -- HTTP/2 has no status 101, so it makes HAProxy reset the stream. The second reply only restores the status in logs and counters.
   self.replies = txn:get_var("txn.streamed") and { 101, txn.f:status() }
   local ends_with_connection = not txn.f:res_fhdr("content-length") and not txn.f:res_fhdr("transfer-encoding")
   if self.replies or ends_with_connection then filter.register_data_filter(self, message.channel) end
 end
--- Without this function, HAProxy miscounts the forwarded bytes.
-function Watch:http_payload() end
+
+local function begin_upload(self, _, message)
+  self.http_headers = nil
+  filter.register_data_filter(self, message.channel)
+end
+
+-- Holds back the end of an upload that lacks bytes. The input also counts trailers, which are no body.
+function Watch:http_payload(_, message)
+  local missing = self.missing
+  if not missing or message:is_resp() then return end
+  if not message:eom() then
+    self.missing = missing - message:input()
+  elseif missing == 0 or (missing <= message:input() and message:body(missing - 1, 1)) then
+    self.missing = nil
+  else
+    return 0
+  end
+end
+
 function Watch:http_end(_, message)
+  if not message:is_resp() then return end
   self.replies = nil
   message:set_eom()
 end
 
 function Watch:end_analyze(txn, channel)
+  if self.missing then txn.http_req:unset_eom() end
   if not channel:is_resp() then return filter.CONTINUE end
   local status = self.replies and table.remove(self.replies, 1)
   if status then txn:done(txn:reply({ status = status })) end
@@ -102,12 +133,15 @@ core.register_filter("watch", Watch, function(class) return class end)
 
 local function register(name, change)
   core.register_converters(name, function(value)
-    change(filters[running()])
+    change(filters[running()], value)
     return value
   end)
 end
 register("watch_end", function(self) self.end_analyze = Watch.end_analyze end)
-register("ignore_end", function(self) self.end_analyze = nil end)
+register("ignore_end", function(self) self.end_analyze = self.missing and Watch.end_analyze end)
+register("watch_upload", function(self, length)
+  self.missing, self.http_headers, self.http_payload = tonumber(length), begin_upload, Watch.http_payload
+end)
 register("watch_body", function(self) setmetatable(self, Watch) end)
 `;
 
@@ -125,12 +159,11 @@ const HAS_LENGTH = found("req.fhdr(content-length)");
 
 /**
  * With HTTP/2, a client can end an upload before its length, which curl does after an error. HAProxy would reuse the connection, and the
- * task would take the next request for the missing part. So that connection is closed, but the task is not told, because it might reset it.
+ * task would take the next request for the missing part.
  */
 const UPLOADS = `http-request set-var(txn.missing) req.hdr_val(content-length)
   http-request set-var(txn.missing) req.body_len,neg,add(txn.missing)
-  http-request set-header connection close if { var(txn.missing) -m int gt 0 } ${IS_HTTP2}
-  option http-pretend-keepalive`;
+  http-request set-var(txn.missing) req.hdr_val(content-length),lua.watch_upload if { var(txn.missing) -m int gt 0 } ${IS_HTTP2}`;
 
 /**
  * The delay is the longest possible one, so that only the other timeouts limit a request. While a condition waits, HAProxy 2.6 may pass
@@ -141,7 +174,7 @@ const AWAIT_HEADERS = `http-request set-var(txn.awaited) int(1),lua.watch_end un
   tcp-response content accept if METH_GET
   tcp-response content lua.unanswered if ${IS_AWAITED}
   tcp-response content accept if { status 101 200:999 }
-  tcp-response content set-var(txn.awaited) int(1),lua.watch_end
+  tcp-response content set-var(txn.awaited) int(1),lua.watch_end if { wait_end,set-var(txn.ended_or_full) -m bool } || TRUE
   tcp-response content lua.unanswered
   http-response set-var(txn.awaited) int(1),lua.ignore_end if ${IS_AWAITED} { status lt 400 }
   http-after-response unset-var(txn.awaited) if ${IS_AWAITED} { status 101 200:999 }`;
@@ -151,7 +184,9 @@ const FALSE_END = `acl whole internal.htx_blk.type(tail) -m str HTX_BLK_EOT
   acl whole res.hdr_val(content-length),sub(res.received) -m int 0
   acl whole status 101 204 304
   acl whole method HEAD
+.if version_atleast(3.0)
   acl whole res.ver -m beg 2
+.endif
   http-response set-var(txn.false_end) int(1),lua.watch_body if { internal.htx.has_eom } ${found("res.body_len,set-var(res.received)")} !whole`;
 
 /** The body has no length, but a marked end. One that ends with its connection always looks complete. */
