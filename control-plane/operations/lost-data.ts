@@ -19,13 +19,13 @@ const MOST_NAMED = 20;
 
 const listed = (names: readonly string[]): string => listSome(names, MOST_NAMED);
 
-/** Whether the node's host has joined again as another node, and still has this very volume. */
+/** Whether the node's host has joined again as another node, and still has this very volume. Its first report has no `createdAt`. */
 const hasReturned = (tx: Tx, { description }: Node, { name, createdAt, usedAt }: VolumeRecord): boolean =>
-  Boolean(description?.linkMac && createdAt) &&
+  Boolean(description?.linkMac && usedAt) &&
   volumesBy(tx, volumeKey.name(name)).some(
     (other) =>
       tx.get("node", other.nodeId)?.description?.linkMac === description!.linkMac &&
-      other.createdAt === createdAt &&
+      [0, createdAt].includes(other.createdAt) &&
       other.usedAt >= usedAt &&
       !other.isMissing,
   );
