@@ -98,7 +98,7 @@ wait_for_agent() {
   done
   [ "$(info '{{.state}}')" != locked ] || warn "the manager is locked until it gets the key of autolock: tsctl cluster unlock"
   # shellcheck disable=SC2016 # these are variables of the template
-  missing=$(info '{{range $name, $error := .description.capabilities}}{{if $error}} {{$name}}{{end}}{{end}}') || missing=
+  missing=$(info '{{range $name, $error := .description.capabilities}}{{if and $error (ne $name "wireguard")}} {{$name}}{{end}}{{end}}') || missing=
   [ -z "$missing" ] || warn "this host lacks:$missing. \`tsctl info\` lists the features that don't work without them"
 }
 

@@ -32,7 +32,9 @@ describe("make host", () => {
     const printed = sh(makeHost);
     const { state, advertiseAddr, description } = JSON.parse(sh("tsctl info --format '{{json .}}'"));
     expect([state, advertiseAddr]).to.deep.equal(["active", `${address}:2377`]);
-    const lacking = Object.keys(description.capabilities).filter((name) => description.capabilities[name] !== "");
+    const lacking = Object.keys(description.capabilities).filter(
+      (name) => name !== "wireguard" && description.capabilities[name] !== "",
+    );
     expect(/this host lacks: (.*?)\./.exec(printed)?.[1]?.split(" ") ?? []).to.have.members(lacking);
     expect(sh(makeHost)).to.contain("already in a cluster");
 

@@ -114,6 +114,7 @@ const MINUTES: Readonly<Record<string, number>> = {
   "e2e/slow-clients.long": 2,
   "hosts/profiles": 12,
   "install/https": 20,
+  "install/tunnels": 7,
   "install/machine": 35,
   "install/shutdown": 35,
   "install/tutorial": 20,
