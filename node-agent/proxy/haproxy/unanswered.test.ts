@@ -293,6 +293,21 @@ describe("a request whose task dies", function () {
         assert.equal(await received, `a${rest}0`);
       });
 
+  for (const version of ["--http1.1", "--http2"])
+    it(`right after an interim answer and a part of the body in HTTP/2, fails with ${version}`, async () => {
+      const curl = ["curl", "-sk", "-m10", version, "-da=1", "-w %{exitcode}", "--connect-to", "::127.0.0.1:"];
+      const received = site.run([...curl, "https://a.test/h2c/silent"]);
+      const [stream] = await once(grpcTask, "stream");
+      process.kill(site.proxy.pid(), "SIGSTOP");
+      stream.resume().additionalHeaders({ ":status": 103 });
+      stream.respond();
+      await new Promise((sent) => stream.write("a", sent));
+      await new Promise((closed) => stream.on("close", closed).destroy(new Error("dies")));
+      await setImmediate();
+      process.kill(site.proxy.pid(), "SIGCONT");
+      assert.match(await received, / (18|92)$/);
+    });
+
   for (const body of ["12345", "1234"])
     for (const end of ["data", "an empty frame", "trailers"])
       it(`or answers early, keeps its connection only after a whole upload: ${body.length} of 5 bytes, and ${end}`, async () => {

@@ -69,15 +69,15 @@ Watch.__index = Watch
 -- An answer in HTTP/2 has no last chunk that would confirm its end.
 local function has_stream_ended(txn)
   local channel = txn.res
-  if not txn:get_var("txn.false_end") or txn.sf:res_ver():sub(1, 1) ~= "2" then return false end
+  if not txn:get_var("txn.false_end") or txn.sf:res_ver():sub(1, 1) ~= "2" or txn.f:res_fhdr("content-length") then return false end
   local follows_interim = channel:output() > 0
-  local is_closed = not channel:may_recv() and not channel:is_full()
-  return not follows_interim or is_closed or (txn:get_var("txn.ended_or_full") and channel:input() < ${PROXY_HEADERS.bytes / 2})
+  local is_ended_or_full = not channel:may_recv() or txn:get_var("txn.ended_or_full")
+  return not follows_interim or (is_ended_or_full and channel:input() < ${PROXY_HEADERS.bytes - 2_048})
 end
 
 -- Only for answers whose body may still be arriving.
 function Watch:http_headers(txn, message)
-  if has_stream_ended(txn) then return end
+  self.is_whole = has_stream_ended(txn)
   message:unset_eom()
   -- HTTP/2 has no status 101, so it makes HAProxy reset the stream. The second reply only restores the status in logs and counters.
   self.replies = txn:get_var("txn.streamed") and { 101, txn.f:status() }
@@ -92,6 +92,8 @@ end
 
 -- Holds back the end of an upload that lacks bytes. The input also counts trailers, which are no body.
 function Watch:http_payload(_, message)
+  -- A stream that has ended with an error does not get here.
+  if self.is_whole and message:is_resp() then message:set_eom() end
   local missing = self.missing
   if not missing or message:is_resp() then return end
   if not message:eom() then
@@ -167,12 +169,12 @@ const UPLOADS = `http-request set-var(txn.missing) req.hdr_val(content-length)
 
 /**
  * The delay is the longest possible one, so that only the other timeouts limit a request. While a condition waits, HAProxy 2.6 may pass
- * the task's close to a client that still sends, ahead of the answer. So uploads wait in the script.
+ * the task's close to the client ahead of the filter. So uploads, and requests to tasks with HTTP/2, wait in the script.
  */
 const AWAIT_HEADERS = `http-request set-var(txn.awaited) int(1),lua.watch_end unless { var(txn.missing) -m int 0 }
   tcp-response inspect-delay 24d
   tcp-response content accept if METH_GET
-  tcp-response content lua.unanswered if ${IS_AWAITED}
+  tcp-response content lua.unanswered if ${IS_AWAITED} || { bc_http_major 2 }
   tcp-response content accept if { status 101 200:999 }
   tcp-response content set-var(txn.awaited) int(1),lua.watch_end if { wait_end,set-var(txn.ended_or_full) -m bool } || TRUE
   tcp-response content lua.unanswered
