@@ -270,9 +270,11 @@ describe("a request whose task dies", function () {
           process.kill(site.proxy.pid(), "SIGSTOP");
           await new Promise((sent) => socket[/close/.test(start) ? "end" : "write"](`${HINTS}HTTP/1.1 ${start}`, sent));
           process.kill(site.proxy.pid(), "SIGCONT");
-          await site.ask("show version");
+          const version = await site.ask("show version");
           if (rest !== "") socket.write(rest);
-          assert.equal(await received.finally(() => socket.end()), `${body}0`);
+          // HAProxy 3.0 can reset such a stream after its last byte (docs/design/https.md).
+          const mayReset = /close/.test(start) && flags[0] === "--http2" && !version.startsWith("2.6");
+          assert.match(await received.finally(() => socket.end()), new RegExp(`^${body}(0${mayReset ? "|92" : ""})$`));
           await until(() => socket.destroyed);
         });
   });
@@ -307,6 +309,14 @@ describe("a request whose task dies", function () {
       process.kill(site.proxy.pid(), "SIGCONT");
       assert.match(await received, / (18|92)$/);
     });
+
+  it("gets 502 and leaves no stream behind if its task speaks HTTP/2", async () => {
+    const status = secondStatus("https://a.test/h2c/silent", "--http1.1", "-da=1");
+    const [stream] = await once(grpcTask, "stream");
+    stream.destroy(new Error("dies"));
+    assert.equal(await status, 502);
+    await until(async () => !(await site.ask("show sess")).includes(" be=pool"));
+  });
 
   for (const body of ["12345", "1234"])
     for (const end of ["data", "an empty frame", "trailers"])

@@ -174,7 +174,8 @@ const UPLOADS = `http-request set-var(txn.missing) req.hdr_val(content-length)
 const AWAIT_HEADERS = `http-request set-var(txn.awaited) int(1),lua.watch_end unless { var(txn.missing) -m int 0 }
   tcp-response inspect-delay 24d
   tcp-response content accept if METH_GET
-  tcp-response content lua.unanswered if ${IS_AWAITED} || { bc_http_major 2 }
+  tcp-response content set-var(txn.awaited) int(1),lua.watch_end if { bc_http_major 2 } !${IS_AWAITED}
+  tcp-response content lua.unanswered if ${IS_AWAITED}
   tcp-response content accept if { status 101 200:999 }
   tcp-response content set-var(txn.awaited) int(1),lua.watch_end if { wait_end,set-var(txn.ended_or_full) -m bool } || TRUE
   tcp-response content lua.unanswered
