@@ -79,7 +79,7 @@ export const withWireGuardChange = (
 
 /** The words after `wg set LINK`. With `device`, its input must be the private key. */
 export const wgArguments = ({ device, put, remove }: WireGuardChange): string[] => [
-  ...(device ? ["private-key", "/dev/stdin", "listen-port", `${device.port}`] : []),
+  ...(device ? ["private-key", "/proc/self/fd/0", "listen-port", `${device.port}`] : []),
   ...remove.flatMap((publicKey) => ["peer", publicKey, "remove"]),
   ...put.flatMap(({ publicKey, endpoint, allowedIps, keepaliveSeconds }) => [
     ...["peer", publicKey, "allowed-ips", allowedIps.join(), "persistent-keepalive", `${keepaliveSeconds}`],
