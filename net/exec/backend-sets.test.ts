@@ -12,6 +12,7 @@ import { runNft } from "#net/kernel/nft.ts";
 import { scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
 import type { HostNetworks, PublishedPort, VirtualService } from "#net/model/host-networks.ts";
 import { renderDifference } from "#net/plan/differences.ts";
+import { renderInterimElements } from "#net/plan/nat/ruleset.ts";
 import type { Op } from "#net/plan/op.ts";
 import { planHost } from "#net/plan/plan-host.ts";
 import {
@@ -58,8 +59,9 @@ type Shown = { readonly nftables: readonly Record<string, { elem?: [number, stri
 const swapped = (key: number): number => Buffer.from(Uint32Array.of(key).buffer).readUint32BE();
 
 /** The whole table for nft, with its backends. */
-const asText = ({ ruleset, backends }: Op<"nft-set">): string =>
+const asText = ({ ruleset, backends, nodes }: Op<"nft-set">): string =>
   ruleset +
+  renderInterimElements(new Map(), new Set(), nodes) +
   [...backends]
     .flatMap(([name, own]) => own.map((backend, i) => `add element inet tswarm ${name} { ${i} : ${backend} }\n`))
     .join("");

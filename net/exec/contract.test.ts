@@ -281,7 +281,7 @@ for (const [name, open] of Object.entries({ model, "real kernel": real }))
         const { digest, text, backends, senders } = makeRuleset([
           { name: "c", hook: "filter hook output priority 0", rules: [`ip daddr ${address} drop`] },
         ])!;
-        return { op: "nft-set", ns: "c-x", digest, ruleset: text, backends, senders, replaces };
+        return { op: "nft-set", ns: "c-x", digest, ruleset: text, backends, senders, nodes: new Set(), replaces };
       };
       const [one, two] = [set("10.0.0.1", false), set("10.0.0.2", true)];
       expect(codes({ op: "netns-add", ns: "c-x" }, one, two)).to.deep.equal(["", "", ""]);

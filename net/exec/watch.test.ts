@@ -265,6 +265,7 @@ describe("a change by others while this process changes the same rules", () => {
     ruleset: "table inet tswarm {\n}\n",
     backends: new Map(),
     senders: new Set(),
+    nodes: new Set(),
     replaces: true,
   };
   const remove: NetOp = { op: "nft-del", ns: "" };
