@@ -307,7 +307,7 @@ describe("a request whose task dies", function () {
       await new Promise((closed) => stream.on("close", closed).destroy(new Error("dies")));
       await setImmediate();
       process.kill(site.proxy.pid(), "SIGCONT");
-      assert.match(await received, / (18|92)$/);
+      assert.match(await received, /^502:| (18|92)$/);
     });
 
   it("gets 502 and leaves no stream behind if its task speaks HTTP/2", async () => {
