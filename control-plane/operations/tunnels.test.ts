@@ -22,11 +22,11 @@ describe("the tunnels in the state", () => {
       });
       applyNodeSession(tx, ctx, id, { description, addr: undefined });
     });
-  const connect = (id, addr, source = addr, wireguard = "") => {
+  const connect = (id, addr, source = addr, wireguard = "", filters = "") => {
     const description = NodeDescription.fromPartial({
       hostname: id,
       addresses: [`${addr}/32`],
-      capabilities: { wireguard },
+      capabilities: { wireguard, "dns-filter": filters },
     });
     write((tx, ctx) => applyNodeSession(tx, ctx, id, { description, addr, source }));
   };
@@ -99,6 +99,11 @@ describe("the tunnels in the state", () => {
       /node boss needs WireGuard, but the kernel has no module/,
     );
     expect(world.state.cluster().tunnels).to.equal(undefined);
+  });
+
+  it("are refused while a node can't load their filters", () => {
+    connect("boss", "192.0.2.1", "192.0.2.1", "", "EPERM");
+    expect(() => update("server", { tunnel: true })).to.throw(/node boss needs .* tc filters with eBPF \(EPERM\)/);
   });
 
   it("stay when a client that does not know them changes a node", () => {

@@ -19,6 +19,8 @@ export const TUNNEL_SUBNETS = { 4: "198.18.192.0/18", 6: "fd74:7377:6172:70::/64
 /** The least leaves overlays the 1,280 bytes that IPv6 needs. */
 export const TUNNEL_MTU = { least: 1_330, leastWithIpv6: 1_350, usual: 1_420, most: 9_000 } as const;
 const LEAST_ADDRESSES = 256n;
+/** A kernel with this capability can load the filters of tunnels too. */
+const TC_FILTERS = "dns-filter";
 
 export const tunnelSubnetOf = (spec: ClusterSpec | undefined, nodeAddress: string): string =>
   spec?.tunnelSubnet || TUNNEL_SUBNETS[familyOf(nodeAddress)];
@@ -53,7 +55,7 @@ const MOST_FACTS = 50;
 /** The part of a host's description that decides about its tunnel. */
 export const tunnelFactsOf = ({ capabilities, hostPorts, routes, addresses }: NodeDescription): NodeDescription =>
   NodeDescription.fromPartial({
-    capabilities: { wireguard: capabilities.wireguard },
+    capabilities: { wireguard: capabilities.wireguard, [TC_FILTERS]: capabilities[TC_FILTERS] },
     hostPorts: hostPorts.filter(({ protocol }) => protocol === PortProtocol.UDP).slice(0, MOST_FACTS),
     routes: routes.slice(0, MOST_FACTS),
     addresses: addresses.slice(0, MOST_FACTS),
@@ -68,6 +70,8 @@ export const tunnelObstacle = (
 ): string => {
   const missing = host?.capabilities.wireguard ?? "its version has no tunnels. Upgrade tswarm there";
   if (host === undefined || missing !== "") return missing;
+  if (host.capabilities[TC_FILTERS])
+    return `it can't load tc filters with eBPF (${host.capabilities[TC_FILTERS]}). Use Linux 5.7 or later with the module cls_bpf`;
   if (familyOf(addr) !== familyOf(subnet))
     return `it advertises ${addr}, but the tunnels have the subnet ${subnet}. Use IPv${familyOf(subnet)} for both`;
   const user = host.hostPorts.find((used) => used.protocol === PortProtocol.UDP && used.port === port);
