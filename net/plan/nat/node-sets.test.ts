@@ -19,3 +19,19 @@ describe("a node that joins or leaves", () => {
       expect(changes(count + 1, count)).to.eql(["neigh-del", "fdb-del", "+0 -3", "+0 -4", "+0 -2"]);
     });
 });
+
+describe("host ports with the same number on several nodes", () => {
+  it("change their addresses and tasks in one transaction", () => {
+    const port = (i) => ({
+      protocol: "tcp",
+      port: 80,
+      target: 80,
+      addresses: [`192.0.2.${i}`],
+      backends: [`10.1.0.${i}`],
+    });
+    const host = (...nodes) => ({ ...meshHost(2), shortcuts: [{ taskIds: ["t1"], ports: nodes.map(port) }] });
+    const model = new KernelModel(emptyHost());
+    for (const op of planHost(host(10, 11), model.state)) model.apply(op);
+    expect(planHost(host(11, 12), model.state).map(({ op }) => op)).to.eql(["nft-set"]);
+  });
+});

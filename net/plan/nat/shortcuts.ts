@@ -24,17 +24,31 @@ export type ShortcutRules = {
 const familyOfShortcut = ({ addresses }: Shortcut): Family => familyOf(addresses[0]!);
 const ipOf = (shortcut: Shortcut): string => (familyOfShortcut(shortcut) === 4 ? "ip" : "ip6");
 
-/** With the set of its addresses. */
-type Port = Shortcut & { readonly nodes: NodeSet };
+/** With the set of its addresses, and the name of the set of its backends. */
+type Port = Shortcut & { readonly nodes: NodeSet; readonly name: string };
 
-const setName = ({ protocol, port, nodes }: Port): string => `${nodes.name}_${protocol}_${port}`;
+/**
+ * Addresses and backends change in separate transactions. So ports with the same number have an address in their names, or a connection
+ * in between could reach the task of another node.
+ */
+const portsOf = (all: readonly Shortcut[]): Port[] => {
+  const sets = addressSetsOf(all);
+  const byNumber = Map.groupBy(all, (each) => `shortcut_${ipOf(each)}_${each.protocol}_${each.port}`);
+  return [...byNumber].flatMap(([number, same]) =>
+    [...Map.groupBy(same, ({ addresses }) => addresses[0]!)].map(([address, [first]]) => ({
+      ...first!,
+      nodes: sets.get(first!)!,
+      name: same.length === 1 ? number : `${number}_${address.replaceAll(/[.:]/g, "_")}`,
+    })),
+  );
+};
 
 /** Ports with the same addresses share a rule. */
 const dispatchRules = (shortcuts: readonly Port[]): string[] => {
   const matchOf = (shortcut: Port): string =>
     `${ipOf(shortcut)} daddr @${shortcut.nodes.name} ${shortcut.protocol} dport`;
   return [...Map.groupBy(shortcuts, matchOf)].map(
-    ([match, ports]) => `${match} vmap ${anyOf(ports.map((each) => `${each.port} : goto ${setName(each)}`))}`,
+    ([match, ports]) => `${match} vmap ${anyOf(ports.map((each) => `${each.port} : goto ${each.name}`))}`,
   );
 };
 
@@ -64,11 +78,10 @@ const sourceChains = (shortcuts: readonly Port[]): Chain[] => {
 
 export const shortcutRules = (all: readonly Shortcut[], placement: Placement): ShortcutRules => {
   if (all.length === 0) return { dispatch: [], chains: [], backendSets: [] };
-  const ports = [...addressSetsOf(all)].map(([shortcut, nodes]): Port => ({ ...shortcut, nodes }));
-  const shortcuts = [...Map.groupBy(ports, setName).values()].map(([first]) => first!);
+  const shortcuts = portsOf(all);
   const backendSets = shortcuts.map((shortcut) => {
     const { protocol, target } = shortcut;
-    const spec = { name: setName(shortcut), family: familyOfShortcut(shortcut), port: { protocol, target } };
+    const spec = { name: shortcut.name, family: familyOfShortcut(shortcut), port: { protocol, target } };
     return balancedSet(spec, shortcut.backends, shortcut.balancing, placement);
   });
   return { dispatch: dispatchRules(shortcuts), chains: sourceChains(shortcuts), backendSets };
