@@ -3,7 +3,7 @@ import { hostOf } from "#node-agent/membership/advertise-address.ts";
 import type { Membership } from "#node-agent/membership/current-membership.ts";
 import { describeHost } from "#node-agent/membership/host-identity.ts";
 import type { AddressSource } from "#node-agent/membership/kernel-addresses.ts";
-import { sessionManagers } from "#node-agent/membership/state/known-managers.ts";
+import { sessionManagers, withFallback } from "#node-agent/membership/state/known-managers.ts";
 import type { Addresses } from "#node-agent/membership/state/node-state.ts";
 import { dialManager } from "#node-agent/session/dial-manager.ts";
 import type { SessionOptions } from "#node-agent/session/options.ts";
@@ -56,7 +56,7 @@ export const createClusterSession = (options: ClusterSessionOptions): ClusterSes
         ...options,
         addr: hostOf(addresses.advertise),
         description: withHost(options, addresses),
-        managers: () => sessionManagers(store.state(), leader),
+        managers: () => withFallback(store.state(), sessionManagers(store.state(), leader)),
         // Read the identity again, because the CA certificates may have changed.
         dial: (address, onConnected) =>
           dialManager(address, clientCredentials(store.state().identity ?? identity), onConnected),

@@ -1,10 +1,12 @@
 // The channel for requests of this node's users about the cluster. On a manager node it leads to the local manager, and
 // on a worker to the first of the cluster's managers. If that one does not respond, it leads to another one. Giving up on
 // a cluster's only manager helps nobody, so its own node waits longer for it.
+
 import { type Client, type ClientOptions, connectivityState } from "@grpc/grpc-js";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { lockedError } from "#base/unlock-key.ts";
 import type { NodePaths, NodeStore } from "#node-agent/membership/node-store.ts";
+import { withFallback } from "#node-agent/membership/state/known-managers.ts";
 import type { Identity } from "#node-agent/membership/state/node-state.ts";
 import { connected, MANAGER_KEEPALIVE, openChannel } from "#proto/rpc/client.ts";
 import { clientCredentials } from "#proto/rpc/security.ts";
@@ -110,7 +112,7 @@ export const createControlChannel = (
       const inOrder =
         identity.role === "manager"
           ? [`unix:${managerSocket}`, ...managers.filter((address) => address !== advertise)]
-          : managers;
+          : withFallback(store.state(), managers);
       closeAllBut(inOrder);
       return connect(inOrder[0] ?? "", inOrder.slice(1), identity);
     },

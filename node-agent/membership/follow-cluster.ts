@@ -93,9 +93,12 @@ export const followCluster =
  * The leader has sent something new. New CA certificates count at once; the cluster trusts an old CA only until all
  * nodes have left it.
  */
-export const followInstructions = ({ store, manager, certificate, logger }: NodeParts, list: ManagerList): void => {
+export const followInstructions = (
+  { store, manager, certificate, logger, session }: NodeParts,
+  list: ManagerList,
+): void => {
   const { identity: before } = store.state();
-  const error = store.accept(withInstructions(store.state(), list));
+  const error = store.accept(withInstructions(store.state(), list, session.current()?.leader()));
   if (error !== undefined) logger.error("failed to save the cluster's managers and CA certificates", { error });
   const { identity } = store.state();
   if (!identity) return;

@@ -112,11 +112,27 @@ describe("tunnels to a cloud with 1:1 NAT", function () {
     expect(pathsFromHome()).to.have.members(["node1 direct", "node2 relay node1"]);
   });
 
-  it("let the home find the manager after a restart of its agent", async () => {
-    process.kill(cluster.agentPid("node3"), "SIGKILL");
-    await eventually("the agent has ended", 5_000, () => cluster.agentPid("node3") === 0);
-    await cluster.startAgent("node3");
+  it("refuse a public address that nobody has, although the tunnels go on", async () => {
+    expect(refused(cluster, "node1", "node", "update", "--public-addr=192.0.2.223", "node1")).to.match(
+      /node1 does not answer node3 from 192.0.2.223/,
+    );
+    expect(at("cluster join-token worker")).to.contain(PUBLIC);
     await untilEchoed("node3", "node2");
+  });
+
+  it("tell the home a manager's new address, and let it find the manager after restarts if that is wrong", async () => {
+    const untilKnown = (address: string): Promise<unknown> =>
+      eventually(`the home knows ${address}`, 30_000, () => expect(on("node3", "info")).to.contain(`${address}:2377`));
+    at("node update --force --public-addr 192.0.2.223 node1");
+    await untilKnown("192.0.2.223");
+    for (let restart = 0; restart < 2; restart++) {
+      process.kill(cluster.agentPid("node3"), "SIGKILL");
+      await eventually("the agent has ended", 5_000, () => cluster.agentPid("node3") === 0);
+      await cluster.startAgent("node3");
+      await untilEchoed("node3", "node2");
+    }
+    at(`node update --public-addr ${PUBLIC} node1`);
+    await untilKnown(PUBLIC);
   });
 
   it("need no relay once the other node has a public address", async () => {

@@ -28,6 +28,7 @@ type Options = TimeoutOption & {
   tunnel?: boolean;
   site?: string;
   publicAddr?: string;
+  force?: true;
   labelAdd: string[];
   labelRm: string[];
 };
@@ -37,8 +38,14 @@ const parseDeadline = (written: string): number | undefined =>
 
 const emptyIfNone = (given: string | undefined): string | undefined => (given === "none" ? "" : given);
 
+const locationFlagOf = ({ publicAddr, site }: Options): string | false =>
+  publicAddr !== undefined ? "--public-addr" : site !== undefined && "--site";
+
 /** Refuses flags that have no effect without others. */
-const checkOptions = ({ availability, wait, timeout, deadline, moveVolumes: moves, tunnel }: Options): void => {
+const checkOptions = (options: Options): void => {
+  const { availability, wait, timeout, deadline, moveVolumes: moves, tunnel } = options;
+  if (options.force && !locationFlagOf(options))
+    throw fieldError("invalid", "--force", "it only concerns --site and --public-addr", "Leave it out");
   for (const [flag, isGiven] of [
     ["--wait", wait],
     ["--move-volumes", moves],
@@ -76,6 +83,7 @@ export const nodeUpdate: Verb = (noun, cli) =>
       "--public-addr <address>",
       'address for tunnels from other sites, if the advertised one is private. "none" removes it',
     )
+    .option("--force", "keep a new site or public address even if the node does not answer there")
     .option("--label-add <key=value>", "add or change a label (repeatable)", collect, [])
     .option("--label-rm <key>", "remove a label (repeatable)", collect, [])
     .action(async (ref: string, options: Options) => {
@@ -106,8 +114,8 @@ export const nodeUpdate: Verb = (noun, cli) =>
       const update = (leftMs = deadline): Promise<boolean> =>
         changeNode(cli, ref, change, further(leftMs), (warnings) => warn(cli, ...warnings));
       if (options.tunnel) await measureTunnels(cli);
-      const locationFlag = (options.publicAddr && "--public-addr") || (options.site && "--site");
-      const confirmLocation = locationFlag ? await tryLocation(cli, ref, locationFlag) : undefined;
+      const locationFlag = locationFlagOf(options);
+      const confirmLocation = locationFlag && !options.force ? await tryLocation(cli, ref, locationFlag) : undefined;
       const changed = await (options.moveVolumes ? withMovedVolumes(cli, ref, options, update) : update());
       if (changed === undefined) return;
       await confirmLocation?.();

@@ -27,7 +27,7 @@ import { ViewSender } from "#control-plane/nodes/dispatcher/view-sender.ts";
 import { createFaultExpiry, type FaultExpiry } from "#control-plane/nodes/faults/expiry.ts";
 import type { StateBatch, StateEvent } from "#control-plane/state/types.ts";
 import type { AgentMessage, DispatcherDefinition, ManagerMessage, StreamRequest } from "#proto/gen/dispatcher.ts";
-import { nodeState } from "#proto/model/node.ts";
+import { isManager, nodeState } from "#proto/model/node.ts";
 import { nodeNameOr } from "#proto/model/object-names.ts";
 import type { HandshakeQueue } from "#proto/rpc/handshake-queue.ts";
 import type { Handlers, RpcContext } from "#proto/rpc/server.ts";
@@ -209,7 +209,7 @@ export const createDispatcher = (options: DispatcherOptions): Dispatcher => {
         connections.nodeRemoved(object.id);
       } else connections.nodeChanged(object.id);
     }
-    if (batch.events.some(movesPublicAddress)) announceManagers();
+    if (batch.events.some(movesManager)) announceManagers();
   };
 
   return {
@@ -259,5 +259,7 @@ export const createDispatcher = (options: DispatcherOptions): Dispatcher => {
   };
 };
 
-const movesPublicAddress = ({ table, object, previous }: StateEvent): boolean =>
-  table === "node" && object.manager !== undefined && object.spec?.publicAddr !== previous?.spec?.publicAddr;
+const movesManager = ({ table, object, previous }: StateEvent): boolean =>
+  table === "node" &&
+  isManager(object) &&
+  (object.spec?.publicAddr !== previous?.spec?.publicAddr || object.spec?.site !== previous?.spec?.site);

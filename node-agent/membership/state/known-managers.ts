@@ -33,6 +33,10 @@ export const sessionManagers = (state: NodeState, leader: string): readonly stri
   return known.includes(leader) ? [leader, ...known.filter((address) => address !== leader)] : known;
 };
 
+/** Not for counting managers, because one of them may then be listed twice. */
+export const withFallback = ({ addresses }: NodeState, managers: readonly string[]): readonly string[] =>
+  addresses?.fallback === undefined ? managers : [...managers, addresses.fallback];
+
 /** Returns the other managers first. This node's own manager comes last, because it may be leaving the quorum. */
 export const othersFirst = ({ addresses, isOnLoopback }: NodeState): readonly string[] => {
   if (!addresses) return [];
@@ -49,7 +53,7 @@ export const othersFirst = ({ addresses, isOnLoopback }: NodeState): readonly st
 export const renewingManagers = (state: NodeState, now: number, ownSocket: string): readonly string[] => {
   const { identity } = state;
   const needsOwn = identity?.role === "manager" && identity.notAfter <= now;
-  return needsOwn ? [`unix:${ownSocket}`, ...othersFirst(state)] : othersFirst(state);
+  return needsOwn ? [`unix:${ownSocket}`, ...othersFirst(state)] : withFallback(state, othersFirst(state));
 };
 
 /** What a part of the agent needs to call all managers. */

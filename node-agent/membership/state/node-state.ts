@@ -32,6 +32,8 @@ export type Addresses = {
   readonly isUnconfirmed?: true;
   /** The managers from the last instructions of the cluster. */
   readonly managers: readonly string[];
+  /** Where this node has last reached the leader, if `managers` lacks that address. A manager's new public address may be wrong. */
+  readonly fallback?: string;
   /**
    * The user's labels of this node. They can select interfaces of networks, which are set up before a manager is
    * reached.
@@ -110,21 +112,23 @@ export const isListed = ({ addresses }: NodeState): boolean =>
 /** Whether this node was demoted and removed from the quorum. */
 export const isReleased = (state: NodeState): boolean => state.instructions?.role === "worker" && !isListed(state);
 
-/** Applies the managers and instructions that the leader has sent. Empty fields of `list` change nothing. */
-export const withInstructions = (state: NodeState, list: ManagerList): NodeState => {
+/** Applies the managers and instructions that the leader at `sender` has sent. Empty fields of `list` change nothing. */
+export const withInstructions = (state: NodeState, list: ManagerList, sender?: string): NodeState => {
   const { identity, addresses } = state;
   if (!identity || !addresses) return state;
   const caPem = list.caCertificatesPem.toString() || identity.caPem;
   const managers = list.managers.map(({ addr }) => addr);
   const role = list.node?.role === NodeRole.MANAGER ? "manager" : "worker";
   const labels = list.node ? list.node.annotations?.labels : addresses.labels;
-  const { isUnconfirmed: _, ...confirmed } = addresses;
+  const { isUnconfirmed: _, fallback: _former, ...confirmed } = addresses;
+  const keepsSender = list.node?.tunnel && role === "worker" && sender !== undefined && !managers.includes(sender);
   return {
     ...state,
     identity: caPem === identity.caPem ? identity : { ...identity, caPem },
     addresses: {
       ...confirmed,
       managers: managers.length > 0 ? managers : addresses.managers,
+      ...(keepsSender && { fallback: sender }),
       labels: labels ?? {},
     },
     instructions: list.node && { role, certificatesSince: list.certificatesSince },
