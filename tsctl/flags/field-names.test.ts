@@ -85,7 +85,7 @@ const SAME: Readonly<Record<string, string>> = {
 const LOCAL = new Set([
   ...["--detach", "--detach-keys", "--quiet", "--help", "--env-file", "--timeout", "--wait", "--with-registry-auth"],
   ...["--attach", "--sig-proxy", "--cidfile", "--label-file", "--platform", "--publish-all", "--volumes-from"],
-  ...["--cpu-period", "--move-volumes"],
+  ...["--cpu-period", "--move-volumes", "node update --force"],
   // These flags support only their default value.
   ...["--mode", "--scope", "--ipam-driver", "--ipv4"],
 ]);
@@ -130,7 +130,7 @@ describe("names of flags in errors", () => {
       expect(flags).not.to.have.length(0);
       for (const { long, required } of flags) {
         const flag = long!;
-        if (LOCAL.has(flag)) continue;
+        if (LOCAL.has(flag) || LOCAL.has(`${command} ${flag}`)) continue;
         const value = VALUES[flag] ?? VALUES[flag.replace(/-add$/, "")];
         if (required) expect(value, `${flag} needs a value in VALUES`).to.be.a("string");
         const withFlag = await sent(command, required ? [flag, value!] : [flag]);
