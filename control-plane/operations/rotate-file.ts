@@ -1,4 +1,5 @@
 import { succeeds } from "#base/attempt.ts";
+import { fieldError } from "#base/errors.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
 import { skipped } from "#control-plane/orchestrator/jobs/skipped.ts";
 import { formerSecretsOf } from "#control-plane/scheduler/present-secrets.ts";
@@ -7,6 +8,7 @@ import type { FileReference, Service, ServiceSpec, SharedFile } from "#proto/gen
 import { objectName } from "#proto/model/object-names.ts";
 import { stableSpecOf } from "#proto/model/revision.ts";
 import { isSkipped } from "#proto/model/service.ts";
+import { isShipped } from "#proto/model/shipped-files.ts";
 import { isLive } from "#proto/model/task.ts";
 import { referencesTo, resolveFile, rotateData, usersOf } from "./files.ts";
 import { isPaused } from "./rollback.ts";
@@ -37,6 +39,15 @@ type Rotation = {
 const notRunWarning = (name: string): string =>
   `migration ${name} does not run, because its stack was rolled back. If it must run: tsctl service update --force ${name}`;
 
+const refuseShipped = (tx: Tx, file: SharedFile): void => {
+  const shipped = usersOf(tx, file)
+    .flatMap(({ spec }) => referencesTo(spec, file))
+    .find(isShipped);
+  if (shipped === undefined) return;
+  const remedy = `Change ${shipped.shippedFrom}, and deploy the stack again`;
+  throw fieldError("invalid", "config", `${objectName(file)} has shipped files`, remedy);
+};
+
 /**
  * Publishes a new version of a secret or config, and updates the services that use any version. Each replaces its tasks as its
  * update settings say, unless only its routes use it. The same data only continues paused updates, and updates the services that
@@ -48,6 +59,7 @@ export const rotateFile = function* (
   input: { readonly kind: FileKind; readonly ref: string; readonly data: Buffer },
 ): Steps<Rotation> {
   const old = resolveFile(tx, input.kind, input.ref);
+  refuseShipped(tx, old);
   const file = rotateData(tx, ctx, old, input.data);
   const routed = file.id === old.id ? [] : moveRouteSecrets(tx, old.id, file, ctx.now);
   const users = usersOf(tx, file).filter(({ spec }) => referencesTo(spec, file).length > 0);

@@ -1,11 +1,13 @@
 // Warns about a service whose tasks will write to the same volume, or read an empty one. That may be intended, so it is accepted.
 
+import { dataBinds } from "#control-plane/scheduler/former-node.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Mount, ServiceMode, type ServiceSpec, UpdateOrder } from "#proto/gen/types.ts";
 import { isDrained, isLost } from "#proto/model/node.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { isLocalVolume, writtenVolumes } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
+import { listSome } from "./list-some.ts";
 import { leftoverWarnings } from "./stack-volumes.ts";
 import { lossWarnings } from "./volume-losses.ts";
 
@@ -49,10 +51,23 @@ const readsElsewhere = (tx: ReadTx, spec: ServiceSpec): string[] => {
     );
 };
 
+const leavesBindsBehind = (tx: ReadTx, spec: ServiceSpec): string[] => {
+  const paths = dataBinds(spec.task);
+  if (paths.length === 0 || spec.serviceMode !== ServiceMode.REPLICATED || writtenVolumes(spec.task).length > 0)
+    return [];
+  const suitable = Iterator.from(tx.all("node")).filter((node) => matchesPlacement(node, spec.task!.placement));
+  if (suitable.take(2).toArray().length < 2) return [];
+  return [
+    `if ${specName(spec)} moves to another node, what it has written to ${listSome(paths)} stays behind. ` +
+      "Unless all nodes share that path, use a volume, a read-only mount, or a constraint such as node.hostname==NAME",
+  ];
+};
+
 export const volumeWarnings = (tx: ReadTx, spec: ServiceSpec): string[] => [
   ...tooManyReplicas(tx, spec),
   ...startsFirst(spec),
   ...readsElsewhere(tx, spec),
+  ...leavesBindsBehind(tx, spec),
   ...leftoverWarnings(tx, spec),
   ...lossWarnings(tx, spec),
 ];

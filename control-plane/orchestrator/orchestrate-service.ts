@@ -1,5 +1,6 @@
 // One service in one run of the orchestrator (docs/design/orchestrator.md).
 
+import { withFormerNodes } from "#control-plane/scheduler/former-node.ts";
 import { type Service, type TaskReason, TaskState } from "#proto/gen/types.ts";
 import { stableRevisionOf } from "#proto/model/revision.ts";
 import { isSkipped } from "#proto/model/service.ts";
@@ -104,6 +105,12 @@ const removeService = ({ tx }: TaskPass, id: string): void => {
   tx.delete("service", id);
 };
 
+const recordNodes = ({ tx, tasks }: TaskPass, service: Service): Service => {
+  const recorded = withFormerNodes(service, tasks());
+  if (recorded !== service) tx.put("service", recorded);
+  return recorded;
+};
+
 export type Planned = { readonly pass: Pass; readonly busySlots: ReadonlySet<number> };
 
 const planService = (first: Pass): Planned | undefined => {
@@ -137,7 +144,7 @@ export const orchestrateService = (id: string, outer: TaskPass): Planned | undef
   else if (service === undefined || service.pendingDelete) removeTasks(outer);
   reapRemoved(outer);
   if (service === undefined || outer.isFull()) return undefined;
-  if (!service.pendingDelete) return planService(passFor(outer, service));
+  if (!service.pendingDelete) return planService(passFor(outer, recordNodes(outer, service)));
   if (outer.tasks().length === 0) removeService(outer, id);
   return undefined;
 };

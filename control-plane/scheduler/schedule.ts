@@ -23,6 +23,7 @@ import {
   missingImages,
   type Wanted,
 } from "./filters.ts";
+import { formerNodeOf } from "./former-node.ts";
 import { obstacleOf } from "./obstacle.ts";
 import { removedSecretOf, withPresentSecrets } from "./present-secrets.ts";
 import { waitForReturns } from "./returning-nodes.ts";
@@ -70,7 +71,12 @@ export const schedule = (
   const services = new Set(waiting.map(({ serviceId }) => serviceId));
   const tied = new Map([...services].map((id) => [id, nodeGroupOf(tx, id)]));
   const isAlone = (task: Task): boolean =>
-    isStandalone(task) || task.fixedNodeId !== "" || task.moveTo !== "" || hasVolumes(task) || hasRivals(task);
+    isStandalone(task) ||
+    formerNodeOf(tx, task) !== undefined ||
+    task.fixedNodeId !== "" ||
+    task.moveTo !== "" ||
+    hasVolumes(task) ||
+    hasRivals(task);
   const groups = Map.groupBy(waiting, (task) =>
     isAlone(task) || tied.get(task.serviceId)
       ? `task/${task.id}`
@@ -82,7 +88,8 @@ export const schedule = (
     const first = group[0]!;
     countForService(known.byId, tx, first, ctx.now);
     const own = withFences(tx, first, withGroup(tx, allowedNodes(tx, first, nodes), tied.get(first.serviceId)));
-    const allowed = withSharers(tx, first, hasRivals(first) ? withRivals(tx, first, nodes, own) : own);
+    const spared = hasRivals(first) ? withRivals(tx, first, nodes, own) : own;
+    const allowed = withSharers(tx, first, withFormerNode(tx, first, spared));
     const wait = waitOf(group, () => (first.spec ? allowed.nodes.filter(fitsTask(tx, first)) : []));
     if (wait.tasks.size > 0) retryAt?.(wait.until);
     for (const { id } of wait.tasks) left.delete(id);
@@ -155,6 +162,12 @@ const withFences = (tx: Tx, task: Task, allowed: Allowed): Allowed => {
 const withRivals = (tx: Tx, task: Task, all: readonly Candidate[], allowed: Allowed): Allowed => {
   const { nodes, because } = spareRivals(tx, task, all, allowed.nodes, fitsTask(tx, task));
   return { nodes, because: [...allowed.because, ...because] };
+};
+
+const withFormerNode = (tx: Tx, task: Task, allowed: Allowed): Allowed => {
+  const id = formerNodeOf(tx, task);
+  const former = id === undefined ? undefined : allowed.nodes.find(({ node }) => node.id === id);
+  return former !== undefined && fitsTask(tx, task)(former) ? { ...allowed, nodes: [former] } : allowed;
 };
 
 /** A task that is free to choose goes where the services that share volumes with it can join it. */

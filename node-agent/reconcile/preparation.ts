@@ -17,15 +17,18 @@ import { createImageMounts, type MountImages } from "#node-agent/reconcile/image
 import { createLinks } from "#node-agent/reconcile/links.ts";
 import type { NamespaceOwners } from "#node-agent/reconcile/namespace-owners.ts";
 import { replacedFiles } from "#node-agent/reconcile/shared-files.ts";
+import { removeShippedFiles, unpackShippedFiles } from "#node-agent/reconcile/shipped-files.ts";
 import type { StatusContext } from "#node-agent/reconcile/statuses.ts";
 import type { TaskContext } from "#node-agent/reconcile/task-context.ts";
 import { taskPaths } from "#node-agent/reconcile/task-files.ts";
+import { userIn } from "#node-agent/runtime/rootfs-file.ts";
 import type { ContainerSpec, Created, Runtime } from "#node-agent/runtime/runtime.ts";
 import { readCounters } from "#node-agent/usage/container.ts";
 import type { Counters } from "#node-agent/usage/counters.ts";
 import { userNamespaceFor, waitForCopies } from "#node-agent/userns/task-namespace.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { isAutoRemoved, isOnlyCreated } from "#proto/model/container.ts";
+import { isShipped } from "#proto/model/shipped-files.ts";
 import { isStandalone } from "#proto/model/task.ts";
 import { mountedImages, type UsedImage } from "#proto/model/used-images.ts";
 import { hostnameProblem } from "#specs/container/hostname.ts";
@@ -105,9 +108,11 @@ const createContainer = async (
   entry.netns = netns;
   links.writeHosts(entry.task);
   // The managers may have replaced a version meanwhile.
-  const shared = sharedFiles.write(entry.task, view().files, users?.firstId);
+  const files = sharedFiles.write(entry.task, view().files, users?.firstId);
   const written = entry.task;
-  const { mounts, warning, close } = await volumes.prepare(task, paths.dir, merged);
+  const user = task.spec!.container!.user || image.config.user;
+  const { mounts: shared, seeds } = await unpackShippedFiles(task, paths.dir, files, () => userIn(merged, user));
+  const { mounts, warning, close } = await volumes.prepare(task, paths.dir, merged, seeds);
   cleanup.defer(close);
   if (users !== undefined) {
     // Not earlier, because new volumes must get the image's files with their plain owners.
@@ -220,6 +225,7 @@ export const createPreparation = (options: PreparationOptions) => {
       await networking.detach(id, owners.isNetworkJoined(id));
       if (!keepsSharedFiles) sharedFiles.remove(id);
       await rootfs.unmount({ dir: taskPaths(tasksDir, id).rootfs });
+      if (entry.task.spec!.container!.configs.some(isShipped)) await removeShippedFiles(taskPaths(tasksDir, id).dir);
       entry.holdsResources = false;
       options.userNamespaces?.release(id);
       settle(entry);

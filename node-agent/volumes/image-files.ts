@@ -13,7 +13,7 @@ import { ANSWER_LIMIT_MS, isMounted } from "#node-agent/volumes/filesystem.ts";
 import { filesPath } from "#node-agent/volumes/volume-folder.ts";
 
 /** A folder of an image, whose files an empty volume gets. */
-type ImageFolder = { readonly rootfs: string; readonly target: string };
+export type ImageFolder = { readonly rootfs: string; readonly target: string };
 
 /** Copying the files of an image may take this long. */
 export const COPY_LIMIT_MS = 600_000;

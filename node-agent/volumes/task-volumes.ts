@@ -14,7 +14,7 @@ import {
   mountFilesystem,
   unmountFilesystem,
 } from "#node-agent/volumes/filesystem.ts";
-import { createFiles, fillIfEmpty } from "#node-agent/volumes/image-files.ts";
+import { createFiles, fillIfEmpty, type ImageFolder } from "#node-agent/volumes/image-files.ts";
 import { ownerWarning, withOwner } from "#node-agent/volumes/owners.ts";
 import { mountSubpath, releaseSubpaths } from "#node-agent/volumes/subpath.ts";
 import {
@@ -51,8 +51,9 @@ export type TaskVolumes = {
    * Creates and mounts the volumes of a task.
    * @param taskDir the folder for volumes without a name, which is removed with the task
    * @param rootfs the root of the container's filesystem, which must be mounted
+   * @param seeds by target: the folders whose files empty volumes get instead of the image's
    */
-  prepare(task: Task, taskDir: string, rootfs: string): Promise<PreparedMounts>;
+  prepare(task: Task, taskDir: string, rootfs: string, seeds?: ReadonlyMap<string, string>): Promise<PreparedMounts>;
   /** Records that the cluster stops the task: its files are newer than those of other nodes. Await it before reporting the end. */
   stopping(task: Task): Promise<void> | void;
   /** Unmounts the filesystems that no task uses any more. The task must no longer be one of `tasks`. */
@@ -123,6 +124,11 @@ const usableSpec = (folder: string, { driverOpts }: Mount, logger: Logger): Volu
   }
 };
 
+const firstFilesOf = ({ target, noCopy, subpath }: Mount, rootfs: string, seed?: string): ImageFolder | undefined => {
+  if (seed !== undefined) return { rootfs: seed, target: "/" };
+  return noCopy || subpath !== "" ? undefined : { rootfs, target };
+};
+
 const warningFor = (dir: string, task: Task): string | undefined =>
   writtenVolumes(task.spec).flatMap((name) => ownerWarning(ownersOf(join(dir, name)), name, task) ?? [])[0];
 
@@ -144,8 +150,13 @@ export const createTaskVolumes = (
    * Creates a volume if necessary, and returns the path of its files.
    * @param isRepeated the container has had this mount before
    */
-  const open = async (mount: Mount, task: Task, rootfs: string, isRepeated: boolean): Promise<string> => {
-    const { source: name, target, noCopy, subpath } = mount;
+  const open = async (
+    mount: Mount,
+    task: Task,
+    image: ImageFolder | undefined,
+    isRepeated: boolean,
+  ): Promise<string> => {
+    const name = mount.source;
     // The name may come from a template, so the managers could not check it.
     checkVolumeName(name);
     const folder = join(dir, name);
@@ -153,7 +164,6 @@ export const createTaskVolumes = (
     requireFiles(name);
     const existing = usableSpec(folder, mount, logger);
     const driverOpts = hasOptions(mount.driverOpts) ? mount.driverOpts : (existing?.driverOpts ?? {});
-    const image = noCopy || subpath !== "" ? undefined : { rootfs, target };
     const path = filesPath(folder, driverOpts);
     const start = async () => {
       // crun would hang too, and keep other containers from being created.
@@ -192,20 +202,20 @@ export const createTaskVolumes = (
         if (mount.type === "bind" && !mount.createSource && ownSocketFor(mount.source, runDir) === undefined)
           await hasSource(mount);
     },
-    async prepare(task, taskDir, rootfs) {
+    async prepare(task, taskDir, rootfs, seeds) {
       const parts: { unmount(): void }[] = [];
       const close = (): void => {
         for (const part of parts) part.unmount();
       };
       const source = async (mount: Mount, index: number): Promise<string> => {
         const folder = join(taskDir, "volumes", String(index));
+        const image = firstFilesOf(mount, rootfs, seeds?.get(mount.target));
         if (mount.source === "") {
-          const image = mount.noCopy ? undefined : { rootfs, target: mount.target };
           if (!hasOwnFiles(folder)) await createFiles(folder, image, isStandalone(task));
           return filesPath(folder, {});
         }
         // The empty folder records the use. A restart does not fill the volume.
-        const path = await open(mount, task, rootfs, existsSync(folder));
+        const path = await open(mount, task, image, existsSync(folder));
         mkdirSync(folder, { recursive: true });
         if (mount.subpath === "") return path;
         const part = await mountSubpath(dir, mount.source, path, mount.subpath);

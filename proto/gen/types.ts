@@ -1585,6 +1585,19 @@ export interface Service {
   /** `spec` is a new release whose migrations have not completed yet */
   awaitsMigration?: boolean | undefined;
   undone?: UndoneMigration | undefined;
+  formerNodes?: FormerNodes | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The ids of the nodes on which the replicas with writable bind mounts have last started. */
+export interface FormerNodes {
+  bySlot: { [key: number]: string };
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface FormerNodes_BySlotEntry {
+  key: number;
+  value: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2250,6 +2263,11 @@ export interface FileReference {
   mode: number;
   /** if set, containers keep running when there is a new version: their file is replaced, and they get this signal */
   signal: string;
+  /**
+   * Of a config with shipped files, see file_tree.proto: their path beside the stack file. They belong to the container's user, and
+   * have their own modes. If a volume has the same target, it gets a copy of them while it is empty.
+   */
+  shippedFrom?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -14403,6 +14421,9 @@ export const Service: MessageFns<Service> = {
     if (message.undone !== undefined) {
       UndoneMigration.encode(message.undone, writer.uint32(362).fork()).join();
     }
+    if (message.formerNodes !== undefined) {
+      FormerNodes.encode(message.formerNodes, writer.uint32(482).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -14627,6 +14648,14 @@ export const Service: MessageFns<Service> = {
             message.undone = UndoneMigration.decode(reader, reader.uint32());
             continue;
           }
+          case 60: {
+            if (tag !== 482) {
+              break;
+            }
+
+            message.formerNodes = FormerNodes.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -14695,6 +14724,182 @@ export const Service: MessageFns<Service> = {
     message.undone = (object.undone !== undefined && object.undone !== null)
       ? UndoneMigration.fromPartial(object.undone)
       : undefined;
+    message.formerNodes = (object.formerNodes !== undefined && object.formerNodes !== null)
+      ? FormerNodes.fromPartial(object.formerNodes)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseFormerNodes(): FormerNodes {
+  return { bySlot: {} };
+}
+
+export const FormerNodes: MessageFns<FormerNodes> = {
+  encode(message: FormerNodes, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    globalThis.Object.entries(message.bySlot).forEach(([key, value]: [string, string]) => {
+      FormerNodes_BySlotEntry.encode({ key: key as any, value }, writer.uint32(10).fork()).join();
+    });
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): FormerNodes {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFormerNodes();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            const entry1 = FormerNodes_BySlotEntry.decode(reader, reader.uint32());
+            if (entry1.value !== undefined) {
+              message.bySlot[entry1.key] = entry1.value;
+            }
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<FormerNodes>): FormerNodes {
+    return FormerNodes.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<FormerNodes>): FormerNodes {
+    const message = createBaseFormerNodes();
+    message.bySlot = (globalThis.Object.entries(object.bySlot ?? {}) as [string, string][]).reduce(
+      (acc: { [key: number]: string }, [key, value]: [string, string]) => {
+        if (value !== undefined) {
+          acc[globalThis.Number(key)] = globalThis.String(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    return message;
+  },
+};
+
+function createBaseFormerNodes_BySlotEntry(): FormerNodes_BySlotEntry {
+  return { key: 0, value: "" };
+}
+
+export const FormerNodes_BySlotEntry: MessageFns<FormerNodes_BySlotEntry> = {
+  encode(message: FormerNodes_BySlotEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== 0) {
+      writer.uint32(8).uint32(message.key);
+    }
+    if (message.value !== "") {
+      writer.uint32(18).string(message.value);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): FormerNodes_BySlotEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFormerNodes_BySlotEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.key = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<FormerNodes_BySlotEntry>): FormerNodes_BySlotEntry {
+    return FormerNodes_BySlotEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<FormerNodes_BySlotEntry>): FormerNodes_BySlotEntry {
+    const message = createBaseFormerNodes_BySlotEntry();
+    message.key = object.key ?? 0;
+    message.value = object.value ?? "";
     return message;
   },
 };
@@ -19978,6 +20183,9 @@ export const FileReference: MessageFns<FileReference> = {
     if (message.signal !== "") {
       writer.uint32(58).string(message.signal);
     }
+    if (message.shippedFrom !== undefined) {
+      writer.uint32(66).string(message.shippedFrom);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -20058,6 +20266,14 @@ export const FileReference: MessageFns<FileReference> = {
             message.signal = reader.string();
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.shippedFrom = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -20094,6 +20310,7 @@ export const FileReference: MessageFns<FileReference> = {
     message.gid = object.gid ?? 0;
     message.mode = object.mode ?? 0;
     message.signal = object.signal ?? "";
+    message.shippedFrom = object.shippedFrom ?? undefined;
     return message;
   },
 };

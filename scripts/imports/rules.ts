@@ -28,6 +28,7 @@ export const ALLOWED: Readonly<Record<string, readonly string[]>> = {
   "proto/gen": [],
   "proto/model": [],
   "proto/versions.ts": ["proto/versions.json"],
+  "proto/file-tree.ts": [],
   "proto/rpc": ["proto/versions.ts"],
   "proto/node-view": ["net/model"],
   "net/model": [],

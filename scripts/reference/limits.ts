@@ -60,6 +60,7 @@ import { DENIAL_EVENTS, EARLIER_DENIALS } from "#proto/model/denials.ts";
 import { MAX_FLOWS } from "#proto/model/flow-sums.ts";
 import { MAX_BCRYPT_COST } from "#proto/model/password-hash.ts";
 import { RELEASE_LIMITS } from "#proto/model/release.ts";
+import { SHIPPING_LIMITS } from "#proto/model/shipped-files.ts";
 import { TRACE_LIMITS } from "#proto/model/trace-limits.ts";
 import { MAX_OWNERS, MOST_RECORDED_VOLUMES } from "#proto/model/volume-records.ts";
 import { MAX_RESPONSE_BYTES } from "#proto/rpc/client.ts";
@@ -211,6 +212,7 @@ ${HEAD}
 | content after aliases, variables, \`extends\`, env files and ranges are expanded | ${count(STACK_LIMITS.values)} values and ${count(STACK_LIMITS.characters)} characters | |
 | one value with its variables | ${count(MAX_TEXT_FILE_BYTES)} characters | |
 | all files that a stack names | ${size(MAX_READ_BYTES)} | a file counts each time that it is named |
+| [shipped files](shipped-files.md) of a stack | ${count(SHIPPING_LIMITS.entries)} files and folders, ${size(SHIPPING_LIMITS.bytes)}, and ${size(SHIPPING_LIMITS.packedBytes)} after compression | |
 | services | ${count(STACK_LIMITS.services)}, and ${count(MAX_CHAIN)} in a chain of \`depends_on\` | |
 | documents in a file | ${count(MAX_DOCUMENTS)} | |
 | nesting of lists and mappings, and of \`include\` | ${count(MAX_STACK_DEPTH)} levels | |

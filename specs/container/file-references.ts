@@ -53,7 +53,7 @@ export const renderReference = ({ name, target, uid, gid, mode, signal }: FileRe
 
 export const checkReferences = (issues: Issues, at: string, references: readonly FileReference[]): void => {
   const targets = new Set<string>();
-  for (const [i, { name, target, mode, signal }] of references.entries()) {
+  for (const [i, { name, target, mode, signal, shippedFrom }] of references.entries()) {
     const field = `${at}[${i}]`;
     issues.check(name !== "", field, "it has no name", "Specify the name");
     // The path is created in the container's filesystem by the runtime.
@@ -67,6 +67,12 @@ export const checkReferences = (issues: Issues, at: string, references: readonly
       `${field}.signal`,
       isNot(signal, "a signal"),
       "Use a name such as HUP",
+    );
+    issues.check(
+      signal === "" || shippedFrom === undefined,
+      `${field}.signal`,
+      "shipped files can't change in a running container",
+      "Leave it out",
     );
     targets.add(target);
   }

@@ -7,7 +7,7 @@ import { keys } from "#specs/stack/key-set.ts";
 
 export const FILE = keys(
   "the file",
-  ["version", "name", "include", "services", "networks", "volumes", "secrets", "configs"],
+  ["version", "name", "include", "services", "networks", "volumes", "secrets", "configs", "x-ship-files"],
   {
     refused: { models: "Run the model in a service" },
   },
@@ -54,7 +54,7 @@ export const RETENTION = keys("keep of x-backup", RETENTION_KEYS);
 
 export const MOUNT = keys(
   "volumes of a service",
-  ["type", "source", "target", "read_only", "bind", "image", "tmpfs", "volume"],
+  ["type", "source", "target", "read_only", "bind", "image", "tmpfs", "volume", "x-ship"],
   { ignored: ["consistency"] },
 );
 export const BIND = keys("bind", ["propagation", "recursive", "create_host_path"], { ignored: ["selinux"] });

@@ -290,7 +290,7 @@ tmpfs: [/run, "/cache:size=64m,mode=755,exec,uid=1000"]`);
     expect(warnings).to.deep.equal([
       "Ignoring unsupported options: consistency",
       "Bind mounts use paths of this machine: ../shared/./x, ./conf, ~/home. Nodes without them reject the tasks. " +
-        "Use configs for files, volumes for data, or bind.create_host_path for an empty folder",
+        "With --ship-files, the paths beside the stack file become part of the release",
     ]);
     const one = parseStack(service("tmpfs: /run"), { name: "s" }).services[0]!.task!.container!.mounts;
     expect(one).to.deep.equal([memory("/run")]);

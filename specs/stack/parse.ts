@@ -17,24 +17,32 @@ import { locateInFile, type Places } from "#specs/stack/locate.ts";
 import { type Naming, stackName, withStackName } from "#specs/stack/name.ts";
 import { stackNetwork } from "#specs/stack/network.ts";
 import type { Node } from "#specs/stack/node.ts";
+import { withRelativeMounts } from "#specs/stack/paths.ts";
 import { selectServices } from "#specs/stack/profiles.ts";
 import {
   addIssue,
   entries,
   type Findings,
   fields,
+  flag,
   MAX_FOUND,
   noFindings,
+  text,
   type Value,
   valueAt,
 } from "#specs/stack/reader.ts";
 import { sameNameWarnings } from "#specs/stack/same-names.ts";
+import { writtenSource } from "#specs/stack/service/mounts.ts";
 import { relationsOf } from "#specs/stack/service/relations.ts";
 import { stackService } from "#specs/stack/service/service.ts";
-import type { StackService } from "#specs/stack/service/stack-service.ts";
+import { mountsOf, type StackService } from "#specs/stack/service/stack-service.ts";
 import { withVolumesFrom } from "#specs/stack/service/volumes-from.ts";
 import { secretsOnlyOfBuilds, stackFile } from "#specs/stack/shared-files.ts";
-import { stackVolume } from "#specs/stack/volume.ts";
+import { type Deployed, refuseIfShipped } from "#specs/stack/shipping/decide.ts";
+import { configSpecOf, type Project, type Shipment, shipmentsOf, withShipments } from "#specs/stack/shipping/ship.ts";
+import { bindSources, isLocal, type Source } from "#specs/stack/shipping/sources.ts";
+import { shippingWarnings } from "#specs/stack/shipping/warnings.ts";
+import { type StackVolume, stackVolume } from "#specs/stack/volume.ts";
 
 export type Stack = {
   readonly name: string;
@@ -42,6 +50,7 @@ export type Stack = {
   readonly services: ServiceSpec[];
   /** Secrets and configs. */
   readonly files: SharedFileSpec[];
+  readonly shipments: readonly Shipment[];
   readonly warnings: readonly string[];
   /** For `locateInFile`, which translates errors of the managers. */
   readonly places: Places;
@@ -114,12 +123,19 @@ const listed = (what: string, names: ReadonlySet<string>): string[] =>
 
 const describeUnset = ({ unset }: Findings): string[] => listed("Variables that are not set are empty", unset);
 
-const describeRelative = ({ relativeBinds }: Findings): string[] =>
-  listed("Bind mounts use paths of this machine", relativeBinds).map(
+const describeRelative = (services: readonly StackService[]): string[] => {
+  const binds = services
+    .flatMap(mountsOf)
+    .filter(({ item, at }) => item.type === "bind" && !item.createSource && text(valueAt(at, "x-ship")) !== "bind");
+  return listed(
+    "Bind mounts use paths of this machine",
+    new Set(binds.flatMap(({ at }) => writtenSource(at!) ?? [])),
+  ).map(
     (line) =>
       `${line}. Nodes without them reject the tasks. ` +
-      "Use configs for files, volumes for data, or bind.create_host_path for an empty folder",
+      "With --ship-files, the paths beside the stack file become part of the release",
   );
+};
 
 /** Throws if reading the files has found problems. */
 export const throwIfFound = (found: Findings): void => {
@@ -139,15 +155,28 @@ export const mergeStackFiles = (files: readonly StackText[], options: StackOptio
   const env = withDotenv({ env: shell, directory, readFile });
   const root = loadStack(files, { env, directory, readFile, found, keepsVariables: true });
   throwIfFound(found);
-  return { name: stackName(root, options), merged: root.node };
+  const keepsRelative = directory !== undefined && valueAt(root, "x-ship-files") !== undefined;
+  return {
+    name: stackName(root, options),
+    merged: keepsRelative ? withRelativeMounts(root.node, directory) : root.node,
+  };
 };
 
-/**
- * Converts stack files to specs. Adds the overlay network `default` if a service specifies no network. Throws `invalid`
- * with an issue for each problem.
- * @param files the text of a single file, or several files, which are merged
- */
-export const parseStack = (files: string | readonly StackText[], options: StackOptions): Stack => {
+/** A stack whose relative bind mounts are still as in the file. What they become depends on the cluster. */
+export type Draft = Pick<Stack, "name" | "env" | "directory"> & {
+  readonly root: Value;
+  readonly networks: readonly KeyedNetwork[];
+  readonly services: readonly StackService[];
+  readonly volumes: readonly StackVolume[];
+  readonly files: readonly { readonly at: Value; readonly spec: SharedFileSpec | undefined }[];
+  /** The sources of bind mounts that can be shipped, and the others. */
+  readonly sources: Readonly<Record<"local" | "others", readonly Source[]>>;
+  /** The file has `x-ship-files`. */
+  readonly shipsFiles: boolean;
+};
+
+/** The first half of `parseStack`. */
+export const draftStack = (files: string | readonly StackText[], options: StackOptions): Draft => {
   const { env: shell = {}, directory, profiles = [] } = options;
   const readFile = withReadLimit(options.readFile ?? noFiles);
   const found = noFindings();
@@ -172,7 +201,6 @@ export const parseStack = (files: string | readonly StackText[], options: StackO
   found.budget.spend("services", wanted.length, "services");
   const ofBuilds = secretsOnlyOfBuilds(wanted.map(([, service]) => service));
   const stored = [...secrets].flatMap(([key, secret]) => (ofBuilds.has(key) ? [] : secret));
-  const shared = [...stored, ...configs.values()].filter(({ spec }) => spec !== undefined);
   if (wanted.length === 0)
     addIssue(top.services ?? { ...root, path: "services" }, "there is none", "Add at least one service with an image");
   const relations = relationsOf(wanted, stack);
@@ -184,8 +212,34 @@ export const parseStack = (files: string | readonly StackText[], options: StackO
   ]);
   // The next step follows the services from one to another, so they must not form a circle.
   throwIfFound(found);
-  const services = withBackups(withVolumesFrom(new Map(separate)), volumes.values(), found);
+  const services = withVolumesFrom(new Map(separate));
+  const { local = [], others = [] } = Object.groupBy(bindSources(services, directory ?? "/"), (source) =>
+    isLocal(source) ? "local" : "others",
+  );
+  return {
+    name: stack,
+    env,
+    directory,
+    root,
+    networks,
+    services,
+    volumes: [...volumes.values()],
+    files: [...stored, ...configs.values()],
+    sources: { local, others },
+    shipsFiles: flag(top["x-ship-files"]),
+  };
+};
+
+/** The second half of `parseStack`. With a project, its files are shipped. */
+export const finishStack = (draft: Draft, project?: Project, deployed: Deployed = new Map()): Stack => {
+  const { name: stack, env, directory, root, networks, volumes, sources } = draft;
+  const { found } = root;
+  if (project === undefined) for (const source of sources.local) refuseIfShipped(source, deployed);
+  const shipments = project ? shipmentsOf(sources.local, draft.services, { stack, project, deployed, volumes }) : [];
+  const services = withBackups(withShipments(draft.services, shipments), volumes, found);
   throwIfFound(found);
+  const shipped = shipments.map((shipment) => ({ at: shipment.source.at, spec: configSpecOf(shipment) }));
+  const shared = [...draft.files, ...shipped].filter(({ spec }) => spec !== undefined);
 
   const used = new Set(services.flatMap(({ spec }) => spec.task?.networks.map((n) => n.target) ?? []));
   // Networks in the file are created even if no service uses them. The implicit default network is created only if
@@ -208,16 +262,26 @@ export const parseStack = (files: string | readonly StackText[], options: StackO
     networks: networkSpecs,
     services: serviceSpecs,
     files: fileSpecs,
+    shipments,
     warnings: [
       ...listed("Ignoring unsupported options", found.ignored),
       ...describeUnset(found),
       ...firstOf([...ofNames, ...found.warnings], "more warnings"),
-      ...describeRelative(found),
+      ...describeRelative(services),
+      ...firstOf(project ? shippingWarnings(shipments, sources.others, directory ?? "/") : [], "more warnings"),
       ...made.flatMap(({ key }, i) => bridgeWarnings(key, networkSpecs[i]!, serviceSpecs)),
     ],
     places,
     env,
     directory,
-    merged: root.node,
+    merged: project && directory ? withRelativeMounts(root.node, directory) : root.node,
   };
 };
+
+/**
+ * Converts stack files to specs. Adds the overlay network `default` if a service specifies no network. Throws `invalid`
+ * with an issue for each problem.
+ * @param files the text of a single file, or several files, which are merged
+ */
+export const parseStack = (files: string | readonly StackText[], options: StackOptions): Stack =>
+  finishStack(draftStack(files, options));

@@ -28,6 +28,14 @@ export const fileIn =
 
 export const folderOf = (path: string): string => path.slice(0, Math.max(path.lastIndexOf("/"), 1));
 
+/** An absolute path as it is written in the folder, such as "./conf", "../shared" or ".". */
+export const relativePath = (directory: string, path: string): string => {
+  const [from = [], to = []] = [directory, path].map((each) => each.split("/").filter((name) => name !== ""));
+  const common = from.findIndex((name, i) => name !== to[i]);
+  if (common < 0) return [".", ...to.slice(from.length)].join("/");
+  return [...from.slice(common).map(() => ".."), ...to.slice(common)].join("/");
+};
+
 type Change = (node: Node) => Node;
 
 /** A copy of the tree in which `change` was applied to the nodes at a path. "*" stands for all keys and items. */
@@ -92,4 +100,16 @@ export const withAbsolutePaths = (root: Node, folder: Folder): Node => {
     ["configs.*.file", file],
   ];
   return places.reduce((tree, [path, change]) => changeNodes(tree, path.split("."), change), root);
+};
+
+/** Makes the sources of mounts relative again, now to this folder. Only such sources are shipped. */
+export const withRelativeMounts = (root: Node, directory: string): Node => {
+  const source =
+    (pattern: RegExp): Change =>
+    (node) => {
+      if (node.kind !== "text" || node.relative?.startsWith("~") !== false) return node;
+      return { ...node, text: node.text.replace(pattern, (path) => relativePath(directory, path)) };
+    };
+  const mounts = ["services", "*", "volumes", "*"];
+  return changeNodes(changeNodes(root, mounts, source(/^[^:]*/)), [...mounts, "source"], source(/^.*/s));
 };

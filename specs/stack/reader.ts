@@ -29,8 +29,6 @@ export type Findings = {
   readonly refusedIn: Set<Keys<string>>;
   /** Variables that are not set, although a value of the file contains them. */
   readonly unset: Set<string>;
-  /** The sources of bind mounts that are relative to the file or to the home directory, as they are written. */
-  readonly relativeBinds: Set<string>;
   /** Other warnings. */
   readonly warnings: Set<string>;
 };
@@ -41,7 +39,6 @@ export const noFindings = (): Findings => ({
   ignored: new Set(),
   refusedIn: new Set(),
   unset: new Set(),
-  relativeBinds: new Set(),
   warnings: new Set(),
 });
 

@@ -33,8 +33,9 @@ const toYaml = (node: Node, write: Write): Scalar | YAMLMap | YAMLSeq => {
   return mapping;
 };
 
-/** Other extensions than the tests only contain anchors, which are already replaced by their contents. */
-const isWritten = (key: string): boolean => key === "x-tests" || (key !== "name" && !key.startsWith("x-"));
+/** Other extensions than ours only contain anchors, which are already replaced by their contents. */
+const isWritten = (key: string): boolean =>
+  ["x-tests", "x-ship-files"].includes(key) || (key !== "name" && !key.startsWith("x-"));
 
 export const renderStack = (
   { name, merged }: { readonly name: string; readonly merged: Node },

@@ -4,8 +4,9 @@ import type { Verb } from "#tsctl/cli.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 import { printUrls } from "#tsctl/route/urls.ts";
 import { describeAction } from "#tsctl/stack/describe-action.ts";
+import { describeShipped } from "#tsctl/stack/describe-shipped.ts";
 import { followDeployment } from "#tsctl/stack/follow-deployment.ts";
-import { stackFileOptions } from "#tsctl/stack/read.ts";
+import { shipFilesOption, stackFileOptions } from "#tsctl/stack/read.ts";
 import {
   messageOption,
   pruneOption,
@@ -29,7 +30,11 @@ const detachOptions = (command: Command): Command =>
     .on("option:no-detach", () => command.setOptionValueWithSource("detach", undefined, "default"));
 
 export const stackDeploy: Verb = (noun, cli) =>
-  detachOptions(registryOptions(pruneOption(stackFileOptions(timeoutOption(messageOption(noun.command("deploy")))))))
+  detachOptions(
+    registryOptions(
+      pruneOption(stackFileOptions(timeoutOption(messageOption(shipFilesOption(noun.command("deploy")))))),
+    ),
+  )
     .alias("up")
     .description(
       "Create or update the objects of a stack file in one transaction, and wait until its services are stable",
@@ -64,7 +69,8 @@ export const stackDeploy: Verb = (noun, cli) =>
         "See docs/reference/stack-files.md.",
     )
     .action(async (name: string | undefined, options: Options) => {
-      const { actions, stack, tests, releaseId } = await sendStack(cli, "deployStack", name, options);
+      const { actions, stack, tests, releaseId, shipped } = await sendStack(cli, "deployStack", name, options);
+      for (const each of shipped) cli.out.write(describeShipped(each));
       for (const action of actions) cli.out.write(describeAction(action));
       if (options.message && !releaseId && actions.some(isChange))
         warn(cli, "the message is not kept, because stacks have no history until all nodes are upgraded");

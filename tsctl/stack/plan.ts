@@ -4,11 +4,12 @@ import { type InspectOptions, inspectOptions, printInspect } from "#tsctl/output
 import { observationMs } from "#tsctl/policy/observe.ts";
 import { describePlannedTraffic } from "#tsctl/service/traffic-text.ts";
 import { CHANGES, describePlanned } from "#tsctl/stack/describe-plan.ts";
-import { stackFileOptions } from "#tsctl/stack/read.ts";
+import { describeShipped } from "#tsctl/stack/describe-shipped.ts";
+import { shipFilesOption, stackFileOptions } from "#tsctl/stack/read.ts";
 import { pruneOption, registryOptions, type StackRequestOptions, sendStack } from "#tsctl/stack/request.ts";
 
 export const stackPlan: Verb = (noun, cli) =>
-  registryOptions(inspectOptions("{{.PlanID}}", pruneOption(stackFileOptions(noun.command("plan")))))
+  registryOptions(inspectOptions("{{.PlanID}}", pruneOption(stackFileOptions(shipFilesOption(noun.command("plan"))))))
     .description("Show what `stack deploy` would change")
     .argument("[stack]", "name of the stack (default: the name in the file)")
     .option("--observe <duration>", "time to look for flows that a change of policy would deny; 0 skips it", "5s")
@@ -23,6 +24,7 @@ export const stackPlan: Verb = (noun, cli) =>
         const { describeImpact, impactOf } = await import("#tsctl/policy/impact.ts");
         const policyImpact = ms === 0 ? undefined : await impactOf(cli, plan.actions, specs, ms);
         const changed = plan.actions.filter(({ action }) => action !== "unchanged");
+        if (options.format === undefined) for (const each of plan.shipped) cli.out.write(describeShipped(each));
         if (options.format !== undefined) printInspect(cli, [{ ...plan, policyImpact }], options);
         else if (changed.length === 0) cli.out.write("No changes\n");
         else {

@@ -4,12 +4,13 @@ import { TswarmError } from "#base/errors.ts";
 import { decodeText } from "#base/text/decode-text.ts";
 import type { StackText } from "#specs/stack/load.ts";
 import type { Stack, StackOptions } from "#specs/stack/parse.ts";
+import type { Deployed } from "#specs/stack/shipping/decide.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { collect } from "#tsctl/output/list.ts";
 import { readLocalFile } from "#tsctl/read-limited.ts";
 import { findStackFiles } from "#tsctl/stack/find-files.ts";
 
-export type StackFileOptions = { composeFile?: readonly string[]; profile?: readonly string[] };
+export type StackFileOptions = { composeFile?: readonly string[]; profile?: readonly string[]; shipFiles?: true };
 
 /** Adds the options for stack files, which `deploy` and `config` have in common. */
 export const stackFileOptions = (command: Command): Command =>
@@ -20,6 +21,12 @@ export const stackFileOptions = (command: Command): Command =>
       collect,
     )
     .option("--profile <name>", "also use services with this profile (repeatable)", collect);
+
+export const shipFilesOption = (command: Command): Command =>
+  command.option(
+    "--ship-files",
+    "make the sources of relative bind mounts part of the release; missing and empty ones become volumes",
+  );
 
 /**
  * The folder to which paths in stack files are relative. As in Docker, it is that of the first file. Files from a pipe,
@@ -69,10 +76,15 @@ export const readStack = async (
   cli: Cli,
   options: StackFileOptions & { readonly test?: true },
   naming: Naming,
+  findDeployed?: (stack: string) => Promise<Deployed>,
 ): Promise<Stack> => {
   // Loaded on demand, because only a few commands need the YAML parser.
-  const { parseStack } = await import("#specs/stack/parse.ts");
-  const stack = parseStack(...(await openStack(cli, options, naming)));
+  const { draftStack, finishStack } = await import("#specs/stack/parse.ts");
+  const draft = draftStack(...(await openStack(cli, options, naming)));
+  const { projectIn } = await import("#tsctl/stack/project.ts");
+  const project = options.shipFiles || draft.shipsFiles ? projectIn(draft.directory!) : undefined;
+  const deployed = draft.sources.local.length > 0 ? await findDeployed?.(draft.name) : undefined;
+  const stack = finishStack(draft, project, deployed);
   const { networkTestWarnings } = await import("#specs/stack/network-tests.ts");
   // With `--test` they are errors.
   const ofTests = options.test ? [] : networkTestWarnings(stack.merged);

@@ -1,12 +1,16 @@
 import { type Command, Option } from "commander";
 import { TswarmError, validationError } from "#base/errors.ts";
 import { type DeployStackResponse, ResolveImage } from "#proto/gen/control.ts";
+import { specName } from "#proto/model/object-names.ts";
 import { checkReleaseMessage } from "#proto/model/release.ts";
 import type { Places } from "#specs/stack/locate.ts";
 import type { NetworkTest } from "#specs/stack/network-tests.ts";
+import type { Deployed } from "#specs/stack/shipping/decide.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { type RegistryAuthFlag, registryAuth, registryAuthOption } from "#tsctl/flags/registry-auth.ts";
 import type { StackSpecs } from "#tsctl/policy/impact.ts";
+import { type Shipped, shippedOf } from "#tsctl/stack/describe-shipped.ts";
+import { listStackServices } from "#tsctl/stack/members.ts";
 import { sendToAnyVersion } from "#tsctl/stack/older-cluster.ts";
 import { readStack, type StackFileOptions } from "#tsctl/stack/read.ts";
 
@@ -43,6 +47,11 @@ const adviseBuild = (error: TswarmError, { services }: Places): TswarmError => {
   return validationError(error.code, "The stack", issues);
 };
 
+const deployedIn = async (cli: Cli, stack: string): Promise<Deployed> => {
+  const services = (await listStackServices(cli, stack)).map(({ service }) => service!);
+  return new Map(services.flatMap(({ spec, pendingDelete }) => (pendingDelete ? [] : [[specName(spec), spec!]])));
+};
+
 /**
  * Sends the stack of the user's files to the managers. Their errors name lines of the files. With the option `test`, also
  * returns the tests in the files, which are checked before.
@@ -54,10 +63,15 @@ export const sendStack = async (
   name: string | undefined,
   options: StackRequestOptions,
 ): Promise<
-  DeployStackResponse & { readonly stack: string; readonly tests: readonly NetworkTest[]; readonly specs: StackSpecs }
+  DeployStackResponse & {
+    readonly stack: string;
+    readonly tests: readonly NetworkTest[];
+    readonly specs: StackSpecs;
+    readonly shipped: readonly Shipped[];
+  }
 > => {
   checkReleaseMessage(options.message);
-  const stack = await readStack(cli, options, { name: name ?? "", needsName: true });
+  const stack = await readStack(cli, options, { name: name ?? "", needsName: true }, (named) => deployedIn(cli, named));
   const { networks, files, places, merged } = stack;
   const tests = options.test ? (await import("#specs/stack/network-tests.ts")).networkTestsIn(merged) : [];
   const control = await cli.control();
@@ -78,7 +92,13 @@ export const sendStack = async (
     throw error instanceof TswarmError ? locateInFile(adviseBuild(error, places), places) : error;
   });
   for (const warning of response.warnings ?? []) cli.err.write(`warning: ${warning}\n`);
-  return { ...response, stack: stack.name, tests, specs: { ...stack, services } };
+  return {
+    ...response,
+    stack: stack.name,
+    tests,
+    specs: { ...stack, services },
+    shipped: stack.shipments.map(shippedOf),
+  };
 };
 
 export const messageOption = (command: Command): Command =>

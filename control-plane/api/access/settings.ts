@@ -72,7 +72,7 @@ const CONTAINER: Rows = {
   secrets: is.file("secret"),
   configs: is.file("config"),
   registryAuth: is.registryAuth,
-  ...within("secrets configs registryAuth", free("id name target uid gid mode signal")),
+  ...within("secrets configs registryAuth", free("id name target uid gid mode signal shippedFrom")),
   ...within("logging", { driver: is.oneOf(["json-file", "local", "none"], "log-drivers"), options: is.free }),
   ...within("health", free("test intervalMs timeoutMs retries startPeriodMs startIntervalMs")),
   ...within("postStart preStop", free("command user dir env"), { privileged: is.onlyWith("privileged") }),

@@ -4,6 +4,7 @@ import { SETTINGS } from "#specs/settings/table.ts";
 import type { Keys } from "#specs/stack/key-set.ts";
 import {
   BACKUP,
+  MOUNT,
   NETWORK,
   NETWORK_POLICY,
   RETENTION,
@@ -47,12 +48,13 @@ const MAPPINGS: readonly Mapping[] = [
   { path: "services.*.x-policy.allow_to", keys: namesOf(RULE_TO) },
   { path: "services.*.secrets", keys: namesOf(USED_FILE), place: "in an item of a service's secrets" },
   { path: "services.*.configs", keys: namesOf(USED_FILE), place: "in an item of its configs" },
+  { path: "services.*.volumes", keys: namesOf(MOUNT), place: "in an item of a service's volumes" },
   { path: "networks.*", keys: namesOf(NETWORK), place: "in a network" },
   { path: "networks.*.x-policy", keys: namesOf(NETWORK_POLICY) },
   { path: "volumes.*", keys: namesOf(VOLUME), place: "directly in a volume of the top-level volumes" },
   { path: "volumes.*.x-backup", keys: namesOf(BACKUP) },
   { path: "volumes.*.x-backup.keep", keys: namesOf(RETENTION) },
-  { path: "", keys: ["x-tests"], place: "at the top level of the file" },
+  { path: "", keys: ["x-tests", "x-ship-files"], place: "at the top level of the file" },
   { path: "x-tests", keys: namesOf(TEST) },
   { path: "x-tests.fault", keys: namesOf(FAULT) },
 ];

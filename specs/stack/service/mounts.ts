@@ -103,10 +103,10 @@ const withoutIgnored = (at: Value, pattern: RegExp, isKnown: (option: string) =>
   return [start, ...(known.length === 0 ? [] : [known.join(",")])].join(":");
 };
 
-const noteRelative = ({ item, at }: Placed<Mount>): void => {
-  const { node, found } = valueAt(at, "source") ?? at!;
-  if (item.type === "bind" && !item.createSource && node.kind === "text" && node.relative !== undefined)
-    found.relativeBinds.add(node.relative.split(":", 1)[0]!);
+/** The source of a mount as it is written, if it is relative to the file or to the home directory. */
+export const writtenSource = (mount: Value): string | undefined => {
+  const { node } = valueAt(mount, "source") ?? mount;
+  return node.kind === "text" ? node.relative?.split(":", 1)[0] : undefined;
 };
 
 export const volumes = (value: Value | undefined, scope: StackScope): Placed<Mount>[] => {
@@ -115,7 +115,6 @@ export const volumes = (value: Value | undefined, scope: StackScope): Placed<Mou
       ? [{ item: longMount(at), at }]
       : placedItem(at, parseShortMount(withoutIgnored(at, /^([^:]*:[^:]*):([A-Za-z,]+)$/, isMountOption))),
   );
-  mounts.forEach(noteRelative);
   return lastOfEach(
     mounts.map((mount) => named(mount, scope)),
     ({ target }) => target,

@@ -1,5 +1,6 @@
-import type { ServiceSpec } from "#proto/gen/types.ts";
+import type { Mount, ServiceSpec } from "#proto/gen/types.ts";
 import type { Placed } from "#specs/settings/setting.ts";
+import { withValue } from "#specs/settings/spec-path.ts";
 import type { Value } from "#specs/stack/reader.ts";
 
 export type StackService = {
@@ -10,4 +11,18 @@ export type StackService = {
   readonly lists: ReadonlyMap<string, readonly Placed<unknown>[]>;
   /** The file says how to build the image. */
   readonly isBuilt: boolean;
+};
+
+export const MOUNTS = "task.container.mounts";
+
+export const mountsOf = ({ lists }: StackService): readonly Placed<Mount>[] =>
+  (lists.get(MOUNTS) ?? []) as readonly Placed<Mount>[];
+
+export const withList = (service: StackService, field: string, list: readonly Placed<unknown>[]): StackService => {
+  const spec = withValue(
+    service.spec,
+    field,
+    list.map(({ item }) => item),
+  );
+  return { ...service, spec, lists: new Map(service.lists).set(field, list) };
 };

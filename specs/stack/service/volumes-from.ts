@@ -3,11 +3,8 @@
 import type { Mount } from "#proto/gen/types.ts";
 import { sharedMounts, splitVolumesFrom } from "#proto/model/container-volumes.ts";
 import type { Placed } from "#specs/settings/setting.ts";
-import { withValue } from "#specs/settings/spec-path.ts";
 import { addIssue, text, textOrItems, type Value, valueAt } from "#specs/stack/reader.ts";
-import type { StackService } from "#specs/stack/service/stack-service.ts";
-
-const MOUNTS = "task.container.mounts";
+import { MOUNTS, mountsOf, type StackService, withList } from "#specs/stack/service/stack-service.ts";
 
 /** `key`: the other service in the file. */
 export type VolumesFrom = { readonly key: string; readonly readOnly: boolean; readonly at: Value };
@@ -42,7 +39,7 @@ export const withVolumesFrom = (services: ReadonlyMap<string, StackService>): St
   const finish = (key: string, service: StackService): StackService => {
     const known = finished.get(key);
     if (known !== undefined) return known;
-    const own = (service.lists.get(MOUNTS) ?? []) as readonly Placed<Mount>[];
+    const own = mountsOf(service);
     const ownMounts = own.map(({ item }) => item);
     const taken = volumesFrom(service.at).flatMap(({ key: other, readOnly, at }) => {
       const source = services.get(other);
@@ -60,10 +57,7 @@ export const withVolumesFrom = (services: ReadonlyMap<string, StackService>): St
         return { item, at };
       });
     });
-    const placed = [...byTarget(taken), ...own];
-    const mounts = placed.map(({ item }) => item);
-    const spec = withValue(service.spec, MOUNTS, mounts);
-    const result = { ...service, spec, lists: new Map(service.lists).set(MOUNTS, placed) };
+    const result = withList(service, MOUNTS, [...byTarget(taken), ...own]);
     finished.set(key, result);
     return result;
   };

@@ -86,6 +86,11 @@ const CONTROL_PLANE = [
      tsctl/connection/{token-tls,with-token}.ts node-agent/build/{builders,base-images,build-network,sandbox}.ts`,
     "e2e/{users,dashboard}.long",
   ),
+  area(
+    `specs/stack/shipping/** tsctl/stack/project.ts proto/file-tree.ts node-agent/reconcile/{shared,shipped}-files.ts
+     control-plane/scheduler/former-node.ts`,
+    "e2e/shipped-files.long",
+  ),
   area("deploy/stacks/{postgres,etcd}.yaml control-plane/operations/container/run-in-service.ts", "e2e/databases.long"),
   area("control-plane/nodes/view/** proto/node-view/**", "control scale/large-service upgrade:{latest,format-3}"),
   area(

@@ -1,0 +1,67 @@
+import { expect } from "chai";
+import { volumeWarnings } from "#control-plane/operations/volume-warnings.ts";
+import {
+  createFakeCluster,
+  type FakeCluster,
+  makeSpec,
+  setSpec,
+} from "#control-plane/orchestrator/testing/fake-cluster.ts";
+import { NodeAvailability } from "#proto/gen/types.ts";
+import { isLive, isRunning } from "#proto/model/task.ts";
+
+const specOf = (replicas, mount = {}, task = {}) => {
+  const mounts = [{ type: "bind", source: "/srv/db", target: "/data", ...mount }];
+  return makeSpec("db", replicas, { container: { image: "localhost/web:1", mounts }, ...task });
+};
+
+describe("a replica with a writable bind mount", () => {
+  let cluster: FakeCluster;
+  let home = "";
+  const nodeOf = () => cluster.tasks("db").find((task) => isLive(task) && isRunning(task)).nodeId;
+  const change = (write) => {
+    cluster.commit(write);
+    cluster.settle(600_000);
+  };
+  const deploy = (spec) => change((tx) => setSpec(tx, spec.annotations.name, spec));
+  const setAvailability = (availability) =>
+    change((tx) => tx.put("node", { ...tx.get("node", home), spec: { ...tx.get("node", home).spec, availability } }));
+
+  beforeEach(() => {
+    cluster = createFakeCluster(1, 3);
+    deploy(specOf(1));
+    home = nodeOf();
+    deploy(makeSpec("load", 5, { placement: { constraints: [`node.id==${home}`] } }));
+  });
+
+  it("stays on a busy node in an update, and after scaling to zero", () => {
+    deploy(specOf(1, {}, { forceUpdate: 1 }));
+    expect(nodeOf()).to.equal(home);
+    deploy(specOf(0));
+    deploy(specOf(1));
+    expect(nodeOf()).to.equal(home);
+  });
+
+  it("leaves a drained node, and then stays with its newer data", () => {
+    setAvailability(NodeAvailability.DRAIN);
+    const next = nodeOf();
+    expect(next).not.to.equal(home);
+    deploy(makeSpec("load", 5, { placement: { constraints: [`node.id==${next}`] } }));
+    setAvailability(NodeAvailability.ACTIVE);
+    deploy(specOf(1, {}, { forceUpdate: 1 }));
+    expect(nodeOf()).to.equal(next);
+  });
+
+  it("leaves a node that keeps rejecting it", () => {
+    cluster.fate = ({ nodeId }) => (nodeId === home ? "reject" : "run");
+    deploy(specOf(0));
+    deploy(specOf(1));
+    expect(nodeOf()).not.to.equal(home);
+  });
+
+  it("causes a warning only if it can leave data behind", () => {
+    expect(volumeWarnings(cluster.state, specOf(1)).join()).to.include("/srv/db stays behind");
+    const tied = specOf(1, {}, { placement: { constraints: [`node.id==${home}`] } });
+    for (const spec of [tied, specOf(1, { readOnly: true }), specOf(1, { source: "/var/run/docker.sock" })])
+      expect(volumeWarnings(cluster.state, spec)).to.eql([]);
+  });
+});

@@ -1,0 +1,11 @@
+// Files beside a stack file that are part of its release (docs/reference/shipped-files.md).
+
+import type { FileReference } from "#proto/gen/types.ts";
+
+/** For all shipped files of a stack. An update writes the former and the new configs in one entry of the log, which has 2 MiB. */
+export const SHIPPING_LIMITS = { entries: 5_000, bytes: 16 << 20, packedBytes: 900 << 10 } as const;
+
+/** On a volume that stands for a relative bind mount: the path in the project. */
+export const SHIPPED_LABEL = "tswarm.shipped-from";
+
+export const isShipped = ({ shippedFrom }: FileReference): boolean => shippedFrom !== undefined;

@@ -1,0 +1,81 @@
+// Finds the bind mounts of a stack whose sources are on the user's machine, beside the stack file.
+
+import { digestHex } from "#net/model/digest.ts";
+import type { Mount } from "#proto/gen/types.ts";
+import { MAX_LENGTHS } from "#specs/names.ts";
+import { relativePath } from "#specs/stack/paths.ts";
+import { addIssue, isNothing, oneOf, type Value, valueAt } from "#specs/stack/reader.ts";
+import { writtenSource } from "#specs/stack/service/mounts.ts";
+import { mountsOf, type StackService } from "#specs/stack/service/stack-service.ts";
+
+/** The values of `x-ship`. */
+const CHOICES = { "read-only": "read-only", volume: "volume", copy: "copy", bind: "bind" } as const;
+export type Choice = keyof typeof CHOICES;
+
+export type Use = { readonly service: StackService; readonly mount: Mount; readonly at: Value };
+
+export type Source = {
+  readonly absolute: string;
+  /** Such as "./conf" or "../shared". */
+  readonly path: string;
+  /** The place of its first mount. */
+  readonly at: Value;
+  readonly uses: readonly Use[];
+};
+
+/** Without empty names and dots, which the target of a config must not have. */
+export const plainPath = (path: string): string =>
+  `/${path
+    .split("/")
+    .filter((name) => name !== "" && name !== ".")
+    .join("/")}`;
+
+export const isBelow = (path: string, folder: string): boolean => path.startsWith(folder === "/" ? "/" : `${folder}/`);
+
+/** All sources of bind mounts. One with a template is only known on the node. */
+export const bindSources = (services: readonly StackService[], directory: string): Source[] => {
+  const all = services.flatMap((service) =>
+    mountsOf(service).flatMap(({ item: mount, at }) =>
+      mount.type === "bind" && mount.source.startsWith("/") && !mount.source.includes("{{")
+        ? { service, mount, at: at! }
+        : [],
+    ),
+  );
+  return [...Map.groupBy(all, ({ mount }) => plainPath(mount.source))].map(([absolute, uses]) => ({
+    absolute,
+    path: relativePath(directory, absolute),
+    at: uses[0]!.at,
+    uses,
+  }));
+};
+
+/** Whether a mount names it by a relative path, or has `x-ship`. */
+export const isLocal = ({ uses }: Source): boolean =>
+  uses.some(({ at }) => writtenSource(at)?.startsWith("~") === false || !isNothing(valueAt(at, "x-ship")));
+
+/** The choice of one mount holds for all mounts of the source, because they must see the same files. */
+export const choiceOf = ({ path, uses }: Source): Choice | undefined => {
+  let first: Choice | undefined;
+  for (const use of uses) {
+    const at = valueAt(use.at, "x-ship");
+    const choice = oneOf<Choice | undefined>(at, CHOICES, undefined);
+    first ??= choice;
+    if (choice !== undefined && choice !== first)
+      addIssue(at!, `another mount of ${path} has x-ship: ${first}`, "Choose the same for both");
+  }
+  return first;
+};
+
+const DIGEST_LENGTH = 6;
+
+const wordsOf = (path: string): string => path.replace(/^[./]+/, "").replaceAll(/[^\w.-]+/g, "-") || "project";
+
+/** Such as shop_nginx.conf-1f2e3d. The digest is that of the path. */
+export const configName = (stack: string, { path }: Source): string => {
+  const start = `${stack}_${wordsOf(path)}`.slice(0, MAX_LENGTHS.object - DIGEST_LENGTH - 1);
+  return `${start}-${digestHex(path).slice(0, DIGEST_LENGTH)}`;
+};
+
+/** Such as shop_data-db for ./data/db. It must never change, because it is all that leads to the data. */
+export const volumeName = (stack: string, source: Source): string =>
+  /^\.\/\w[\w./-]{0,150}$/.test(source.path) ? `${stack}_${wordsOf(source.path)}` : configName(stack, source);
