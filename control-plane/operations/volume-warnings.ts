@@ -57,8 +57,12 @@ const leavesBindsBehind = (tx: ReadTx, spec: ServiceSpec): string[] => {
     return [];
   const suitable = Iterator.from(tx.all("node")).filter((node) => matchesPlacement(node, spec.task!.placement));
   if (suitable.take(2).toArray().length < 2) return [];
+  const ofOrder =
+    spec.update?.order === UpdateOrder.START_FIRST
+      ? "With order start-first, each update moves it if its node has no room for a second task. "
+      : "";
   return [
-    `if ${specName(spec)} moves to another node, what it has written to ${listSome(paths)} stays behind. ` +
+    `if ${specName(spec)} moves to another node, what it has written to ${listSome(paths)} stays behind. ${ofOrder}` +
       "Unless all nodes share that path, use a volume, a read-only mount, or a constraint such as node.hostname==NAME",
   ];
 };

@@ -167,7 +167,7 @@ export type Draft = Pick<Stack, "name" | "env" | "directory"> & {
   readonly root: Value;
   readonly networks: readonly KeyedNetwork[];
   readonly services: readonly StackService[];
-  readonly volumes: readonly StackVolume[];
+  readonly volumes: ReadonlyMap<string, StackVolume>;
   readonly files: readonly { readonly at: Value; readonly spec: SharedFileSpec | undefined }[];
   /** The sources of bind mounts that can be shipped, and the others. */
   readonly sources: Readonly<Record<"local" | "others", readonly Source[]>>;
@@ -223,7 +223,7 @@ export const draftStack = (files: string | readonly StackText[], options: StackO
     root,
     networks,
     services,
-    volumes: [...volumes.values()],
+    volumes,
     files: [...stored, ...configs.values()],
     sources: { local, others },
     shipsFiles: flag(top["x-ship-files"]),
@@ -236,7 +236,7 @@ export const finishStack = (draft: Draft, project?: Project, deployed: Deployed 
   const { found } = root;
   if (project === undefined) for (const source of sources.local) refuseIfShipped(source, deployed);
   const shipments = project ? shipmentsOf(sources.local, draft.services, { stack, project, deployed, volumes }) : [];
-  const services = withBackups(withShipments(draft.services, shipments), volumes, found);
+  const services = withBackups(withShipments(draft.services, shipments), volumes.values(), found);
   throwIfFound(found);
   const shipped = shipments.map((shipment) => ({ at: shipment.source.at, spec: configSpecOf(shipment) }));
   const shared = [...draft.files, ...shipped].filter(({ spec }) => spec !== undefined);

@@ -38,7 +38,11 @@ const isWritten = (key: string): boolean =>
   ["x-tests", "x-ship-files"].includes(key) || (key !== "name" && !key.startsWith("x-"));
 
 export const renderStack = (
-  { name, merged }: { readonly name: string; readonly merged: Node },
+  {
+    name,
+    merged,
+    shipments = [],
+  }: { readonly name: string; readonly merged: Node; readonly shipments?: readonly unknown[] },
   hasVariables = false,
 ): string => {
   // With this schema, numbers and booleans stay as they were written.
@@ -49,6 +53,7 @@ export const renderStack = (
     { kind: "mapping", entries: new Map(kept) },
     hasVariables ? asWritten : escapeDollars,
   ) as YAMLMap;
+  if (shipments.length > 0) contents.set("x-ship-files", "true");
   contents.items.unshift(new Pair(new Scalar("name"), new Scalar(name)));
   document.contents = contents;
   return document.toString({ lineWidth: 0 });

@@ -22,7 +22,7 @@ const PROJECTS = {
   proxy:
     image: localhost/web:1
     depends_on: [web]
-    volumes: [./proxy:/etc/nginx:ro]
+    volumes: [./proxy:/etc/nginx:ro, ./none:/usr/lib/nginx:ro, /usr/lib/nginx/inner]
 `,
     "nginx.conf": nginx("root /srv/html;"),
     "proxy/nginx.conf": nginx("location / { proxy_pass http://web; }"),
@@ -117,7 +117,7 @@ describe("Compose projects with files beside them", function () {
   it("serve a site from all nodes, with its modes, links and empty folders", () => {
     expect(deploy("site")).to.include("writes to these will fail: ./nginx.conf.");
     expect(tasksOf("site_web").map(({ Node }) => Node)).to.have.members(["node1", "node2", "node3"]);
-    expect(page()).to.equal("first");
+    expect([page(), sh("site_proxy", "ls /usr/lib/nginx")]).to.eql(["first", "inner"]);
     expect(
       sh("site_web", "cd /srv/html; touch cache/x; stat -c %a private; ls -d empty; touch x 2>&1 || true"),
     ).to.equal("600\nempty\ntouch: x: Read-only file system");
@@ -148,6 +148,14 @@ describe("Compose projects with files beside them", function () {
     sh("shop_db", "psql -c 'INSERT INTO notes VALUES (2)'");
     expect(deploy("shop", { "pgdata/PG_VERSION": "15", "init/2.sql": "" }, "")).to.include("Updating service shop_db");
     expect(sh("shop_db", "psql -Atc 'SELECT sum(id) FROM notes'")).to.equal("3");
+  });
+
+  it("name the volume that a release leaves behind, also after the stack was removed", () => {
+    const chosen = "{ type: bind, source: ./other, target: /data, x-ship: volume }";
+    writeProject(pathOf("shop"), { "other.yaml": PROJECTS.shop["compose.yaml"].replace("./pgdata:/data", chosen) });
+    expect(inProject("shop", "stack plan -c other.yaml --observe 0 shop")).to.include("no longer mounts shop_pgdata");
+    at("stack rm shop");
+    expect(inProject("shop", "stack plan --observe 0 shop")).to.include("not the existing volume shop_pgdata");
   });
 
   it("keep what a container writes to copies, in a user namespace", async () => {

@@ -21,6 +21,7 @@ export const describeShipped = ({ path, as, volume, files, bytes }: Shipped): st
     "read-only": `is shipped read-only (${amount})`,
     volume: `is the volume ${volume}, without files of this machine`,
     copy: `is the volume ${volume}, which gets a copy only while it is empty (${amount})`,
+    empty: "is an empty read-only folder",
     bind: "stays a path on the nodes",
   };
   return `${path} ${texts[as]}\n`;

@@ -54,10 +54,29 @@ describe("shipping the files of a stack", () => {
 
   it("gives the same specs for another clone, and for the output of stack config", () => {
     const files = { "d/b": "1", "d/a": "2" };
-    const first = ship(["./d:/e", chosen("copy"), "./v:/v"], files, { more: { "x-ship-files": true } });
+    const first = ship(["./d:/e", chosen("copy"), "./v:/v"], files);
     const again = read(renderStack(first), files);
     expect(renderStack(first)).to.include("x-ship-files");
     expect([again.services, again.files]).to.eql([first.services, first.files]);
+  });
+
+  it("copies what waits for data, and gives the same again", () => {
+    const services = { b: { image: "i", user: "7", volumes: ["./own:/own"] } };
+    const mounts = ["./acme.json:/a", "./d:/d", "./certs:/c:ro"];
+    const files = { "acme.json": "", "d/a/.gitkeep": "", "certs/": "", "own/": "" };
+    const before = ship(mounts, files, { services });
+    expect(choices(before)).to.eql(["./acme.json copy", "./d copy", "./certs empty", "./own copy"]);
+    expect(ship(mounts, files, { services, before }).services).to.eql(before.services);
+  });
+
+  it("warns of replicas that share a folder in Compose", () => {
+    const services = { b: { image: "i", deploy: { replicas: 2 }, volumes: ["./d:/d"] } };
+    expect(ship([], {}, { services }).warnings.join()).to.include("don't share what they write to these: ./d");
+  });
+
+  it("uses the volume that the file defines for a source", () => {
+    const more = { volumes: { d: { name: "prod", external: true } } };
+    expect(containerOf(ship(["./d:/d"], {}, { more })).mounts[0].source).to.equal("prod");
   });
 
   it("keeps the names of volumes", () => {
@@ -66,7 +85,11 @@ describe("shipping the files of a stack", () => {
   });
 
   it("leaves out .git and the local data of volumes", () => {
-    const stack = ship([".:/app:ro", chosen("volume", "./d", "/app/d")], { ".git/HEAD": "x", "d/db": "x", "e/": "" });
+    const stack = ship(["./a:/app:ro", chosen("volume", "./a/d", "/app/d")], {
+      "a/.git/HEAD": "x",
+      "a/d/db": "x",
+      "a/e/": "",
+    });
     expect([pathsIn(stack), stack.warnings]).to.eql([["", "d", "e"], []]);
   });
 
@@ -84,7 +107,8 @@ describe("shipping the files of a stack", () => {
 
   for (const [warning, mounts, files] of [
     ["writes to these will fail: ./d", ["./d:/d"], { "d/f": "1" }],
-    ["no service writes: ./typo", ["./typo:/d:ro"]],
+    ["no service writes to them: ./typo", ["./typo:/d:ro"]],
+    ["ships the whole project", [".:/app:ro"], { f: "1" }],
     ["absolute paths: ./d", ["$PWD/d:/d"]],
     ["./d/e is separate from ./d", ["./d:/d", "./d/e:/e"]],
   ])
@@ -101,6 +125,7 @@ describe("shipping the files of a stack", () => {
     ["which another mount has", ["./a/b:/a", "./a-b:/b"]],
     ["another mount of ./d has x-ship: volume", [chosen("volume"), chosen("bind", "./d", "/e")]],
     ["Use one of: read-only", [chosen("yes")]],
+    ["./d does not exist", [{ ...chosen(), bind: { create_host_path: false } }]],
     ["it does not exist", [chosen("copy")]],
   ])
     it(`refuses: ${error}`, () => expect(() => ship(mounts, files)).to.throw(error));
@@ -111,7 +136,9 @@ describe("shipping the files of a stack", () => {
     it("keeps a volume after a local run has filled the folder", () => {
       const stack = ship(["./d:/d"], FULL, { before: ship(["./d:/d"]) });
       expect(choices(stack)).to.eql(["./d volume"]);
-      expect(stack.warnings.join()).to.include("./d are not shipped");
+      expect(stack.warnings.join()).to.include("./d does not reach the containers");
+      const before = ship(["./d:/d:ro"], FULL, { before: stack });
+      expect(choices(ship(["./d:/d"], FULL, { before }))).to.eql(["./d volume"]);
     });
 
     it("ships what was forgotten at first", () => {
@@ -120,19 +147,23 @@ describe("shipping the files of a stack", () => {
     });
 
     it("refuses a clone that lacks shipped files", () => {
-      expect(() => ship(["./d:/d"], {}, { before: ship(["./d:/d"], FULL) })).to.throw("it does not exist");
+      for (const files of [{}, { "d/.gitkeep": "" }])
+        for (const mount of ["./d:/d", "./d:/moved:ro", "./typo:/d"])
+          expect(() => ship([mount], files, { before: ship(["./d:/d"], FULL) })).to.throw("has no files");
     });
 
     it("refuses a forgotten flag, unless the mount chooses the node", () => {
       for (const before of [ship(["./d:/d"]), ship(["./d:/d"], FULL)]) {
-        expect(() => ship(["./d:/d"], {}, { before, ships: false })).to.throw("Add --ship-files");
+        expect(() => ship(["./d:/moved"], {}, { before, ships: false })).to.throw("Add --ship-files");
         expect(containerOf(ship([chosen("bind")], {}, { before, ships: false })).mounts[0].type).to.equal("bind");
       }
     });
 
     it("hides data only if the mount chooses that", () => {
-      for (const before of [ship(["./old:/d"]), ship(["./d:/d"], {}, { ships: false })]) {
-        expect(() => ship(["./d:/d"], {}, { before })).to.throw("would hide");
+      const named = ship(["db:/d"], {}, { more: { volumes: { db: {} } } });
+      for (const before of [named, ship(["./old:/d"]), ship(["./d:/d"], {}, { ships: false })]) {
+        for (const files of [{}, { d: "" }, FULL])
+          expect(() => ship(["./d:/d"], files, { before })).to.throw("would hide");
         expect(choices(ship([chosen("volume")], {}, { before }))).to.eql(["./d volume"]);
       }
     });

@@ -25,9 +25,14 @@ const LIMIT_TEXTS: Readonly<Record<Limit, string>> = {
   packedBytes: `${SHIPPING_LIMITS.packedBytes >> 10} KiB after compression`,
 };
 
-const FOR_DATA = "If it is the data of a local run, give the mount x-ship: volume";
+const FOR_DATA = "If it is the data of a local run, write the mount in the long syntax, with x-ship: volume";
 
 const isIn = (path: string, folder: string): boolean => path === folder || isBelow(path, folder);
+
+const hasContent = (folder: string): boolean =>
+  readdirSync(folder, { withFileTypes: true }).some((entry) =>
+    entry.isDirectory() ? hasContent(join(folder, entry.name)) : !PLACEHOLDERS.has(entry.name),
+  );
 
 class LocalProject implements Project {
   readonly #directory: string;
@@ -41,8 +46,10 @@ class LocalProject implements Project {
     return this.#reading(source, () => {
       if (lstatSync(source, { throwIfNoEntry: false }) === undefined) return "missing";
       this.#checkLink(source, source, realpathSync(source));
-      if (!statSync(source).isDirectory()) return "file";
-      return readdirSync(source).every((name) => PLACEHOLDERS.has(name)) ? "empty" : "folder";
+      const stats = statSync(source);
+      if (!stats.isDirectory()) return stats.size === 0 ? "empty file" : "file";
+      if (hasContent(source)) return "folder";
+      return readdirSync(source).every((name) => PLACEHOLDERS.has(name)) ? "empty folder" : "skeleton";
     });
   }
 

@@ -1,87 +1,114 @@
 // Decides what the source of a relative bind mount becomes. The folder on the user's machine is weak evidence: a local run fills
-// ./pgdata, and a fresh clone lacks ./dist. So what the deployed services have counts more, and only `x-ship` changes that.
+// ./pgdata, and a fresh clone lacks ./dist. So what the deployed services have counts more.
 
 import { attempt } from "#base/attempt.ts";
-import type { Mount, ServiceSpec } from "#proto/gen/types.ts";
+import type { ContainerSpec, Mount, ServiceSpec } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { isShipped, SHIPPED_LABEL } from "#proto/model/shipped-files.ts";
-import { addIssue } from "#specs/stack/reader.ts";
-import { type Choice, choiceOf, plainPath, type Source, type Use } from "./sources.ts";
+import { addIssue, flag, isNothing, valueAt } from "#specs/stack/reader.ts";
+import { type Choice, choiceOf, isWritten, plainPath, type Source, withChoice } from "./sources.ts";
 
-/** An `empty` folder may have placeholders such as .gitkeep. */
-export type Kind = "missing" | "empty" | "folder" | "file";
+/** Placeholders such as .gitkeep are no content. A `skeleton` has subfolders, but no content. */
+export type Kind = "missing" | "empty folder" | "skeleton" | "folder" | "empty file" | "file";
+
+/** `empty` is an empty read-only folder. A volume to which nobody writes would only tie its services to one node. */
+export type Outcome = Choice | "empty";
 
 /** The specs of the stack's services in the cluster, by name. */
 export type Deployed = ReadonlyMap<string, ServiceSpec>;
 
-/** `source`: the path on the node for a bind mount, and else that in the project. */
-type Present = { readonly choice: Choice; readonly source: string };
+type Present = Pick<ContainerSpec, "mounts" | "configs">;
 
-/** What the deployed service has at the target of this mount. A read-only bind mount has nothing to lose, and does not count. */
-const presentAt = ({ service, mount: wanted }: Use, deployed: Deployed): Present | undefined => {
-  const { mounts = [], configs = [] } = deployed.get(specName(service.spec))?.task?.container ?? {};
-  const isThere = ({ target }: { readonly target: string }): boolean => plainPath(target) === plainPath(wanted.target);
-  const mount = mounts.find(isThere);
-  if (mount?.type === "bind") return mount.readOnly ? undefined : { choice: "bind", source: mount.source };
-  const ofVolume = mount?.labels[SHIPPED_LABEL];
-  if (ofVolume !== undefined) return { choice: "volume", source: ofVolume };
-  const config = configs.filter(isShipped).find(isThere);
-  return config && { choice: "read-only", source: config.shippedFrom! };
+const pathOf = ({ labels }: Mount): string | undefined => labels[SHIPPED_LABEL];
+
+/** The deployed mounts and shipped configs with this source or at its targets, because the file may have changed either. */
+const presentOf = ({ path, absolute, uses }: Source, deployed: Deployed): Present => {
+  const places = new Set(uses.map(({ service, mount }) => `${specName(service.spec)}:${plainPath(mount.target)}`));
+  const present: Present = { mounts: [], configs: [] };
+  for (const [name, { task }] of deployed) {
+    const isAtTarget = (target: string): boolean => places.has(`${name}:${plainPath(target)}`);
+    for (const mount of task!.container!.mounts)
+      if (isAtTarget(mount.target) || pathOf(mount) === path || mount.source === absolute) present.mounts.push(mount);
+    for (const config of task!.container!.configs.filter(isShipped))
+      if (isAtTarget(config.target) || config.shippedFrom === path) present.configs.push(config);
+  }
+  return present;
 };
-
-const presentOf = ({ uses }: Source, deployed: Deployed): Present[] =>
-  uses.flatMap((use) => presentAt(use, deployed) ?? []);
 
 /** For a deployment without shipping. It would give the containers other files, or an empty folder instead of their data. */
 export const refuseIfShipped = (source: Source, deployed: Deployed): void => {
-  if (presentOf(source, deployed).every(({ choice }) => choice === "bind") || choiceOf(source) === "bind") return;
+  const { mounts, configs } = presentOf(source, deployed);
+  if ((configs.length === 0 && !mounts.some(pathOf)) || choiceOf(source) === "bind") return;
   addIssue(
     source.at,
     `the stack was deployed with --ship-files, and ${source.path} would now be a path on the nodes`,
-    "Add --ship-files, or write x-ship-files: true in the file. If you mean the nodes' path, give the mount x-ship: bind",
+    `Add --ship-files, or x-ship-files: true to the file. If you mean the nodes' path, write ${withChoice(source, "bind")}`,
   );
 };
 
-/** A deployed mount that writes to the volume for this path. */
-const writerIn = (deployed: Deployed, path: string): Mount | undefined =>
-  deployed
-    .values()
-    .flatMap(({ task }) => task?.container?.mounts ?? [])
-    .find(({ labels, readOnly }) => labels[SHIPPED_LABEL] === path && !readOnly);
-
-const keepVolume = ({ path, at }: Source, { subpath }: Mount, kindOf: () => Kind): Choice => {
-  if (subpath !== "") return "copy";
-  // A local run may have left a folder that the user can't read.
-  const kind = attempt(kindOf);
-  if (kind === "file") return "read-only";
-  if (kind === "folder")
-    at.found.warnings.add(
-      `The files in ${path} are not shipped, because its volume may have data. Give the mount x-ship: volume if that is right, or else x-ship: read-only`,
-    );
-  return "volume";
+/** A copy keeps the subfolders, and belongs to the container's user. A plain volume has the owner that the image gives it. */
+const volumeOrCopy = ({ uses }: Source, kind: Kind | undefined): Choice => {
+  const hasUser = uses.some(({ service }) => service.spec.task!.container!.user !== "");
+  return kind === "skeleton" || kind === "empty file" || (kind === "empty folder" && hasUser) ? "copy" : "volume";
 };
 
-/** For a source without `x-ship`. Adds an issue if the user must choose. */
-export const defaultChoice = (source: Source, kindOf: () => Kind, deployed: Deployed): Choice => {
+const keepVolume = (source: Source, { subpath }: Mount, kind: Kind | undefined): Choice => {
+  // The file was missing at first, and no program can have used a folder in its place.
+  if (subpath === "" && kind === "file") return "read-only";
+  const choice = subpath === "" ? volumeOrCopy(source, kind) : "copy";
+  if (kind === "folder" || kind === "file")
+    source.at.found.warnings.add(
+      `The content of ${source.path} does not reach the containers, because its volume may have data. To ship it, write ${withChoice(source, "read-only")}. x-ship: ${choice} ends this warning`,
+    );
+  return choice;
+};
+
+/** With `:ro`, the user says that a path on the node has only had copies of these files. */
+const hasData = (mount: Mount, source: Source): boolean => {
+  if (mount.type === "bind") return !mount.readOnly && isWritten(source);
+  return mount.type === "volume" && mount.source !== "" && (!mount.readOnly || pathOf(mount) !== undefined);
+};
+
+const refuseToHide = (source: Source, { type, source: name }: Mount): void => {
+  const [place, keep] =
+    type === "bind"
+      ? [
+          `${name} on its node`,
+          `If it has none, add :ro or remove the stack first. To keep it, write ${withChoice(source, "bind")}`,
+        ]
+      : [`the volume ${name}`, "To keep it, restore the former source of the mount"];
+  addIssue(
+    source.at,
+    `a service may have data in ${place}, which shipping ${source.path} would hide`,
+    `${keep}. To leave it behind, write ${withChoice(source, "volume")}, or copy or read-only`,
+  );
+};
+
+const mustExist = ({ uses }: Source): boolean =>
+  uses.map(({ at }) => valueAt(valueAt(at, "bind"), "create_host_path")).some((key) => !isNothing(key) && !flag(key));
+
+/**
+ * For a source without `x-ship`. Adds an issue if the user must choose.
+ * @param volume the name that its volume would have
+ */
+export const defaultOutcome = (source: Source, volume: string, kindOf: () => Kind, deployed: Deployed): Outcome => {
   const { path, at } = source;
-  const writer = writerIn(deployed, path);
-  if (writer !== undefined) return keepVolume(source, writer, kindOf);
-  const present = presentOf(source, deployed);
+  const { mounts, configs } = presentOf(source, deployed);
+  const own = mounts.find((mount) => mount.source === volume);
+  const hidden = mounts.find((mount) => mount.source !== volume && hasData(mount, source));
+  if (hidden !== undefined) refuseToHide(source, hidden);
+  // A local run may have left a folder that the user can't read.
+  if (own !== undefined) return keepVolume(source, own, attempt(kindOf));
   const kind = kindOf();
-  const volume = present.find((each) => each.choice === "volume" && writerIn(deployed, each.source));
-  if (volume !== undefined)
+  if (kind === "file" || kind === "folder") return "read-only";
+  if (kind === "empty file" && (configs.length > 0 || !isWritten(source))) return "read-only";
+  if (configs.length > 0)
     addIssue(
       at,
-      `the service has its data in the volume for ${volume.source}, and ${path} would hide it`,
-      `Keep the path ${volume.source}, or give the mount x-ship: volume, copy or read-only`,
+      `${path} has no files, but the deployed release has shipped some`,
+      `Create them. To ship an empty folder, write ${withChoice(source, "read-only")}`,
     );
-  const bind = present.find(({ choice }) => choice === "bind");
-  if (bind !== undefined && kind !== "file")
-    addIssue(
-      at,
-      `the service may have data in ${bind.source} on its node, which shipping would hide`,
-      "If it has none, remove the stack first. Otherwise give the mount x-ship: bind, or leave the data behind with x-ship: volume, copy or read-only",
-    );
-  const wasShipped = present.some(({ choice }) => choice === "read-only");
-  return wasShipped || kind === "file" || kind === "folder" ? "read-only" : "volume";
+  if (kind === "missing" && mustExist(source))
+    addIssue(at, `${path} does not exist`, "Create it, or remove create_host_path: false");
+  return isWritten(source) ? volumeOrCopy(source, kind) : "empty";
 };

@@ -9,8 +9,9 @@ import type { Placed } from "#specs/settings/setting.ts";
 import { addIssue } from "#specs/stack/reader.ts";
 import { MOUNTS, mountsOf, type StackService, withList } from "#specs/stack/service/stack-service.ts";
 import type { StackVolume } from "#specs/stack/volume.ts";
-import { type Deployed, defaultChoice, type Kind } from "./decide.ts";
-import { type Choice, choiceOf, configName, plainPath, type Source, volumeName } from "./sources.ts";
+import { type Deployed, defaultOutcome, type Kind, type Outcome } from "./decide.ts";
+import { configName, volumeName } from "./names.ts";
+import { choiceOf, plainPath, type Source } from "./sources.ts";
 
 const CONFIGS = "task.container.configs";
 /** The name of a copied file in its volume. */
@@ -36,11 +37,11 @@ export type Shipping = {
   readonly stack: string;
   readonly project: Project;
   readonly deployed: Deployed;
-  /** Those that the file defines. */
-  readonly volumes: readonly StackVolume[];
+  /** Those that the file defines, by key. */
+  readonly volumes: ReadonlyMap<string, StackVolume>;
 };
 
-type Decided = { readonly source: Source; readonly choice: Choice; readonly isChosen: boolean };
+type Decided = { readonly source: Source; readonly choice: Outcome; readonly isChosen: boolean };
 
 /** What a source has become. A copy has both a volume and a config. */
 export type Shipment = Decided & {
@@ -58,26 +59,33 @@ const orIssue = <T>({ at }: Source, read: () => T): T[] => {
   }
 };
 
-const decide = (source: Source, { project, deployed }: Shipping): Decided => {
-  const chosen = choiceOf(source);
-  const choice = chosen ?? defaultChoice(source, () => project.kindOf(source.absolute), deployed);
-  return { source, choice, isChosen: chosen !== undefined };
+const volumeFor = ({ path }: Source, { stack, volumes }: Shipping, subpath = ""): Mount => {
+  const plain: StackVolume = { name: volumeName(stack, path), driverOpts: {}, labels: { [STACK_LABEL]: stack } };
+  const { name, driverOpts, labels } = volumes.get(plain.name.slice(stack.length + 1)) ?? plain;
+  return Mount.fromPartial({
+    type: "volume",
+    source: name,
+    subpath,
+    driverOpts,
+    labels: { ...labels, [SHIPPED_LABEL]: path },
+  });
 };
 
-const volumeFor = (source: Source, { stack, volumes }: Shipping, subpath = ""): Mount => {
-  const name = volumeName(stack, source);
-  const { driverOpts = {}, labels = { [STACK_LABEL]: stack } } = volumes.find((volume) => volume.name === name) ?? {};
-  const own = { ...labels, [SHIPPED_LABEL]: source.path };
-  return Mount.fromPartial({ type: "volume", source: name, subpath, driverOpts, labels: own });
+const decide = (source: Source, shipping: Shipping): Decided => {
+  const chosen = choiceOf(source);
+  const kindOf = (): Kind => shipping.project.kindOf(source.absolute);
+  const choice = chosen ?? defaultOutcome(source, volumeFor(source, shipping).source, kindOf, shipping.deployed);
+  return { source, choice, isChosen: chosen !== undefined };
 };
 
 const shipmentOf = (decided: Decided, emptied: ReadonlySet<string>, shipping: Shipping): Shipment => {
   const { source, choice } = decided;
   const { stack, project } = shipping;
-  if (choice === "bind") return decided;
+  if (choice === "bind" || choice === "empty") return decided;
   if (choice === "volume") return { ...decided, volume: volumeFor(source, shipping) };
-  const as = choice === "copy" && project.kindOf(source.absolute) === "file" ? COPIED_FILE : undefined;
-  const config = { ...project.pack(source.absolute, { emptied, as }), name: configName(stack, source) };
+  const as =
+    choice === "copy" && ["file", "empty file"].includes(project.kindOf(source.absolute)) ? COPIED_FILE : undefined;
+  const config = { ...project.pack(source.absolute, { emptied, as }), name: configName(stack, source.path) };
   return { ...decided, config, volume: choice === "copy" ? volumeFor(source, shipping, as) : undefined };
 };
 
@@ -120,9 +128,10 @@ export const withShipments = (services: readonly StackService[], shipments: read
     const mounts: Placed<Mount>[] = [];
     const configs = [...(service.lists.get(CONFIGS) ?? [])] as Placed<FileReference>[];
     for (const { item, at } of mountsOf(service)) {
-      const { source, volume, config } = byMount.get(item) ?? {};
+      const { source, choice, volume, config } = byMount.get(item) ?? {};
       const target = plainPath(item.target);
       if (source === undefined) mounts.push({ item, at });
+      if (choice === "empty") mounts.push({ item: Mount.fromPartial({ type: "tmpfs", target, readOnly: true }), at });
       if (volume)
         mounts.push({ item: { ...volume, target, readOnly: item.readOnly, noCopy: config !== undefined }, at });
       if (config) configs.push({ item: { ...fileReference(config.name), target, shippedFrom: source!.path }, at });

@@ -1,8 +1,6 @@
 // Finds the bind mounts of a stack whose sources are on the user's machine, beside the stack file.
 
-import { digestHex } from "#net/model/digest.ts";
 import type { Mount } from "#proto/gen/types.ts";
-import { MAX_LENGTHS } from "#specs/names.ts";
 import { relativePath } from "#specs/stack/paths.ts";
 import { addIssue, isNothing, oneOf, type Value, valueAt } from "#specs/stack/reader.ts";
 import { writtenSource } from "#specs/stack/service/mounts.ts";
@@ -66,16 +64,10 @@ export const choiceOf = ({ path, uses }: Source): Choice | undefined => {
   return first;
 };
 
-const DIGEST_LENGTH = 6;
+export const isWritten = ({ uses }: Source): boolean => uses.some(({ mount }) => !mount.readOnly);
 
-const wordsOf = (path: string): string => path.replace(/^[./]+/, "").replaceAll(/[^\w.-]+/g, "-") || "project";
-
-/** Such as shop_nginx.conf-1f2e3d. The digest is that of the path. */
-export const configName = (stack: string, { path }: Source): string => {
-  const start = `${stack}_${wordsOf(path)}`.slice(0, MAX_LENGTHS.object - DIGEST_LENGTH - 1);
-  return `${start}-${digestHex(path).slice(0, DIGEST_LENGTH)}`;
+/** Its first mount in the long syntax, for remedies. Most files have the short one, which has no place for a choice. */
+export const withChoice = ({ path, uses: [first] }: Source, choice: Choice): string => {
+  const { target, readOnly } = first!.mount;
+  return `{ type: bind, source: ${path}, target: ${target}, ${readOnly ? "read_only: true, " : ""}x-ship: ${choice} }`;
 };
-
-/** Such as shop_data-db for ./data/db. It must never change, because it is all that leads to the data. */
-export const volumeName = (stack: string, source: Source): string =>
-  /^\.\/\w[\w./-]{0,150}$/.test(source.path) ? `${stack}_${wordsOf(source.path)}` : configName(stack, source);

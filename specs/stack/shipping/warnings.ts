@@ -1,12 +1,19 @@
 // Says where shipped files behave differently from the bind mounts of Compose.
 
+import { isGlobal } from "#proto/model/service.ts";
+import { isLocalVolume } from "#proto/model/task.ts";
 import type { Shipment } from "./ship.ts";
-import { isBelow, plainPath, type Source, type Use } from "./sources.ts";
+import { isBelow, isWritten, plainPath, type Source, type Use, withChoice } from "./sources.ts";
 
-const isWritten = ({ uses }: Source): boolean => uses.some(({ mount }) => !mount.readOnly);
+const hasReplicas = ({ service: { spec } }: Use): boolean =>
+  spec.replicas > 1 || spec.autoscale !== undefined || isGlobal(spec);
 
-const about = (sources: readonly Source[], text: (paths: string) => string): string[] =>
-  sources.length === 0 ? [] : [text(sources.map(({ path }) => path).join(", "))];
+/** In Compose, all replicas share the folder. */
+const isSplit = ({ source, volume }: Shipment): boolean =>
+  volume !== undefined && isLocalVolume(volume) && source.uses.some((use) => !use.mount.readOnly && hasReplicas(use));
+
+const about = (sources: readonly Source[], text: (paths: string, first: Source) => string): string[] =>
+  sources.length === 0 ? [] : [text(sources.map(({ path }) => path).join(", "), sources[0]!)];
 
 /** Whether the service of this use mounts `inner` where its mount of `outer` would show it. */
 const mountsInPlace = ({ service, mount }: Use, outer: Source, inner: Source): boolean => {
@@ -16,7 +23,7 @@ const mountsInPlace = ({ service, mount }: Use, outer: Source, inner: Source): b
 
 const separated = (outer: Shipment, inner: Shipment): string[] => {
   if (outer === inner || !isBelow(inner.source.absolute, outer.source.absolute)) return [];
-  if (outer.choice === inner.choice && outer.volume === undefined) return [];
+  if (outer.volume === undefined && (outer.choice === inner.choice || inner.choice === "empty")) return [];
   if (outer.source.uses.every((use) => mountsInPlace(use, outer.source, inner.source))) return [];
   return [
     `${inner.source.path} is separate from ${outer.source.path}, so neither mount shows what is written to the other. To share it, mount it in both places`,
@@ -35,13 +42,22 @@ export const shippingWarnings = (
   return [
     ...about(
       byDefault("read-only").filter(isWritten),
-      (paths) =>
-        `Shipped files are read-only, so writes to these will fail: ${paths}. Add :ro if that is right, or give the mount x-ship: copy for a writable volume`,
+      (paths, first) =>
+        `Shipped files are read-only, so writes to these will fail: ${paths}. Add :ro if that is right. For a writable volume, write ${withChoice(first, "copy")}`,
     ),
     ...about(
-      byDefault("volume").filter((source) => !isWritten(source)),
+      byDefault("empty"),
+      (paths) => `These have no files, and no service writes to them: ${paths}. Check their paths`,
+    ),
+    ...about(
+      shipments.filter(isSplit).map(({ source }) => source),
       (paths) =>
-        `These are volumes to which no service writes: ${paths}. If you meant to ship files, create them or correct the path`,
+        `Replicas on different nodes don't share what they write to these: ${paths}. If they must, keep them on one node with a constraint, or use a volume on NFS`,
+    ),
+    ...about(
+      byDefault("read-only").filter(({ absolute }) => isBelow(`${directory}/`, absolute)),
+      (paths) =>
+        `The mount of ${paths} ships the whole project, with .env and the files of secrets. To avoid that, mount only its subfolders`,
     ),
     ...about(
       others.filter(isInProject),

@@ -23,6 +23,7 @@ import { deploymentOfRelease, type Restored } from "#control-plane/operations/re
 import { updateWarnings } from "#control-plane/operations/replacement-warnings.ts";
 import { lostOptionWarnings, routeWarnings } from "#control-plane/operations/routes/checks.ts";
 import { secretWarnings } from "#control-plane/operations/secret-warnings.ts";
+import { shippingWarnings } from "#control-plane/operations/shipping-warnings.ts";
 import { silenceWarnings } from "#control-plane/operations/silence-warnings.ts";
 import { declareVolumes } from "#control-plane/operations/stack-volumes.ts";
 import { recordDeployment } from "#control-plane/operations/tags/record.ts";
@@ -87,6 +88,7 @@ export const stackHandlers = (
         ...openPortWarnings(tx, spec),
         ...enforcementWarnings(tx, spec.task).map((warning) => `${specName(spec)}: ${warning}`),
         ...lostOptionWarnings(state.serviceByName(specName(spec))?.spec, spec),
+        ...shippingWarnings(tx, stack, state.serviceByName(specName(spec))?.spec, spec),
         ...volumeWarnings(tx, spec),
         ...avoidWarnings(tx, spec),
         ...backupWarnings(tx, spec),
