@@ -6,7 +6,7 @@ describe("limit of filters", () => {
   it("interrupts patterns that take too long", () => {
     // This one takes 2^34 steps.
     const filter = () => ["worker-containers-production-12345"].filter((name) => /^(\/?[\w-]*)*!$/.test(name));
-    expect(() => limitFilter(filter, 20)).to.throw(TswarmError, "a pattern takes too long");
+    expect(() => limitFilter(filter, 200)).to.throw(TswarmError, "a pattern takes too long");
   });
 
   it("passes results and errors", () => {

@@ -159,7 +159,7 @@ RUN --mount=type=secret,id="one" true`;
   it("gives up on a text that would block the agent", () => {
     // The time grows with the square of the length. This one would take minutes.
     const text = `FROM ${`\${a:-`.repeat(200_000)}`;
-    expect(() => parseDockerfile(text, {}, "", { limitMs: 20 })).to.throw("dockerfile: reading it takes too long");
+    expect(() => parseDockerfile(text, {}, "", { limitMs: 200 })).to.throw("dockerfile: reading it takes too long");
   });
 });
 
