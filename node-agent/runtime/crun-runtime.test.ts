@@ -598,6 +598,16 @@ function suite() {
     expect(existsSync(logPath)).to.equal(false);
   });
 
+  it("replaces an empty HOME by that of the user, also for an exec", async () => {
+    const changes = { user: "web", env: ["HOME="] };
+    const args = sh("echo $HOME");
+    expect((await outputOf(args, changes)).text).to.equal("/srv");
+    const { id } = await launch(["sleep", "100"], { user: "web", env: ["HOME=/other"] });
+    expect((await collect(await runtime.exec(id, { args }))).out).to.equal("/other\n");
+    expect((await collect(await runtime.exec(id, { args, env: ["HOME="] }))).out).to.equal("/srv\n");
+    expect((await collect(await runtime.exec(id, { args, env: ["HOME="], user: "root" }))).out).to.equal("/root\n");
+  });
+
   describe("exec", () => {
     it("passes on streams, environment, user, working directory and exit code", async () => {
       const { id } = await launch(["sleep", "100"], { env: ["A=1"] });

@@ -16,7 +16,7 @@ import { type Child, PROGRAM_ENV, spawn, spawnAndClose } from "#base/linux/spawn
 import { checkMappedUser } from "#node-agent/runtime/oci/user-namespace.ts";
 import { crunErrorInfo, startFailureCode } from "#proto/model/crun-error.ts";
 import { listenForTerminal } from "./console-socket.ts";
-import { execProcess, type OciProcess } from "./oci/bundle.ts";
+import { EMPTY_HOME, execProcess, type OciProcess, withHome } from "./oci/bundle.ts";
 import { copyOutput } from "./program-output.ts";
 import { userIn } from "./rootfs-file.ts";
 import type { ExecHandle, ExecSpec, TerminalSize } from "./runtime.ts";
@@ -55,7 +55,9 @@ export const containerPipe = (): [number, number] => {
 export const processOf = (target: ExecTarget, spec: ExecSpec): OciProcess => {
   const user = spec.user === undefined ? undefined : userIn(target.root, spec.user, spec.groups);
   const capabilities = spec.privileged ? target.capabilities : undefined;
-  const change = { args: spec.args, env: spec.env ?? [], cwd: spec.cwd, tty: spec.tty ?? false, capabilities };
+  let env = spec.env ?? [];
+  if (env.includes(EMPTY_HOME)) env = withHome(env, user ?? userIn(target.root, String(target.process.user.uid)));
+  const change = { args: spec.args, env, cwd: spec.cwd, tty: spec.tty ?? false, capabilities };
   const process = execProcess(target.process, change, user, spec.size);
   if (target.hasUserNamespace) checkMappedUser(process);
   return process;

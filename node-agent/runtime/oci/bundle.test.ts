@@ -168,7 +168,7 @@ describe("ociConfig", () => {
     expect(ociConfig(spec({ env: ["PATH=/x", "HOME="] }), web, host).process.env).to.deep.equal([
       "HOSTNAME=h",
       "PATH=/x",
-      "HOME=",
+      "HOME=/srv",
     ]);
     const [path, ...others] = ociConfig(spec({ tty: true }), web, host).process.env;
     expect(path).to.match(/^PATH=\/usr\/local\/sbin:/);

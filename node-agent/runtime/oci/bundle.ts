@@ -280,11 +280,17 @@ export const cgroupPathOf = (cgroupParent: string, id: string): string => `/${cg
 
 export const isTerm = (variable: string): boolean => variable.startsWith("TERM=");
 
+/** As with Docker, an empty HOME stands for that of the user. */
+export const EMPTY_HOME = "HOME=";
+
+export const withHome = (env: readonly string[], { home }: ResolvedUser): string[] =>
+  env.map((variable) => (variable === EMPTY_HOME ? `HOME=${home}` : variable));
+
 /** Adds PATH, HOSTNAME, TERM and HOME to the environment unless the spec sets them. The order is Docker's. */
 const environment = (spec: ContainerSpec, user: ResolvedUser): string[] => {
   const defaults = [PATH, `HOSTNAME=${spec.hostname}`, ...(spec.tty ? ["TERM=xterm"] : []), `HOME=${user.home}`];
   const names = new Set(spec.env.map((entry) => entry.split("=", 1)[0]));
-  return [...defaults.filter((entry) => !names.has(entry.split("=", 1)[0])), ...spec.env];
+  return [...defaults.filter((entry) => !names.has(entry.split("=", 1)[0])), ...withHome(spec.env, user)];
 };
 
 const { rawJSON } = JSON as unknown as { rawJSON(text: string): unknown };
