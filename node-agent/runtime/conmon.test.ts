@@ -1,9 +1,11 @@
-import { mkdtempSync, rmSync, utimesSync, writeFileSync } from "node:fs";
+import { spawn } from "node:child_process";
+import fs, { mkdtempSync, rmSync, utimesSync, writeFileSync } from "node:fs";
+import { syncBuiltinESMExports } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { TaskStatus } from "#proto/gen/types.ts";
-import { readExit } from "./conmon.ts";
+import { hasOpen, readExit } from "./conmon.ts";
 
 describe("readExit", () => {
   it("returns the time in whole milliseconds, as a task's status needs it", () => {
@@ -18,6 +20,30 @@ describe("readExit", () => {
       expect(TaskStatus.decode(TaskStatus.encode(TaskStatus.fromPartial({ at })).finish()).at).to.equal(at);
     } finally {
       rmSync(bundle, { recursive: true });
+    }
+  });
+});
+
+describe("hasOpen", () => {
+  it("does not report a replaced log if the writer ends while its files are examined", () => {
+    const writer = spawn("sleep", ["infinity"], { stdio: "ignore" });
+    const { readdirSync } = fs;
+    const listAndEnd = (folder: string): string[] => {
+      const names = readdirSync(folder);
+      writer.kill("SIGKILL");
+      while (readdirSync(folder).length > 0);
+      return names;
+    };
+    try {
+      expect(hasOpen(writer.pid!, fs.statSync("/dev/zero"))).to.equal(false);
+      Object.assign(fs, { readdirSync: listAndEnd });
+      syncBuiltinESMExports();
+      expect(hasOpen(writer.pid!, fs.statSync("/dev/null"))).to.equal(true);
+      expect(writer.killed).to.equal(true);
+    } finally {
+      Object.assign(fs, { readdirSync });
+      syncBuiltinESMExports();
+      writer.kill("SIGKILL");
     }
   });
 });

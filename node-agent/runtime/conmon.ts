@@ -3,14 +3,15 @@
 // sync pipe are those of conmon 2.1, see conmon(8).
 import { readdirSync, readFileSync, type Stats, statfsSync, statSync } from "node:fs";
 import { open } from "node:fs/promises";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import type { ErrorInfo } from "#base/coded-text.ts";
-import { TswarmError } from "#base/errors.ts";
+import { fieldError, TswarmError } from "#base/errors.ts";
 import { pipe } from "#base/linux/descriptors.ts";
 import { cleanMessage, readLine, withinLimit } from "#base/linux/program.ts";
 import { type Child, PROGRAM_ENV, spawnAndClose } from "#base/linux/spawn.ts";
 import { unlessMissing } from "#base/node/files.ts";
 import { crunCreateErrorInfo } from "#proto/model/crun-error.ts";
+import { INIT_TARGET } from "./oci/bundle.ts";
 import type { TerminalSize } from "./runtime.ts";
 
 export type ConmonOptions = {
@@ -88,6 +89,15 @@ export const createWithConmon = async (options: ConmonOptions): Promise<{ pid: n
   throw creationError(options, `failed to create container: ${reason}`, crunCreateErrorInfo(reason));
 };
 
+/** For a container with an init and a read-only mount. crun may report a mount point that it could not create as missing. */
+export const explainInitFailure = (error: unknown): unknown => {
+  if (!(error instanceof TswarmError) || !error.message.includes(basename(INIT_TARGET))) return error;
+  if (!/No such file|Read-only file system/.test(error.message)) return error;
+  const reason = `can't create ${INIT_TARGET} in a read-only mount (in many images, /sbin is a link to /usr/sbin)`;
+  const remedy = "Disable init, make the mount writable, or add an empty file at that place to the mount's source";
+  return fieldError("invalid", "init", reason, remedy, error);
+};
+
 /** The exit code that conmon wrote to `path`, and the time in whole ms. Undefined when conmon wrote none. */
 export const readExit = (path: string): { code: number; at: number } | undefined =>
   unlessMissing(() => {
@@ -98,10 +108,10 @@ export const readExit = (path: string): { code: number; at: number } | undefined
 /** Whether a conmon has a file open. True if conmon has ended. */
 export const hasOpen = (pid: number, { dev, ino }: Stats): boolean => {
   const folder = `/proc/${pid}/fd`;
-  const fds = unlessMissing(() => readdirSync(folder)) ?? [];
-  const open = fds.map((fd) => statSync(join(folder, fd), { throwIfNoEntry: false }));
-  // A process that has ended but was not reaped yet has no files.
-  return open.length === 0 || open.some((file) => file?.ino === ino && file.dev === dev);
+  const fds = (): string[] => unlessMissing(() => readdirSync(folder)) ?? [];
+  const open = fds().map((fd) => statSync(join(folder, fd), { throwIfNoEntry: false }));
+  // A process that has ended but was not reaped yet has no files. It may have ended since the first listing.
+  return open.some((file) => file?.ino === ino && file.dev === dev) || fds().length === 0;
 };
 
 /**

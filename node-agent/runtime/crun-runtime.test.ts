@@ -1188,6 +1188,20 @@ sleep 1000
     return expect(await logs(started.logPath)).to.deep.equal(["out docker-init"]);
   });
 
+  it("explains that a read-only /usr has no place for the init, with a remedy that helps", async () => {
+    const rootfs = makeRootfs(join(dir, "merged-usr"));
+    const source = join(dir, "usr");
+    for (const usr of [join(rootfs, "usr"), source]) mkdirSync(join(usr, "sbin"), { recursive: true });
+    symlinkSync("usr/sbin", join(rootfs, "sbin"));
+    const mounts = [Mount.fromPartial({ type: "bind", source, target: "/usr", readOnly: true })];
+    const args = ["cat", "/proc/1/comm"];
+    const changes = { rootfs, mounts, init: true };
+    const message = await outputOf(args, changes).catch((error: Error) => error.message);
+    expect(message).to.match(/^init: .*\/sbin\/docker-init.* read-only mount/);
+    writeFileSync(join(source, "sbin/docker-init"), "");
+    expect((await outputOf(args, changes)).text).to.equal("docker-init");
+  });
+
   it("leaves no processes, mounts and cgroups behind", async () => {
     const { id, pid } = await launch(sh("sleep 1000 & sleep 1000"));
     await runtime.exec(id, { args: ["sleep", "1000"] });

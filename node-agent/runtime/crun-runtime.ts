@@ -38,7 +38,7 @@ import {
   setDiskWeight,
   setLimits,
 } from "./cgroup.ts";
-import { createWithConmon, hasOpen, reopenLog } from "./conmon.ts";
+import { createWithConmon, explainInitFailure, hasOpen, reopenLog } from "./conmon.ts";
 import { BOOT_ID, type ContainerRecord, readRecord, writeRecord } from "./container-record.ts";
 import { Crun } from "./crun.ts";
 import { entranceOf } from "./enter.ts";
@@ -187,7 +187,7 @@ export class CrunRuntime implements Runtime {
     } catch (e) {
       this.#crun.clearCache();
       await this.#forget(spec.id);
-      throw e;
+      throw spec.init && spec.mounts.some(({ readOnly }) => readOnly) ? explainInitFailure(e) : e;
     } finally {
       this.#creating.delete(spec.id);
     }
