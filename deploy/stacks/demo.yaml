@@ -13,7 +13,8 @@ services:
   web:
     image: localhost/web:${WEB_VERSION:-1}
     networks: [backend]
-    x-ports: [demo.localhost:80/https]
+    # A browser opens the second route without trusting the cluster's local CA.
+    x-ports: [demo.localhost:80/https, plain.demo.localhost:80/http]
     deploy:
       replicas: 3
       update_config: *rolling

@@ -1,6 +1,6 @@
 // Opens the dashboard in Debian's Chromium.
 import type { ChildProcess } from "node:child_process";
-import { chromium, type Page } from "playwright-core";
+import { type Browser, chromium, type Page } from "playwright-core";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import { startDashboard } from "#test-cluster/netns/dashboard.ts";
 
@@ -14,14 +14,17 @@ export type Dashboard = {
   close(): Promise<void>;
 };
 
-/** Runs `tsctl dashboard` on a node with these flags, and opens its link. */
-export const openDashboard = async (cluster: TestCluster, node: string, ...flags: string[]): Promise<Dashboard> => {
-  const { url, server } = await startDashboard(cluster, node, ...flags);
-  const browser = await chromium.launch({
+export const launchChromium = (): Promise<Browser> =>
+  chromium.launch({
     executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium",
     // Chromium's sandbox does not work as root.
     chromiumSandbox: process.getuid?.() !== 0,
   });
+
+/** Runs `tsctl dashboard` on a node with these flags, and opens its link. */
+export const openDashboard = async (cluster: TestCluster, node: string, ...flags: string[]): Promise<Dashboard> => {
+  const { url, server } = await startDashboard(cluster, node, ...flags);
+  const browser = await launchChromium();
   const page = await browser.newPage({
     viewport: { width: 1_440, height: 900 },
     // The server's certificate is self-signed.

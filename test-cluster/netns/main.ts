@@ -11,10 +11,24 @@ import { startDashboard } from "#test-cluster/netns/dashboard.ts";
 import { datastoreFromEnvironment } from "#test-cluster/netns/datastore.ts";
 import { type ClusterEtcd, findEtcd } from "#test-cluster/netns/etcd.ts";
 import { formCluster } from "#test-cluster/netns/form.ts";
+import { type LoopbackPorts, serveOnLoopback } from "#test-cluster/netns/loopback.ts";
+import { run } from "#test-cluster/netns/system.ts";
 
-const NAME = "tswarm";
+const DEFAULT_NAME = "tswarm";
+const { positionals, values } = parseArgs({
+  allowPositionals: true,
+  options: {
+    name: { type: "string", default: DEFAULT_NAME },
+    nodes: { type: "string", default: "3" },
+    managers: { type: "string", default: "3" },
+    homes: { type: "string", default: "0" },
+  },
+});
+
+const NAME = values.name;
 const NUMBER = 50;
-const CONTEXT = join(ROOT, "build/cluster/context.json");
+/** A test's cluster has another name, and must not become the default of tsctl. */
+const CONTEXT = join(ROOT, NAME === DEFAULT_NAME ? "build/cluster" : `build/cluster-${NAME}`, "context.json");
 
 const print = (text: string): void => void process.stdout.write(`${text}\n`);
 
@@ -26,6 +40,14 @@ The managers keep the state in an etcd of ${members.length} members (see docs/re
 To run etcdctl, as root:
 
   ${ctlCommand.join(" ")} endpoint status -w table`;
+
+const exampleUrl = ({ http }: LoopbackPorts): string => `http://plain.demo.localhost:${http}/`;
+
+/** The proxies start with the first route, and the health checks find them a moment later. */
+const waitForAnswer = (url: string): void => {
+  const retries = ["--retry", "60", "--retry-delay", "1", "--retry-all-errors"];
+  run("curl", ["--disable", "-fsS", "--noproxy", "*", "--max-time", "5", ...retries, url]);
+};
 
 const up = async (nodes: number, managers: number, homes: number): Promise<void> => {
   if (!(Number.isInteger(nodes) && nodes >= 1 && nodes <= 50))
@@ -42,15 +64,20 @@ const up = async (nodes: number, managers: number, homes: number): Promise<void>
   print(`starting ${nodes} nodes, ${managers} of them managers`);
   const cluster = await createCluster({ name: NAME, number: NUMBER, nodes, images });
   let dashboard = "";
+  let ports: LoopbackPorts;
   try {
+    let onSwitch = cluster.layout.nodes;
     if (homes === 0) await formCluster(cluster, managers, [], { datastore });
     else {
       const servers = nodes - homes;
       const locations = cluster.layout.nodes.map((_, i) =>
         i < servers ? "server" : { site: `home${i - servers + 1}` },
       );
-      await formCluster(cluster, managers, ["--tunnel"], formOptionsOf(await placeHosts(cluster, locations)));
+      const hosts = await placeHosts(cluster, locations);
+      await formCluster(cluster, managers, ["--tunnel"], formOptionsOf(hosts));
+      onSwitch = hosts.slice(0, servers);
     }
+    ports = await serveOnLoopback(cluster, onSwitch);
     const [first] = cluster.layout.nodes;
     mkdirSync(dirname(CONTEXT), { recursive: true });
     writeFileSync(CONTEXT, `${JSON.stringify({ host: `unix:${first!.socket}` })}\n`);
@@ -65,6 +92,7 @@ const up = async (nodes: number, managers: number, homes: number): Promise<void>
     ])
       print(`\n$ tsctl ${list.join(" ")}\n${tsctl(first!, ...list).trimEnd()}`);
     dashboard = (await startDashboard(cluster, first!.name)).url;
+    waitForAnswer(exampleUrl(ports));
   } catch (error) {
     print(`make up failed. The cluster is kept for inspection in ${cluster.layout.dir}, remove it with \`make down\``);
     throw error;
@@ -72,7 +100,10 @@ const up = async (nodes: number, managers: number, homes: number): Promise<void>
   const etcd = findEtcd(cluster);
   if (etcd) print(describeEtcd(etcd));
   print(`
-The cluster is up. Look at it in a browser on this machine: ${dashboard}
+The cluster is up. Look at it in a browser on this machine:
+
+  the example     ${exampleUrl(ports)}
+  the dashboard   ${dashboard}
 
 ./bin/tsctl connects to it by default (see \`./bin/tsctl context show\`). Try:
 
@@ -83,10 +114,14 @@ The cluster is up. Look at it in a browser on this machine: ${dashboard}
   ./bin/tsctl exec client.1 curl -s http://web/
   ./bin/tsctl service logs -f web
 
-Each node serves the example over HTTPS, with a certificate of the cluster's local CA:
+The example is also served over HTTPS, with a certificate of the cluster's local CA:
 
-  ./bin/tsctl route ca > build/cluster/ca.pem
-  make node-run NODE=${nodes} CMD="curl -sS --cacert $PWD/build/cluster/ca.pem https://demo.localhost/"
+  ./bin/tsctl route ca | curl -sS --cacert /dev/stdin https://demo.localhost:${ports.https}/
+
+With a token, tsctl needs no root:
+
+  token=$(sudo ./bin/tsctl user create sam --role viewer)
+  TSWARM_HOST=127.0.0.1:${ports.managers} TSWARM_TOKEN=$token ./bin/tsctl service ls
 
 Docker's clients work too (see docs/reference/docker.md):
 
@@ -158,14 +193,6 @@ const down = async (): Promise<void> => {
   rmSync(dirname(CONTEXT), { recursive: true, force: true });
 };
 
-const { positionals, values } = parseArgs({
-  allowPositionals: true,
-  options: {
-    nodes: { type: "string", default: "3" },
-    managers: { type: "string", default: "3" },
-    homes: { type: "string", default: "0" },
-  },
-});
 try {
   if (positionals[0] === "up") await up(Number(values.nodes), Number(values.managers), Number(values.homes));
   else if (positionals[0] === "down") await down();

@@ -334,6 +334,10 @@ const INSTALLATION = [
     "base/host-packages.ts package*.json bin/{tsctl,*.cjs} scripts/{build,bundle-node,helpers,lazy-imports,version}.ts scripts/prepare.mjs",
     "install/{npm,install} install/tutorial",
   ),
+  area(
+    "deploy/stacks/demo.yaml test-cluster/netns/{main,loopback}.ts base/node/manager-address.ts",
+    "e2e/example-cluster.long",
+  ),
   area("deploy/{stacks,monitoring,examples}/**", "e2e/example-stacks.long"),
 ];
 
