@@ -6,7 +6,7 @@ MANAGERS ?= $(if $(filter 1 2,$(NODES))$(HOMES),1,3)
 NODEJS := node_modules/.bin/node
 TESTS := $(NODEJS) test-cluster/runner/main.ts
 CHANGED := $(NODEJS) test-cluster/runner/changed/main.ts
-PACKAGES := crun conmon nftables libnftables1 iproute2 iputils-ping tcpdump bind9-dnsutils dnsmasq-base curl iperf3 busybox-static conntrack jq protobuf-compiler procps util-linux tini openssh-client dropbear-bin man-db skopeo xz-utils bzip2 buildah python3-docker ca-certificates openssl haproxy rsync restic
+PACKAGES := crun conmon nftables libnftables1 iproute2 iputils-ping tcpdump bind9-dnsutils dnsmasq-base curl iperf3 busybox-static conntrack jq procps util-linux tini openssh-client dropbear-bin man-db skopeo xz-utils bzip2 buildah python3-docker ca-certificates openssl haproxy rsync restic
 # To compile the C programs in node-agent/runtime
 BUILD_PACKAGES := gcc libc6-dev
 CROSS_PACKAGES_amd64 := gcc-x86-64-linux-gnu libc6-dev-amd64-cross
@@ -31,7 +31,7 @@ present=$$(dpkg-query -W -f '$${db:Status-Status} $${Package}, $${Provides},\n' 
 	  apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $$missing >/dev/null; fi
 endef
 
-.PHONY: help install build deb host up down node-kill node-start node-cut node-heal node-run vm-up vm-down vm-packages vagrant-box images record-cases unit test \
+.PHONY: help install build deb packages host up down node-kill node-start node-cut node-heal node-run vm-up vm-down vm-packages vagrant-box images record-cases unit test \
 	test-packages test-clients docker-clients suite verify verify-changed vm-test install-test upgrade-test check bench sim nemesis nemesis-agents clean root
 
 help: ## List all targets
@@ -41,13 +41,13 @@ root:
 	@[ "$$(id -u)" = 0 ] || { echo "tswarm needs root to create namespaces, links and mounts. Run: sudo make $(MAKECMDGOALS)"; exit 1; }
 
 install: node_modules/.installed ## Install missing Debian and npm packages
+	@$(call apt_install,$(PACKAGES))
 
 node_modules/.installed: package-lock.json
-	@$(call apt_install,$(PACKAGES))
 	@[ ! -L node_modules ] || { echo "node_modules is a symbolic link, and npm ci would empty its target. Replace the link by a copy"; exit 1; }
 	@npm ci --no-audit --no-fund --loglevel=error
-	@# Debian's npm 9 omits this link, because the optional packages of two architectures provide it.
-	@cd node_modules/.bin && ln -sf ../node-linux-*/bin/node node
+	@# npm may be configured to run no scripts.
+	@node scripts/link-node.mjs
 	@touch $@
 
 build: install dist/.built ## Bundle tsctl, agent and manager
@@ -81,6 +81,13 @@ deb: build ## Build the Debian package build/tswarm_VERSION_ARCHITECTURE.deb, fo
 	@$(call apt_install,$(if $(filter-out $(OWN_ARCH),$(ARCH)),$(CROSS_PACKAGES_$(ARCH))))
 	@$(NODEJS) scripts/deb.ts $(ARCH)
 
+packages: build ## Build the Debian packages of both architectures, the tarball for npm and SHA256SUMS in build/packages
+	@rm -rf build/packages && mkdir -p build/packages
+	@for arch in amd64 arm64; do $(MAKE) --no-print-directory deb ARCH=$$arch && \
+	  cp "build/tswarm_$$(cat dist/version)_$$arch.deb" build/packages || exit; done
+	@npm pack --loglevel=error --pack-destination build/packages
+	@cd build/packages && sha256sum *.deb *.tgz >SHA256SUMS
+
 host: root build ## Install tswarm on this machine, and create a cluster of one node, with ADVERTISE_ADDR if it has several addresses
 	@bin/tsctl host init --allow-downgrade $(ADVERTISE_ADDR:%=--advertise-addr %)
 
@@ -111,22 +118,14 @@ docker-clients: ## Install docker, Compose, buildx and Traefik for test-clients 
 	micromamba create --yes --quiet --prefix "$(CURDIR)/build/docker-clients" --override-channels --channel conda-forge $(DOCKER_CLIENTS) && \
 	echo "$(DOCKER_CLIENTS)" >build/docker-clients/.installed
 
-check: build ## Check types, style, unused code, import rules, generated files, links and paths in the docs, and the table of long tests
-	@tsc
-	@tsc -p dashboard/page
-	@biome check --error-on-warnings .
-	@knip --no-progress
-	@$(NODEJS) scripts/check-imports.ts
-	@$(NODEJS) scripts/check-docs.ts
-	@$(NODEJS) scripts/proto.ts --check
-	@$(NODEJS) scripts/references.ts --check
-	@$(CHANGED) --check $(VERIFY)
+check: node_modules/.installed ## Check types, style, unused code, import rules, generated files, links and paths in the docs, and the table of long tests
+	@npm run --silent check
 
 record-cases: test-packages ## Record the evidence of the planted cases of `net why` again. CASES=PATTERN selects some
 	@$(NODEJS) test-cluster/planted/record.ts "$$CASES"
 
-unit: install ## Run the tests of pure code, without root
-	@$(TESTS) unit
+unit: node_modules/.installed ## Run the tests of pure code, without root
+	@npm run --silent test:unit
 
 test-packages: root build
 	@$(call apt_install,$(TEST_PACKAGES))
@@ -170,6 +169,10 @@ VERIFY := $(addprefix verify-,mutants raft control properties fuzz network nftab
 verify: root ## Run all targets verify-*. PERCENT (100) shortens those that repeat something
 	@failed=; for target in $(VERIFY); do echo "==== $$target"; $(MAKE) --no-print-directory $$target || failed="$$failed $$target"; done; \
 	[ -z "$$failed" ] || { echo "failed:$$failed"; exit 1; }
+
+.PHONY: list-verify
+list-verify: ## Print the targets of `make verify` as JSON
+	@echo '["$(VERIFY)"]' | sed 's/ /","/g'
 
 IS_PLAN = $(filter-out 0,$(PLAN))
 verify-changed: $(if $(IS_PLAN),install,$(if $(SINCE),test-packages,install)) ## Run the long tests that the changes since the commit SINCE need; PLAN=1 only lists them

@@ -53,4 +53,5 @@ const onlyInstalls =
   isRoot(env.npm_config_local_prefix);
 
 if (isSecondNpm && isRoot(globalFolder)) repairGlobalInstallation(globalFolder);
-else if (!onlyInstalls) build();
+else if (onlyInstalls) await import("./link-node.mjs");
+else build();

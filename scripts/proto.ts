@@ -1,4 +1,4 @@
-// Generates proto/gen from the .proto files with protoc and ts-proto. With `--check`, only compares the result with the
+// Generates proto/gen from the .proto files with buf and ts-proto. With `--check`, only compares the result with the
 // committed files, and fails when they differ. New tables and settings become a new cluster version in proto/versions.json.
 import { execFileSync } from "node:child_process";
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -32,18 +32,10 @@ const options = [
   "unknownFields=true",
   "initializeFieldsAsUndefined=false",
 ];
-const files = sources.flatMap((source) => readdirSync(source).map((f) => join(source, f)));
-execFileSync(
-  "protoc",
-  [
-    `--plugin=protoc-gen-ts_proto=${join(root, "node_modules/.bin/protoc-gen-ts_proto")}`,
-    `--ts_proto_out=${out}`,
-    `--ts_proto_opt=${options.join(",")}`,
-    ...sources.map((source) => `-I${source}`),
-    ...files.filter((f) => f.endsWith(".proto")),
-  ],
-  { stdio: "inherit", env: { ...process.env, PATH: `${join(root, "node_modules/.bin")}:${process.env.PATH}` } },
-);
+const plugin = [process.execPath, join(root, "node_modules/.bin/protoc-gen-ts_proto")];
+const template = JSON.stringify({ version: "v2", plugins: [{ local: plugin, out, opt: options }] });
+for (const source of sources)
+  execFileSync(join(root, "node_modules/.bin/buf"), ["generate", source, "--template", template], { stdio: "inherit" });
 
 const versioned = new Set<string>(Object.values(ADDED).flat());
 const newSettings = listSettings(root).filter((path) => !versioned.has(path));

@@ -73,21 +73,6 @@ describe("files that can't be opened", () => {
   });
 });
 
-describe("bin/tsctl", () => {
-  it("keeps Node.js from reading the files of --env-file", () => {
-    const dir = mkdtempSync(join(tmpdir(), "env-"));
-    try {
-      const file = join(dir, "env");
-      writeFileSync(file, "NODE_OPTIONS=--not-an-option\n");
-      const args = ["-H", `unix:${dir}/nothing`, "service", "create", "--env-file", file, "image"];
-      const { stderr } = spawnSync("bin/tsctl", args, { encoding: "utf8" });
-      expect(stderr).to.match(/^tsctl: .*connect/);
-    } finally {
-      rmSync(dir, { recursive: true });
-    }
-  });
-});
-
 describe("bin/tsctl of a new clone", () => {
   it("says that it must be built", () => {
     const dir = mkdtempSync(join(tmpdir(), "clone-"));

@@ -40,6 +40,8 @@ const RULES: readonly (readonly [pattern: string, home: Home])[] = [
   ["**/*.vm.test.ts", "vm"],
   ["control-plane/{controllers/certificates/{orders,local-ca},store/log/etcd/faults}.system.test.ts", "long"],
   ["**/*.{system,kernel}.test.ts", "components"],
+  // They run dpkg or ssh, which a contributor may lack.
+  ["{base/version,tsctl/deb/archive,tsctl/host/host,tsctl/connection/remote-host}.test.ts", "components"],
   ["test-cluster/{machines,vm}/**", "vm"],
   ["test-cluster/{sim,sim-kit,control-sim,linearizability}/**", "simulators"],
   ["test-cluster/e2e/*.long.test.ts", "long"],

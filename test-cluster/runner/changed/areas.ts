@@ -382,4 +382,4 @@ export const AREAS: readonly Area[] = [
 ].flat();
 
 /** Everything in other top-level folders is the product, and needs a row. */
-export const NOT_PRODUCT: readonly string[] = [".ci", "bench", "docs", "scripts", "test-cluster"];
+export const NOT_PRODUCT: readonly string[] = [".ci", ".github", "bench", "docs", "scripts", "test-cluster"];

@@ -1,7 +1,7 @@
 // The files of a working tree, and the record of the long tests that have passed on them.
 import { execFileSync } from "node:child_process";
 import { hash } from "node:crypto";
-import { existsSync, mkdirSync, readFileSync } from "node:fs";
+import { existsSync, globSync, mkdirSync, readFileSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { writeFileDurably } from "#base/node/files.ts";
 import type { LongTest } from "#test-cluster/runner/changed/long-tests.ts";
@@ -13,10 +13,18 @@ const git = (root: string, ...args: string[]): string[] =>
 
 const untracked = (root: string): string[] => git(root, "ls-files", "-z", "--others", "--exclude-standard");
 
-export const allFiles = (root: string): string[] =>
-  [...new Set([...git(root, "ls-files", "-z"), ...untracked(root)])]
+/** An unpacked archive of the sources has no repository. */
+const filesOfArchive = (root: string): string[] =>
+  globSync("**", { cwd: root, exclude: ["node_modules", "build", "dist"] }).filter((file) =>
+    statSync(join(root, file)).isFile(),
+  );
+
+export const allFiles = (root: string): string[] => {
+  if (!existsSync(join(root, ".git"))) return filesOfArchive(root).sort();
+  return [...new Set([...git(root, "ls-files", "-z"), ...untracked(root)])]
     .filter((file) => existsSync(join(root, file)))
     .sort();
+};
 
 /** The files in which the working tree differs from the commit. A renamed file counts with both names. */
 export const changedFiles = (root: string, since: string): string[] => {

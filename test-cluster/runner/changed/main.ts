@@ -1,6 +1,6 @@
 // `make verify-changed`, and the part of `make check` that keeps its table complete.
 //   node test-cluster/runner/changed/main.ts --since COMMIT [--plan]
-//   node test-cluster/runner/changed/main.ts --check TARGET...    the targets of `make verify`
+//   node test-cluster/runner/changed/main.ts --check
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
@@ -11,15 +11,18 @@ import { longTestsOf } from "#test-cluster/runner/changed/long-tests.ts";
 import { gapsIn } from "#test-cluster/runner/changed/plan.ts";
 import { verifyChanged } from "#test-cluster/runner/changed/verify.ts";
 
+/** The targets of `make verify`. The check must also work where make is missing. */
+const verifyTargets = (): string[] =>
+  readFileSync(join(ROOT, "Makefile"), "utf8").match(/^verify-(?!changed:)[\w-]+(?=:)/gm)!;
+
 const main = async (): Promise<number> => {
-  const { values, positionals } = parseArgs({
-    allowPositionals: true,
+  const { values } = parseArgs({
     options: { since: { type: "string" }, plan: { type: "boolean", default: false }, check: { type: "boolean" } },
   });
   const files = allFiles(ROOT);
   const table = { areas: AREAS, tests: longTestsOf(files, (file) => readFileSync(join(ROOT, file), "utf8")) };
   if (values.check) {
-    const gaps = gapsIn(table, files, positionals);
+    const gaps = gapsIn(table, files, verifyTargets());
     for (const gap of gaps) console.error(`test-cluster/runner/changed/areas.ts: ${gap}`);
     if (gaps.length === 0) console.log(`long tests: ${table.tests.length}, all selected by a folder`);
     return gaps.length === 0 ? 0 : 1;
