@@ -44,6 +44,7 @@ INLINE bool revise(const struct packet *packet, struct connection *connection, c
 
 // Unless `is_open`, the entry is that of a former connection with this tuple, or empty.
 INLINE enum verdict ask_rules(const struct packet *packet, struct entry entry, bool is_open) {
+  forget(packet->skb, packet->headers);
   const struct headers *headers = packet->headers;
   // The container may receive for other addresses, such as groups. That opens no connection, so it can't answer from them.
   bool is_foreign = !may_use(packet->link, &headers->tuple);

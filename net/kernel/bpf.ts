@@ -3,6 +3,7 @@
 import { mkdtempSync, rmdirSync } from "node:fs";
 import { constants, tmpdir } from "node:os";
 import { join } from "node:path";
+import { withoutSignals } from "#base/linux/block-signals.ts";
 import { closeFd, openFd, ownFd, setUpFd } from "#base/linux/descriptors.ts";
 import { systemError } from "#base/linux/errno.ts";
 import { addressOf, call, cFunction, lastErrno, libc } from "#base/linux/glibc.ts";
@@ -128,7 +129,7 @@ export const takeEntries = (map: BpfMap, each: (key: Buffer, value: Buffer) => v
 };
 
 const LOG_BYTES = 64 << 10;
-/** The verifier gives up when the thread has a signal, such as that of a child process that has ended. */
+/** The verifier gives up when the thread has a signal. Those that stop or freeze it can't be blocked. */
 const LOAD_ATTEMPTS = 10;
 
 /** Loads a program for packets, by default those of control groups. The error contains the end of what the kernel's verifier says. */
@@ -146,9 +147,9 @@ export const loadPacketProgram = (
   };
   let errno = 0;
   for (let attempt = 0; attempt < LOAD_ATTEMPTS; attempt++) {
-    const fd = load(new Uint8Array());
-    if (fd >= 0) return ownFd(fd);
-    errno = lastErrno();
+    const result = withoutSignals(() => ({ fd: load(new Uint8Array()), errno: lastErrno() }));
+    if (result.fd >= 0) return ownFd(result.fd);
+    errno = result.errno;
     if (errno !== constants.errno.EAGAIN) break;
   }
   const log = Buffer.alloc(LOG_BYTES);

@@ -1,3 +1,4 @@
+import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { expect } from "chai";
@@ -485,5 +486,27 @@ describe("network policy in the kernel", () => {
       accepted[0].write("the server speaks first");
       await once(socket, "data");
     });
+  });
+});
+
+describe("loading the program for policies, which blocks the agent", function () {
+  this.timeout(120_000);
+  const load = () => {
+    const { maps, program } = loadPolicy(`loading ${process.pid}`);
+    const info = readFileSync(`/proc/self/fdinfo/${program.fd}`, "utf8");
+    for (const { fd } of [program, ...Object.values(maps)]) closeFd(fd);
+    return Number(/verified_insns:\s*(\d+)/.exec(info)[1]);
+  };
+
+  it("takes the verifier few steps", () => expect(load()).to.be.below(150_000));
+
+  it("succeeds while child processes keep ending", async () => {
+    const child = spawn("sh", ["-c", "echo; while kill -CHLD $PPID; do sleep 0.005; done"]);
+    try {
+      await once(child.stdout, "data");
+      expect(load).not.to.throw();
+    } finally {
+      child.kill();
+    }
   });
 });

@@ -41,3 +41,13 @@ INLINE u64 after_seconds(const struct packet *packet, u64 seconds) { return pack
 INLINE bool is_same_address(const union address *a, const union address *b) {
   return a->halves[0] == b->halves[0] && a->halves[1] == b->halves[1];
 }
+
+// Changes nothing, but makes the verifier forget what it knows about the headers. Otherwise it checks the following code again for
+// each way through the parser, which blocks the agent for seconds.
+INLINE void forget(const volatile struct __sk_buff *skb, struct headers *headers) {
+  u64 zero = (u64)skb->len - skb->len;
+  asm volatile("" : : "r"(headers) : "memory");
+#pragma unroll
+  for (u32 i = 0; i < sizeof *headers / sizeof(u64); i++) ((u64 *)headers)[i] ^= zero;
+  asm volatile("" : : "r"(headers) : "memory");
+}
