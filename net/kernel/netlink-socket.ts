@@ -32,7 +32,7 @@ const SO_SNDBUFFORCE = 32;
 const SOCKET_BUFFER_BYTES = 4 << 20;
 // Messages per send. An acknowledgement takes about 1 KiB of the receive buffer, so this many can't overrun it.
 const BATCH_MESSAGES = 512;
-const DUMP_ATTEMPTS = 8;
+export const DUMP_ATTEMPTS = 8;
 
 export type Reply = { readonly type: number; readonly payload: Uint8Array };
 

@@ -55,6 +55,17 @@ describe("nftables transactions by raw nfnetlink, observed by nft", () => {
     expect(elements("m")).to.deep.equal([[0, "10.0.0.2"]]);
   });
 
+  it("lists each element once while the kernel resizes the hash table of a map", () => {
+    const added = Array.from({ length: 2_000 }, (_, index) => element(index, "10.0.0.1"));
+    const type = socket.mapType("t", "m");
+    for (let round = 0; round < 150; round++) {
+      const map = `new_${round}`;
+      run({ op: "add-map", map, type }, { op: "add-elements", map, elements: added });
+      const keys = socket.elements("inet", "t", map).map(({ key }) => key.join());
+      expect([keys.length, new Set(keys).size], map).to.deep.equal([added.length, added.length]);
+    }
+  });
+
   it("does all or nothing", () => {
     const rule = translation({ family: "inet", map: "m", modulus: 1 });
     const attempt = () =>

@@ -14,10 +14,13 @@ import {
   transaction,
 } from "#net/codec/nft-transaction.ts";
 import { type Acknowledgement, message, messagesOf, NLM_F, NLMSG, parseAcknowledgement } from "#net/codec/nlmsg.ts";
-import { NETLINK_NETFILTER, NetlinkSocket } from "./netlink-socket.ts";
+import { DUMP_ATTEMPTS, NETLINK_NETFILTER, NetlinkSocket } from "./netlink-socket.ts";
 
 // linux/netfilter/nf_tables.h
 const NFT_MSG_GETGEN = (10 << 8) | 16;
+
+const hasRepeatedKey = (elements: readonly NftElement[]): boolean =>
+  new Set(elements.map(({ key }) => String.fromCharCode(...key))).size < elements.length;
 
 export class NftSocket {
   readonly #socket: NetlinkSocket;
@@ -71,8 +74,14 @@ export class NftSocket {
 
   /** The elements of a set or map, in any order. Throws ENOENT if it does not exist. */
   elements(family: TableFamily, table: string, set: string): NftElement[] {
-    const replies = this.#socket.dump(elementsRequest({ family, table }, set), `elements of ${set}`);
-    return replies.flatMap(({ payload }) => decodeElements(payload));
+    // The kernel resizes a hash table in the background. A dump that overlaps with that is not marked as interrupted.
+    // It continues by position in the new order, so it repeats as many elements as it leaves out.
+    for (let attempt = 1; ; attempt++) {
+      const replies = this.#socket.dump(elementsRequest({ family, table }, set), `elements of ${set}`);
+      const elements = replies.flatMap(({ payload }) => decodeElements(payload));
+      // In a set of intervals, one may begin with the key at which another ends.
+      if (attempt === DUMP_ATTEMPTS || !hasRepeatedKey(elements)) return elements;
+    }
   }
 
   close(): void {
