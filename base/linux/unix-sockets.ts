@@ -18,6 +18,9 @@ const SHUT_RDWR = 2;
 const SCM_RIGHTS = 1;
 const MSG_CMSG_CLOEXEC = 0x40000000;
 
+/** Beyond the backlog, a non-blocking connect to a Unix socket fails with EAGAIN instead of waiting. */
+const BACKLOG = 4096;
+
 const unixAddress = (path: string): Buffer => {
   const name = Buffer.from(path);
   if (name.length > 107) throw new RangeError(`socket path is longer than 107 bytes: ${path}`);
@@ -42,7 +45,7 @@ export const unixListener = (path: string): number => {
   const fd = check("socket", socket(AF_UNIX, SOCK_STREAM));
   return setUpFd(fd, () => {
     check(`bind ${path}`, libc.bind(fd, address, address.length));
-    check("listen", libc.listen(fd, 1));
+    check("listen", libc.listen(fd, BACKLOG));
   });
 };
 
