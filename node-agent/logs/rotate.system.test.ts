@@ -151,6 +151,15 @@ describe("log rotation", () => {
     expect(reopened).to.equal(0);
   });
 
+  it("leaves a file at the path if the writer ends during a rotation", async () => {
+    writeFileSync(path, "x".repeat(60));
+    const asked = Promise.withResolvers<void>();
+    const rotation = start({ files: 2, reopen: async () => asked.resolve(), onError: asked.reject });
+    await asked.promise;
+    await rotation.finish();
+    expect(contents()).to.deep.equal({ log: "", "log.1": "x".repeat(60) });
+  });
+
   it("checks again after the first check has failed", async () => {
     const folder = join(dir, "task");
     writeFileSync(folder, "not a directory yet");

@@ -4,7 +4,7 @@
 // Somebody may delete, move or replace the file, for example with logrotate or `sed -i`. conmon would write to the old
 // one forever, so it must open a new one then too.
 import { type Stats, watch } from "node:fs";
-import { rename, rm, stat } from "node:fs/promises";
+import { appendFile, rename, rm, stat } from "node:fs/promises";
 import { dirname } from "node:path";
 import { unlessMissing } from "#base/node/files.ts";
 
@@ -19,7 +19,11 @@ export type RotateOptions = {
   readonly isOpen: (file: Stats) => boolean;
   readonly onError: (error: unknown) => void;
 };
-export type Rotation = { close(): void };
+export type Rotation = {
+  close(): void;
+  /** Closes it after the writer has ended, which may have been too early to create the new file. Never rejects. */
+  finish(): Promise<void>;
+};
 
 /** The minimum time between two checks of the size. A log without new output is not checked. */
 const CHECK_MS = 1000;
@@ -58,6 +62,9 @@ export const startLogRotation = (options: RotateOptions): Rotation => {
   let watcher: { close(): void } | undefined;
   /** The inode of the writer's file, if it is known. */
   let inode: number | undefined;
+  let checked = Promise.resolve();
+  /** A rotation has taken the file away, and no check has seen the new one yet. */
+  let awaitsFile = false;
 
   const check = async () => {
     timer = undefined;
@@ -65,9 +72,11 @@ export const startLogRotation = (options: RotateOptions): Rotation => {
     if (closed) return;
     if (file && (file.ino === inode || isOpen(file)) && file.size <= maxBytes) {
       inode = file.ino;
+      awaitsFile = false;
       if (!watcher) startWatching();
       return;
     }
+    awaitsFile = true;
     if (file) await rotate(options);
     else if (await statIfExists(dirname(path))) await reopen();
     // The watch follows the old file, so start a new one. If the writer has not created the new file yet, the next check
@@ -80,24 +89,30 @@ export const startLogRotation = (options: RotateOptions): Rotation => {
   const scheduleCheck = () => {
     timer ??= setTimeout(tryToCheck, CHECK_MS).unref();
   };
-  const tryToCheck = () =>
-    void check().catch((error) => {
+  const tryToCheck = () => {
+    checked = check().catch((error) => {
       onError(error);
       // If the watch failed, for example because the host has no free inotify instance, only a timer triggers the next
       // check.
       if (!closed && !watcher) scheduleCheck();
     });
+  };
   const startWatching = () => {
     watcher = unlessMissing(() => watch(path, { persistent: false }, scheduleCheck).on("error", onError)) ?? watcher;
     // The watch does not report what was written before it began.
     scheduleCheck();
   };
-  tryToCheck();
-  return {
-    close: () => {
-      closed = true;
-      clearTimeout(timer);
-      watcher?.close();
-    },
+  const close = () => {
+    closed = true;
+    clearTimeout(timer);
+    watcher?.close();
   };
+  const finish = async () => {
+    close();
+    await checked;
+    // The mode is that of conmon's files.
+    if (awaitsFile) await appendFile(path, "", { mode: 0o640 }).catch(ignoreMissing).catch(onError);
+  };
+  tryToCheck();
+  return { close, finish };
 };

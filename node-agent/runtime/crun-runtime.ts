@@ -413,13 +413,15 @@ export class CrunRuntime implements Runtime {
   }
 
   #adopt(id: string, record: ContainerRecord): Entry {
-    const ended = this.#exits.exitOf(id, record, this.#memory(id, record));
+    const ended = this.#exits.exitOf(id, record, this.#memory(id, record)).then(async (exit) => {
+      await this.#rotations.get(id)?.finish();
+      return exit;
+    });
     const oomWatch = isAlive(record.container) ? this.#watchOomKills(id, record) : undefined;
     const entry: Entry = { ...record, id, bundle: this.#bundle(id), exit: ended, oomWatch };
     void entry.exit.then((exit) => {
       oomWatch?.close();
       entry.exited = exit;
-      this.#rotations.get(id)?.close();
     });
     this.#entries.set(id, entry);
     if (record.logLimits && isAlive(entry.conmon)) this.#rotations.set(id, this.#rotateLog(entry, record.logLimits));
