@@ -10,7 +10,7 @@ import { isStartFirst, updateConfigOf } from "#control-plane/orchestrator/rollou
 import { isCurrent } from "#control-plane/orchestrator/slot.ts";
 import { createRoom, type Room } from "#control-plane/scheduler/replacement.ts";
 import {
-  hasOneSlot,
+  hasOneCopy,
   hasVolumes,
   nodesWithData,
   SAME_USE_MS,
@@ -32,7 +32,7 @@ const MOST_TASKS = 20;
 /** The next task of a service without any needs volumes of several nodes, or gets an old copy of one. */
 const dataWarnings = (tx: ReadTx, service: Service): string[] => {
   const spec = service.spec?.task;
-  if (!hasOneSlot(service) || volumesOfService(service).length === 0) return [];
+  if (!hasOneCopy(service) || volumesOfService(service).length === 0) return [];
   const name = objectName(service);
   const first = { ...Task.fromPartial({ serviceId: service.id, serviceName: name, slot: 1 }), spec };
   const nodes = [...tx.all("node")].map((node) => ({ node }));

@@ -1,10 +1,10 @@
 // Names the data that a release with shipped files no longer shows to a service. tsctl refuses most such deployments, but it
 // knows neither rollbacks nor the volumes of a removed stack, and `x-ship` overrules it.
 
-import { dataBinds } from "#control-plane/scheduler/former-node.ts";
 import { volumeKey, volumesBy } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { ServiceSpec } from "#proto/gen/types.ts";
+import { dataBinds } from "#proto/model/data-binds.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { isShipped, SHIPPED_LABEL } from "#proto/model/shipped-files.ts";
 import { writtenVolumes } from "#proto/model/task.ts";

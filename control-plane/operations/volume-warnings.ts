@@ -1,12 +1,15 @@
 // Warns about a service whose tasks will write to the same volume, or read an empty one. That may be intended, so it is accepted.
 
-import { dataBinds } from "#control-plane/scheduler/former-node.ts";
+import { volumesOn } from "#control-plane/scheduler/volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Mount, ServiceMode, type ServiceSpec, UpdateOrder } from "#proto/gen/types.ts";
+import { dataBinds } from "#proto/model/data-binds.ts";
 import { isDrained, isLost } from "#proto/model/node.ts";
 import { specName } from "#proto/model/object-names.ts";
-import { isLocalVolume, writtenVolumes } from "#proto/model/task.ts";
+import { isGlobal } from "#proto/model/service.ts";
+import { isLive, isLocalVolume, writtenVolumes } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
+import { sharedVolumes } from "#specs/same-node.ts";
 import { listSome } from "./list-some.ts";
 import { leftoverWarnings } from "./stack-volumes.ts";
 import { lossWarnings } from "./volume-losses.ts";
@@ -59,7 +62,7 @@ const leavesBindsBehind = (tx: ReadTx, spec: ServiceSpec): string[] => {
   if (suitable.take(2).toArray().length < 2) return [];
   const ofOrder =
     spec.update?.order === UpdateOrder.START_FIRST
-      ? "With order start-first, each update moves it if its node has no room for a second task. "
+      ? "To avoid that, an update stops the old task first if its node has no room for two. "
       : "";
   return [
     `if ${specName(spec)} moves to another node, what it has written to ${listSome(paths)} stays behind. ${ofOrder}` +
@@ -67,10 +70,27 @@ const leavesBindsBehind = (tx: ReadTx, spec: ServiceSpec): string[] => {
   ];
 };
 
+/** The label never takes a replica away from its data. */
+const staysSplit = (tx: ReadTx, spec: ServiceSpec): string[] => {
+  const names = isGlobal(spec) ? [] : sharedVolumes(spec.task);
+  const service = names.length === 0 ? undefined : tx.serviceByName(specName(spec));
+  const tasks = service === undefined ? [] : tx.tasksOfService(service.id).filter(isLive);
+  const nodesWith = (name: string): Set<string> =>
+    new Set(tasks.filter((task) => task.nodeId !== "" && volumesOn(task).includes(name)).map(({ nodeId }) => nodeId));
+  return names
+    .filter((name) => nodesWith(name).size > 1)
+    .map(
+      (name) =>
+        `the replicas of ${specName(spec)} keep their separate copies of volume ${name}. ` +
+        "To share one, scale the service to 1, and then up again. The files of the other copies stay on their nodes",
+    );
+};
+
 export const volumeWarnings = (tx: ReadTx, spec: ServiceSpec): string[] => [
-  ...tooManyReplicas(tx, spec),
+  ...(sharedVolumes(spec.task).length > 0
+    ? staysSplit(tx, spec)
+    : [...tooManyReplicas(tx, spec), ...readsElsewhere(tx, spec)]),
   ...startsFirst(spec),
-  ...readsElsewhere(tx, spec),
   ...leavesBindsBehind(tx, spec),
   ...leftoverWarnings(tx, spec),
   ...lossWarnings(tx, spec),

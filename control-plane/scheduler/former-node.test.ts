@@ -6,12 +6,12 @@ import {
   makeSpec,
   setSpec,
 } from "#control-plane/orchestrator/testing/fake-cluster.ts";
-import { NodeAvailability } from "#proto/gen/types.ts";
+import { NodeAvailability, UpdateOrder, UpdateState } from "#proto/gen/types.ts";
 import { isLive, isRunning } from "#proto/model/task.ts";
 
-const specOf = (replicas, mount = {}, task = {}) => {
+const specOf = (replicas, mount = {}, task = {}, rest = {}) => {
   const mounts = [{ type: "bind", source: "/srv/db", target: "/data", ...mount }];
-  return makeSpec("db", replicas, { container: { image: "localhost/web:1", mounts }, ...task });
+  return makeSpec("db", replicas, { container: { image: "localhost/web:1", mounts }, ...task }, rest);
 };
 
 describe("a replica with a writable bind mount", () => {
@@ -64,4 +64,52 @@ describe("a replica with a writable bind mount", () => {
     for (const spec of [tied, specOf(1, { readOnly: true }), specOf(1, { source: "/var/run/docker.sock" })])
       expect(volumeWarnings(cluster.state, spec)).to.eql([]);
   });
+});
+
+describe("an update of replicas that fill the nodes with their bind mounts' data", () => {
+  const LIMITS = {
+    "a reservation": { reservations: { memoryBytes: 10e9 } },
+    "one replica for each node": { placement: { maxReplicasPerNode: 1 } },
+  };
+
+  /** Updates two replicas on four nodes. */
+  const update = (limit, order, hasLocalBinds) => {
+    let fewest = Infinity;
+    let isUpdating = false;
+    const running = () => cluster.tasks("db").filter((task) => isLive(task) && isRunning(task));
+    const cluster = createFakeCluster(1, 4, () => {
+      if (isUpdating) fewest = Math.min(fewest, running().length);
+    });
+    const nodes = () => Object.fromEntries(running().map(({ slot, nodeId }) => [slot, nodeId]));
+    const deploy = (forceUpdate) => {
+      const spec = specOf(2, {}, { ...limit, forceUpdate }, { update: { order, parallelism: 1 } });
+      cluster.commit((tx) => setSpec(tx, "db", spec));
+      cluster.settle(600_000);
+    };
+    deploy(0);
+    cluster.commit((tx) => {
+      for (const task of running()) tx.put("task", { ...task, status: { ...task.status, hasLocalBinds } });
+    });
+    const before = nodes();
+    isUpdating = true;
+    deploy(1);
+    expect(running().map(({ spec }) => spec.forceUpdate)).to.eql([1, 1]);
+    expect(cluster.state.get("service", "db").updateStatus.state).to.equal(UpdateState.UPDATE_COMPLETED);
+    return { before, after: nodes(), fewest };
+  };
+
+  for (const [title, limit] of Object.entries(LIMITS)) {
+    for (const order of ["STOP_FIRST", "START_FIRST"])
+      it(`keeps them there, and stops one at a time, with ${title} and ${order}`, () => {
+        const { before, after, fewest } = update(limit, UpdateOrder[order], true);
+        expect(after).to.eql(before);
+        expect(fewest).to.equal(1);
+      });
+
+    it(`starts first on other nodes if these may have the folder too, with ${title}`, () => {
+      const { before, after, fewest } = update(limit, UpdateOrder.START_FIRST, undefined);
+      expect(after[1]).not.to.equal(before[1]);
+      expect(fewest).to.equal(2);
+    });
+  }
 });

@@ -1,25 +1,19 @@
 // A replica that writes to a bind mount has left its data on its node. The cluster can't tell whether other nodes have the same
-// folder, as with NFS. So the replica prefers that node, but does not wait for it.
+// folder, as with NFS. So the replica prefers that node, but waits only for tasks there that are about to stop.
 
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { type Service, type Task, type TaskSpec, TaskState } from "#proto/gen/types.ts";
-import { byAge, isReplica, isRunning, isWanted, observed } from "#proto/model/task.ts";
-
-/** Sockets and facts of the host, which each node has, although files often mount them without `ro`. */
-const OF_HOST =
-  /^\/((var\/)?run|dev|proc|sys|lib\/modules|etc\/(localtime|timezone|hostname|machine-id))(\/|$)|\.sock$/;
+import { type Service, type Task, TaskState } from "#proto/gen/types.ts";
+import { dataBinds } from "#proto/model/data-binds.ts";
+import { byAge, isLeaving, isReplica, isRunning, isWanted, observed } from "#proto/model/task.ts";
+import { taskErrorArgs } from "#proto/model/task-error.ts";
+import { type Candidate, candidateOf } from "./candidate.ts";
+import type { InMesh } from "./host-ports.ts";
 
 /** The record is part of the service, so it must stay small. */
 const MOST_SLOTS = 1_000;
 
 /** After so many rejections in a row, a replica tries other nodes. */
 const MOST_REJECTIONS = 3;
-
-/** The sources of the bind mounts in which tasks may keep data. */
-export const dataBinds = (spec: TaskSpec | undefined): string[] =>
-  (spec?.container?.mounts ?? []).flatMap(({ type, source, readOnly }) =>
-    type === "bind" && !readOnly && !OF_HOST.test(source) ? source : [],
-  );
 
 const prefersNode = (task: Task): boolean =>
   isReplica(task) && !task.isCanary && task.slot <= MOST_SLOTS && dataBinds(task.spec).length > 0;
@@ -53,3 +47,30 @@ export const formerNodeOf = (tx: ReadTx, task: Task): string | undefined => {
     .filter((other) => observed(other) === TaskState.TASK_REJECTED && other.specVersion === task.specVersion);
   return rejected.length < MOST_REJECTIONS ? nodeId : undefined;
 };
+
+/**
+ * What stands between a task and its former node:
+ *   leaving      tasks that are being stopped, such as the former one of its slot
+ *   predecessor  the task that a start-first update keeps running, and whose data no other node can have
+ *   other        anything else
+ */
+export const obstacleOn = (
+  tx: ReadTx,
+  task: Task,
+  { node }: Candidate,
+  fits: (node: Candidate) => boolean,
+): "leaving" | "predecessor" | "other" => {
+  const fitsWithout = (isFreed: (other: Task) => boolean): boolean => {
+    const inMesh: InMesh = (protocol, published) => tx.serviceByPort(protocol, published) !== undefined;
+    const candidate = candidateOf(node, tx.tasksOfNode(node.id), inMesh, isFreed);
+    return fits({ ...candidate, serviceTasks: candidate.tasksByService.get(task.serviceId) ?? 0 });
+  };
+  const isPredecessor = ({ serviceId, slot, specVersion, status }: Task): boolean =>
+    serviceId === task.serviceId && slot === task.slot && specVersion < task.specVersion && !!status?.hasLocalBinds;
+  if (fitsWithout(isLeaving)) return "leaving";
+  return fitsWithout((other) => isLeaving(other) || isPredecessor(other)) ? "predecessor" : "other";
+};
+
+/** The orchestrator replaces such a task together with its predecessor, as with the order stop-first. */
+export const waitsForPredecessor = ({ status }: Task): boolean =>
+  taskErrorArgs(status?.errorInfo, "predecessor_has_room") !== undefined;

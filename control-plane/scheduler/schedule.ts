@@ -6,6 +6,7 @@ import { homeOf } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { FileReference, Network, Node, PortConfig, Task, TaskSpec } from "#proto/gen/types.ts";
 import { TaskState, TaskStatus } from "#proto/gen/types.ts";
+import { nodeName } from "#proto/model/object-names.ts";
 import { avoidedBy, isStandalone, isWanted, observed } from "#proto/model/task.ts";
 import { errorFields, taskError } from "#proto/model/task-error.ts";
 import { withLiveSettings } from "#specs/policy/live-settings.ts";
@@ -23,7 +24,7 @@ import {
   missingImages,
   type Wanted,
 } from "./filters.ts";
-import { formerNodeOf } from "./former-node.ts";
+import { formerNodeOf, obstacleOn } from "./former-node.ts";
 import { obstacleOf } from "./obstacle.ts";
 import { removedSecretOf, withPresentSecrets } from "./present-secrets.ts";
 import { waitForReturns } from "./returning-nodes.ts";
@@ -108,6 +109,8 @@ export type Allowed<C = Candidate> = {
   readonly nodes: readonly C[];
   /** Why other nodes are excluded. */
   readonly because: readonly string[];
+  /** Replaces the usual error if none of the nodes is suitable. */
+  readonly error?: CodedText | undefined;
 };
 
 /** The nodes that the task's volumes allow. `fits` as in `nodesWithData`. */
@@ -167,7 +170,15 @@ const withRivals = (tx: Tx, task: Task, all: readonly Candidate[], allowed: Allo
 const withFormerNode = (tx: Tx, task: Task, allowed: Allowed): Allowed => {
   const id = formerNodeOf(tx, task);
   const former = id === undefined ? undefined : allowed.nodes.find(({ node }) => node.id === id);
-  return former !== undefined && fitsTask(tx, task)(former) ? { ...allowed, nodes: [former] } : allowed;
+  if (former === undefined) return allowed;
+  const fits = fitsTask(tx, task);
+  if (fits(former)) return { ...allowed, nodes: [former] };
+  if (task.moveTo !== "" || !allowed.nodes.some(fits)) return allowed;
+  const obstacle = obstacleOn(tx, task, former, fits);
+  if (obstacle === "other") return allowed;
+  const node = nodeName(former.node);
+  const error = obstacle === "predecessor" ? taskError("predecessor_has_room", { node }) : undefined;
+  return { nodes: [former], because: [`it waits for tasks to stop on ${node}, which has its data`], error };
 };
 
 /** A task that is free to choose goes where the services that share volumes with it can join it. */
@@ -251,7 +262,7 @@ function* placeGroup(
     );
     if (target === undefined) {
       // The following tasks have the same requirements, and no more space.
-      error ??= noSuitableNode(allowed, wanted);
+      error ??= allowed.error ?? noSuitableNode(allowed, wanted);
       explain(tx, ctx, task, error);
       yield task.id;
       continue;

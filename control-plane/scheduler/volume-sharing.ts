@@ -5,11 +5,11 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Service, Task } from "#proto/gen/types.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import type { Candidate } from "./candidate.ts";
-import { hasOneSlot, holdersOf, volumesOfService } from "./volumes.ts";
+import { hasOneCopy, holdersOf, volumesOfService } from "./volumes.ts";
 
 /** The services that volumes tie to this one, and these volumes. */
 const sharingWith = (tx: ReadTx, own: Service): { services: Service[]; volumes: Set<string> } => {
-  const isTied = (service: Service): boolean => hasOneSlot(service) && !service.pendingDelete;
+  const isTied = (service: Service): boolean => hasOneCopy(service) && !service.pendingDelete;
   const uses = [...tx.all("service")].filter(isTied).flatMap((service) => {
     return volumesOfService(service).map((volume) => ({ service, volume }));
   });

@@ -19,6 +19,7 @@ import {
   writtenVolumes,
 } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
+import { sharedVolumes } from "#specs/same-node.ts";
 import { expandText, newBudget } from "#specs/templates.ts";
 import { movesOf, staleNodeOf } from "./moving-volumes.ts";
 import { restoresOf, staleNodesOf } from "./saved-volumes.ts";
@@ -50,9 +51,12 @@ export const volumesOn = ({ expanded, spec }: Task): string[] =>
 export const volumesOfService = ({ spec }: Pick<Service, "spec">): string[] =>
   (spec?.task?.container?.mounts ?? []).filter(isLocalVolume).map(({ source }) => source);
 
-/** Several replicas have volumes of the same name on several nodes. All other tasks mean the one volume that exists. */
-export const hasOneSlot = (service: Service | undefined): boolean =>
-  !isGlobal(service?.spec) && (service?.spec?.replicas ?? 1) <= 1;
+/**
+ * Several replicas have volumes of the same name on several nodes, unless a label says that they share one. All other tasks mean
+ * the one volume that exists.
+ */
+export const hasOneCopy = (service: Service | undefined): boolean =>
+  !isGlobal(service?.spec) && ((service?.spec?.replicas ?? 1) <= 1 || sharedVolumes(service?.spec?.task).length > 0);
 
 /** Checks whether the task uses volumes with names. Such tasks are placed one by one. */
 export const hasVolumes = ({ spec }: Task): boolean =>
@@ -94,13 +98,18 @@ export const holdersOf = (
   return holders;
 };
 
-/** The tasks of these services, except on nodes that the task's constraints exclude. There, volumes only have the same name. */
+/**
+ * The tasks of these services, except on nodes that the task's constraints exclude. There, volumes only have the same name,
+ * unless they must be shared.
+ */
 const tasksNear = (tx: ReadTx, task: Task, services: readonly Service[]): Task[] =>
   services
     .flatMap(({ id }) => tx.tasksOfService(id))
     .filter(({ nodeId }) => {
       const node = tx.get("node", nodeId);
-      return node !== undefined && matchesPlacement(node, task.spec?.placement);
+      return (
+        node !== undefined && (sharedVolumes(task.spec).length > 0 || matchesPlacement(node, task.spec?.placement))
+      );
     });
 
 /**
@@ -230,7 +239,7 @@ export const nodesWithData = <C extends Candidate>(
   const hasData = ({ node }: C): boolean => byVolume.values().some((ids) => ids.has(node.id));
   const isFed = (name: string): boolean =>
     [...names].every(reads) && sharers.some(({ spec }) => writtenVolumes(spec?.task).includes(name));
-  const needed = [...byVolume.keys()].filter((name) => hasOneSlot(service) || isFed(name));
+  const needed = [...byVolume.keys()].filter((name) => hasOneCopy(service) || isFed(name));
   const hasNeeded = ({ node }: C): boolean => needed.every((name) => byVolume.get(name)!.has(node.id));
   const holders = nodes.filter(hasData);
   const shared = nodesUsing(others, names);
@@ -248,6 +257,8 @@ export const nodesWithData = <C extends Candidate>(
   const complete = holders.filter(hasNeeded);
   if (needed.length > 0 && (complete.length === 0 || (home !== undefined && ![...names].every(reads))))
     return splitData(nodes, byVolume);
+  if (sharedVolumes(task.spec).length > 0)
+    return only(withNewestFiles(tx, complete, task, names, nodesUsing([...replicas, ...others], names), 0));
 
   const taken = nodesUsing(
     replicas.filter(({ slot }) => slot !== task.slot),

@@ -112,7 +112,7 @@ const createContainer = async (
   const written = entry.task;
   const user = task.spec!.container!.user || image.config.user;
   const { mounts: shared, seeds } = await unpackShippedFiles(task, paths.dir, files, () => userIn(merged, user));
-  const { mounts, warning, close } = await volumes.prepare(task, paths.dir, merged, seeds);
+  const { mounts, warning, hasLocalBinds, close } = await volumes.prepare(task, paths.dir, merged, seeds);
   cleanup.defer(close);
   if (users !== undefined) {
     // Not earlier, because new volumes must get the image's files with their plain owners.
@@ -142,6 +142,7 @@ const createContainer = async (
     ...entry.status,
     pid: created.pid,
     warning: warning ?? created.warning,
+    hasLocalBinds,
     files: writtenFiles(entry.task),
   };
 };

@@ -3,6 +3,7 @@
 import { type Entry, isWanted } from "#node-agent/reconcile/entry.ts";
 import type { Runtime } from "#node-agent/runtime/runtime.ts";
 import { isStandalone, writtenVolumes } from "#proto/model/task.ts";
+import { sharedVolumes } from "#specs/same-node.ts";
 
 /**
  * To be called before a task starts. Waits for a former task of its slot that is being stopped, such as one of a removed service
@@ -14,11 +15,13 @@ export const waitForVolumes = async (
   runtime: Pick<Runtime, "wait">,
 ): Promise<string | undefined> => {
   const names = writtenVolumes(task.spec);
+  const shared = sharedVolumes(task.spec);
   if (isStandalone(task) || task.serviceTraits?.isJob || names.length === 0) return undefined;
   let warning: string | undefined;
   for (const other of entries.values()) {
     if (other.container !== "running" || other.task.serviceName !== task.serviceName) continue;
-    const volume = writtenVolumes(other.task.spec).find((name) => names.includes(name));
+    const isMeant = (name: string): boolean => other.task.slot !== task.slot && shared.includes(name);
+    const volume = writtenVolumes(other.task.spec).find((name) => names.includes(name) && !isMeant(name));
     if (volume === undefined) continue;
     if (other.task.slot !== task.slot) warning ??= `shares volume ${volume} with ${other.task.name}`;
     else if (isWanted(other)) warning ??= `started while the former task was using volume ${volume}`;

@@ -11,6 +11,7 @@ import {
   checkFilesystem,
   type DriverOptions,
   isMounted,
+  isOnOwnDisk,
   mountFilesystem,
   unmountFilesystem,
 } from "#node-agent/volumes/filesystem.ts";
@@ -30,9 +31,11 @@ import {
   writeSpec,
 } from "#node-agent/volumes/volume-folder.ts";
 import type { Mount, Task } from "#proto/gen/types.ts";
+import { dataBinds } from "#proto/model/data-binds.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
 import { isStandalone, writtenVolumes } from "#proto/model/task.ts";
 import { withDefaultPropagation } from "#specs/container/bind-mounts.ts";
+import { sharedVolumes } from "#specs/same-node.ts";
 import { ownSocketFor } from "./api-sockets.ts";
 
 export type PreparedMounts = {
@@ -40,6 +43,8 @@ export type PreparedMounts = {
   readonly mounts: Mount[];
   /** Set if a volume has the data of another replica. */
   readonly warning?: string | undefined;
+  /** The task may keep data in a bind mount that other nodes can't have. */
+  readonly hasLocalBinds?: boolean | undefined;
   /** Must be called after the container was created. Then some of the paths no longer exist. */
   close(): void;
 };
@@ -130,7 +135,9 @@ const firstFilesOf = ({ target, noCopy, subpath }: Mount, rootfs: string, seed?:
 };
 
 const warningFor = (dir: string, task: Task): string | undefined =>
-  writtenVolumes(task.spec).flatMap((name) => ownerWarning(ownersOf(join(dir, name)), name, task) ?? [])[0];
+  writtenVolumes(task.spec)
+    .filter((name) => !sharedVolumes(task.spec).includes(name))
+    .flatMap((name) => ownerWarning(ownersOf(join(dir, name)), name, task) ?? [])[0];
 
 /**
  * @param onCreated called with the name of each volume that is created for a task
@@ -231,7 +238,9 @@ export const createTaskVolumes = (
         return withDefaultPropagation(mount, dirname(dir));
       });
       try {
-        return { mounts: await Promise.all(mounts), warning: warningFor(dir, task), close };
+        const prepared = await Promise.all(mounts);
+        const hasLocalBinds = dataBinds(task.spec).some(isOnOwnDisk) || undefined;
+        return { mounts: prepared, warning: warningFor(dir, task), hasLocalBinds, close };
       } catch (error) {
         await Promise.allSettled(mounts);
         close();

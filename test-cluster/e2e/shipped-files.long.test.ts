@@ -102,7 +102,9 @@ describe("Compose projects with files beside them", function () {
     mkdirSync(pathOf("laptop"));
     for (const [name, files] of Object.entries(PROJECTS)) writeProject(pathOf(name), files);
     const images = ["web", "postgres", "prometheus"].map((name) => `--allow-image localhost/${name}:1`).join(" ");
-    tokens.ci = at(`user create ci --role deployer --stack site --stack shop --stack watch ${images}`).trim();
+    tokens.ci = at(
+      `user create ci --role deployer --stack site --stack shop --stack watch --stack pics ${images}`,
+    ).trim();
     tokens.sam = at("user create sam --role viewer").trim();
   });
   after(() => cluster?.down());
@@ -169,6 +171,24 @@ describe("Compose projects with files beside them", function () {
     expect(sh("watch_prometheus", `cat ${copies}`)).to.equal("a\nwritten\nb\nwritten");
   });
 
+  it("share a writable folder between all replicas, also after it was moved", () => {
+    const compose = `services:
+  app: { image: localhost/web:1, deploy: { replicas: 3 }, volumes: [./uploads:/uploads] }
+  view: { image: localhost/web:1, deploy: { replicas: 2 }, volumes: [./uploads:/uploads:ro] }
+`;
+    const seen = (replicas) => replicas.map((name) => exec(cluster, `pics_${name}`, "ls", "/uploads").trim());
+    expect(deploy("pics", { "compose.yaml": compose }))
+      .to.include("run on one node")
+      .and.not.include("shares volume");
+    sh("pics_app", "touch /uploads/cat");
+    expect(seen(["app.2", "app.3", "view.1", "view.2"])).to.eql(Array(4).fill("cat"));
+    const other = ["node1", "node2"].find((name) => name !== tasksOf("pics_app")[0].Node);
+    at(`volume move pics_uploads --to ${other}`);
+    at("service scale pics_app=4");
+    expect(seen(["app.1", "app.2", "app.3", "app.4", "view.1", "view.2"])).to.eql(Array(6).fill("cat"));
+    at("stack rm pics");
+  });
+
   it("return to the node with the data of a bind mount", () => {
     at(`service create -q --name bound --mount type=bind,src=${pathOf("laptop")},dst=/data localhost/web:1`);
     const [{ Node }] = tasksOf("bound");
@@ -176,6 +196,11 @@ describe("Compose projects with files beside them", function () {
     for (const line of ["service update -q --force bound", "service scale bound=0 load=4", "service scale bound=1"])
       at(line);
     expect(tasksOf("bound")[0].Node).to.equal(Node);
+    at("service update -q --publish-add mode=host,published=8099,target=80 bound");
+    for (const order of ["stop-first", "start-first"]) {
+      at(`service update -q --force --update-order ${order} bound`);
+      expect(tasksOf("bound")[0].Node, order).to.equal(Node);
+    }
     at("service rm bound load");
   });
 

@@ -69,10 +69,20 @@ describe("shipping the files of a stack", () => {
     expect(ship(mounts, files, { services, before }).services).to.eql(before.services);
   });
 
-  it("warns of replicas that share a folder in Compose", () => {
-    const services = { b: { image: "i", deploy: { replicas: 2 }, volumes: ["./d:/d"] } };
-    expect(ship([], {}, { services }).warnings.join()).to.include("don't share what they write to these: ./d");
-  });
+  const REPLICAS = [
+    ["on one node", { replicas: 2 }, {}, "true", /run on one node, so that they share the files: \.\/d\./],
+    ["apart if they are global", { mode: "global" }, {}, undefined, /don't share these: \.\/d\./],
+    ["apart if a node has only one", { replicas: 2, placement: { max_replicas_per_node: 1 } }, {}, undefined, /don't/],
+    ["apart if the label says so", { replicas: 2 }, { labels: { "tswarm.same-node": false } }, "false", /^$/],
+    ["apart with NFS", { replicas: 2 }, { driver_opts: { type: "nfs", device: "nas:/d" } }, undefined, /^$/],
+  ];
+  for (const [title, deploy, volume, label, warning] of REPLICAS)
+    it(`keeps replicas that share a folder in Compose ${title}`, () => {
+      const services = { b: { image: "i", deploy, volumes: ["./d:/d"] } };
+      const stack = ship([], {}, { services, more: { volumes: { d: volume } } });
+      expect(containerOf(stack, 1).mounts[0].labels["tswarm.same-node"]).to.equal(label);
+      expect(stack.warnings.join()).to.match(warning);
+    });
 
   it("uses the volume that the file defines for a source", () => {
     const more = { volumes: { d: { name: "prod", external: true } } };

@@ -11,7 +11,7 @@ import { removedSecretOf, withPresentSecrets } from "#control-plane/scheduler/pr
 import { nodeGroupOf } from "#control-plane/scheduler/same-node.ts";
 import { type Allowed, refusalText, requirementsOf, withData, withGroup } from "#control-plane/scheduler/schedule.ts";
 import { getsUserNamespace } from "#control-plane/scheduler/user-namespaces.ts";
-import { hasOneSlot, volumesFor, volumesOfService } from "#control-plane/scheduler/volumes.ts";
+import { hasOneCopy, volumesFor, volumesOfService } from "#control-plane/scheduler/volumes.ts";
 import { volumeOn } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { RunContainerRequest, type RunInServiceRequest } from "#proto/gen/control.ts";
@@ -39,7 +39,7 @@ const nodesOfData = (tx: ReadTx, service: Service, replica: Task, all: readonly 
   const data = withData(tx, replica, all, () => false);
   const nodes = data.nodes.filter(({ node }) => !isForeign(tx, node, replica, names));
   if (data.because.length > 0 && (nodes.length > 0 || data.nodes.length === 0)) return { ...data, nodes };
-  if (data.because.length === 0 && replica.slot === 1 && hasOneSlot(service)) return undefined;
+  if (data.because.length === 0 && replica.slot === 1 && hasOneCopy(service)) return undefined;
   // Any node may have the volume of another replica.
   throw fieldError(
     "not_found",

@@ -7,7 +7,7 @@ import { withoutLiveSettings } from "#specs/policy/live-settings.ts";
 import type { Terms } from "../budget.ts";
 import type { ClassifiedSlot } from "../classify.ts";
 import type { View } from "../pass.ts";
-import { type Batch, imageWaitOf, isPendingReplacement } from "../rollout/batch.ts";
+import { type Batch, imageWaitOf, isPendingReplacement, isSlotStartFirst } from "../rollout/batch.ts";
 import { batchSize, updateConfigOf, updateReasonOf } from "../rollout/status.ts";
 import { isFinal, isOccupied, isOutdated, sameSpec } from "../slot.ts";
 import { amend, type TaskChange } from "../steps.ts";
@@ -56,7 +56,7 @@ export function* update(view: View, batch: Batch, evicted: ReadonlySet<Classifie
   for (const slot of batch.slots) {
     if (imageWaitOf(view, slot) !== undefined) continue;
     const live = outdatedIn(slot);
-    const startsFirst = isStartFirst && live.some(isWorking);
+    const startsFirst = isSlotStartFirst(view, slot) && live.some(isWorking);
     const replacesRunning =
       !startsFirst && live.some((task) => isRunning(task) || isRecovering(task) || isPendingReplacement(task));
     const successor = { replacesRunning, fixedNodeId: slot.tasks[0]!.fixedNodeId };

@@ -6,7 +6,7 @@ import { resolveNode } from "#control-plane/operations/references.ts";
 import { recordLosses } from "#control-plane/operations/volume-losses.ts";
 import { movesOf } from "#control-plane/scheduler/moving-volumes.ts";
 import { restoresOf } from "#control-plane/scheduler/saved-volumes.ts";
-import { hasOneSlot, volumesOn } from "#control-plane/scheduler/volumes.ts";
+import { hasOneCopy, volumesOn } from "#control-plane/scheduler/volumes.ts";
 import { volumeOn } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import {
@@ -88,7 +88,7 @@ const comingCopies = (tx: ReadTx, owned: Owned): Place[] => {
   const isOwner = ({ serviceName, slot }: Task): boolean =>
     owners.some((owner) => owner.service === serviceName && owner.slot === slot);
   const tasks = servicesWith(tx, owned)
-    .flatMap((service) => tx.tasksOfService(service.id).filter((task) => isOwner(task) || hasOneSlot(service)))
+    .flatMap((service) => tx.tasksOfService(service.id).filter((task) => isOwner(task) || hasOneCopy(service)))
     .filter((task) => !hasEnded(task) && volumesOn(task).includes(volume));
   const nodes = new Set(tasks.flatMap(({ nodeId }) => tx.get("node", nodeId) ?? []));
   return [...nodes].flatMap((node) => (volumeOn(tx, node, volume) ? [] : { volume, node }));

@@ -4,7 +4,9 @@ import { TswarmError } from "#base/errors.ts";
 import { type FileReference, Mount, SharedFileSpec } from "#proto/gen/types.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
 import { SHIPPED_LABEL } from "#proto/model/shipped-files.ts";
+import { isLocalVolume } from "#proto/model/task.ts";
 import { fileReference } from "#specs/container/file-references.ts";
+import { fitsOneNode, SAME_NODE_LABEL } from "#specs/same-node.ts";
 import type { Placed } from "#specs/settings/setting.ts";
 import { addIssue } from "#specs/stack/reader.ts";
 import { MOUNTS, mountsOf, type StackService, withList } from "#specs/stack/service/stack-service.ts";
@@ -120,6 +122,12 @@ export const shipmentsOf = (
 export const configSpecOf = ({ config }: Shipment): SharedFileSpec | undefined =>
   config && SharedFileSpec.fromPartial({ annotations: { name: config.name }, data: config.data });
 
+/** In Compose, all containers share the folder. So they get one node, unless the file spreads them or has chosen a label. */
+export const isKeptTogether = (volume: Mount, { spec }: StackService): boolean =>
+  isLocalVolume(volume) &&
+  !(SAME_NODE_LABEL in volume.labels) &&
+  fitsOneNode({ ...spec, replicas: Math.max(spec.replicas, spec.autoscale?.max ?? 0) });
+
 export const withShipments = (services: readonly StackService[], shipments: readonly Shipment[]): StackService[] => {
   const replacing = shipments.filter(({ choice }) => choice !== "bind");
   const byMount = new Map(replacing.flatMap((each) => each.source.uses.map(({ mount }) => [mount, each])));
@@ -132,8 +140,12 @@ export const withShipments = (services: readonly StackService[], shipments: read
       const target = plainPath(item.target);
       if (source === undefined) mounts.push({ item, at });
       if (choice === "empty") mounts.push({ item: Mount.fromPartial({ type: "tmpfs", target, readOnly: true }), at });
-      if (volume)
-        mounts.push({ item: { ...volume, target, readOnly: item.readOnly, noCopy: config !== undefined }, at });
+      if (volume) {
+        const labels = isKeptTogether(volume, service)
+          ? { ...volume.labels, [SAME_NODE_LABEL]: "true" }
+          : volume.labels;
+        mounts.push({ item: { ...volume, labels, target, readOnly: item.readOnly, noCopy: config !== undefined }, at });
+      }
       if (config) configs.push({ item: { ...fileReference(config.name), target, shippedFrom: source!.path }, at });
     }
     return withList(withList(service, MOUNTS, mounts), CONFIGS, configs);

@@ -2,15 +2,21 @@
 
 import { isGlobal } from "#proto/model/service.ts";
 import { isLocalVolume } from "#proto/model/task.ts";
-import type { Shipment } from "./ship.ts";
+import { SAME_NODE_LABEL } from "#specs/same-node.ts";
+import { isKeptTogether, type Shipment } from "./ship.ts";
 import { isBelow, isWritten, plainPath, type Source, type Use, withChoice } from "./sources.ts";
 
 const hasReplicas = ({ service: { spec } }: Use): boolean =>
   spec.replicas > 1 || spec.autoscale !== undefined || isGlobal(spec);
 
-/** In Compose, all replicas share the folder. */
-const isSplit = ({ source, volume }: Shipment): boolean =>
-  volume !== undefined && isLocalVolume(volume) && source.uses.some((use) => !use.mount.readOnly && hasReplicas(use));
+/** The sources whose volumes several replicas mount, by whether these get one node. A label in the file needs no warning. */
+const withReplicas = (shipments: readonly Shipment[], isTogether: boolean): Source[] =>
+  shipments.flatMap(({ source, volume }) => {
+    if (volume === undefined || !isLocalVolume(volume) || SAME_NODE_LABEL in volume.labels) return [];
+    return source.uses.some((use) => hasReplicas(use) && isKeptTogether(volume, use.service) === isTogether)
+      ? source
+      : [];
+  });
 
 const about = (sources: readonly Source[], text: (paths: string, first: Source) => string): string[] =>
   sources.length === 0 ? [] : [text(sources.map(({ path }) => path).join(", "), sources[0]!)];
@@ -50,9 +56,14 @@ export const shippingWarnings = (
       (paths) => `These have no files, and no service writes to them: ${paths}. Check their paths`,
     ),
     ...about(
-      shipments.filter(isSplit).map(({ source }) => source),
+      withReplicas(shipments, true),
       (paths) =>
-        `Replicas on different nodes don't share what they write to these: ${paths}. If they must, keep them on one node with a constraint, or use a volume on NFS`,
+        `All replicas that mount these run on one node, so that they share the files: ${paths}. To spread them, use a volume on NFS, or give each node its own with the volume's label ${SAME_NODE_LABEL}=false`,
+    ),
+    ...about(
+      withReplicas(shipments, false),
+      (paths) =>
+        `Replicas that can't run on one node don't share these: ${paths}. If they must, use a volume on NFS. The volume's label ${SAME_NODE_LABEL}=false ends this warning`,
     ),
     ...about(
       byDefault("read-only").filter(({ absolute }) => isBelow(`${directory}/`, absolute)),
