@@ -6,28 +6,41 @@ import type { HostNetworks } from "#net/model/host-networks.ts";
 import { isTunnelled } from "#net/model/host-networks.ts";
 import { addressSet } from "#net/plan/nat/node-sets.ts";
 import { anyOf, type Chain } from "#net/plan/nat/ruleset.ts";
-import { earlyPrerouting } from "#net/plan/nat/shared-chains.ts";
+import { earlyOutput, earlyPrerouting } from "#net/plan/nat/shared-chains.ts";
 import { NUMBERS } from "#net/plan/nat/stale-flows.ts";
 import { peersOf } from "#net/plan/overlay/mtu.ts";
 
 const DONT_FRAGMENT = 0x4000;
 /** TCP agrees on a size that fits. The rule for IPv4 excludes it first, because a comparison is faster than a lookup. */
 const PROTOCOLS = anyOf([NUMBERS.udp, NUMBERS.sctp].map(String));
+const WAYS = ["original", "reply"];
 
-/** The host fragments such datagrams instead. This comes after conntrack has reassembled them, and before they are translated. */
-const allowFragments = (own: string, peers: string): Chain =>
+/**
+ * The host fragments such datagrams instead. This comes after conntrack has reassembled them, and before they are translated.
+ * Kernels with Linux's commit df07998dfd40 skip the write to the header, so there the error is held back as in IPv6.
+ */
+const allowFragments = (own: string, peers: string): Chain[] => [
   earlyPrerouting([
     `ip frag-off ${DONT_FRAGMENT} ip protocol != tcp ip protocol ${PROTOCOLS} ip saddr ${peers} ip daddr ${own} ip frag-off set 0`,
-  ]);
+  ]),
+  earlyOutput(
+    WAYS.map(
+      (way) =>
+        `icmp type destination-unreachable icmp code frag-needed ip daddr ${peers} ct protocol ${PROTOCOLS} ct ${way} ip daddr ${own} drop`,
+    ),
+  ),
+];
 
 /** Routers can't fragment IPv6 (RFC 8200, section 4.5), so only the error can be held back. */
-const dropErrors = (own: string, peers: string): Chain => ({
-  name: "tunnel_mtu",
-  hook: "filter hook postrouting priority 0",
-  rules: ["original", "reply"].map(
-    (way) => `icmpv6 type packet-too-big ip6 daddr ${peers} ct protocol ${PROTOCOLS} ct ${way} ip6 daddr ${own} drop`,
-  ),
-});
+const dropErrors = (own: string, peers: string): Chain[] => [
+  {
+    name: "tunnel_mtu",
+    hook: "filter hook postrouting priority 0",
+    rules: WAYS.map(
+      (way) => `icmpv6 type packet-too-big ip6 daddr ${peers} ct protocol ${PROTOCOLS} ct ${way} ip6 daddr ${own} drop`,
+    ),
+  },
+];
 
 /** For the host's namespace. */
 export const tunnelMtuChains = (desired: HostNetworks): Chain[] => {
@@ -35,9 +48,9 @@ export const tunnelMtuChains = (desired: HostNetworks): Chain[] => {
   const family = familyOf(vtep);
   const plain = peersOf(desired).filter((peer) => familyOf(peer) === family && !isTunnelled(desired.node, peer));
   const set = addressSet("vxlan", family, plain);
-  const chainFor = family === 4 ? allowFragments : dropErrors;
+  const chainsFor = family === 4 ? allowFragments : dropErrors;
   return [
-    ...(plain.length > 0 || tunnel ? [{ ...chainFor(vtep, `@${set.name}`), sets: [set] }] : []),
-    ...(tunnel && familyOf(tunnel.subnet) === family ? [chainFor(vtep, tunnel.subnet)] : []),
+    ...(plain.length > 0 || tunnel ? chainsFor(vtep, `@${set.name}`).map((chain) => ({ ...chain, sets: [set] })) : []),
+    ...(tunnel && familyOf(tunnel.subnet) === family ? chainsFor(vtep, tunnel.subnet) : []),
   ];
 };
