@@ -67,13 +67,14 @@ describe("unary calls of both clients", function () {
   });
 
   it("have an unknown outcome if the server dies during a change", async () => {
-    for (const isForwarded of [false, true])
-      for (const kind of [0, 1]) {
-        const leader: Served = await serve({ removeService: () => new Promise(leader.kill) });
-        const { clients } = isForwarded ? await forwarding(leader) : leader;
-        const error = await clients[kind]!.removeService({ ref: "web" }).catch((thrown) => thrown);
-        expect(error).to.include({ code: "unknown_outcome", retryable: false });
-      }
+    const call = async (isForwarded, kind) => {
+      const leader: Served = await serve({ removeService: () => new Promise(leader.kill) });
+      const { clients } = isForwarded ? await forwarding(leader) : leader;
+      const error = await clients[kind]!.removeService({ ref: "web" }).catch((thrown) => thrown);
+      expect(error).to.include({ code: "unknown_outcome", retryable: false });
+    };
+    // Each client tries to repeat its call for some seconds.
+    await Promise.all([call(false, 0), call(false, 1), call(true, 0), call(true, 1)]);
   });
 
   it("don't repeat the rotation of a key after a lost connection", async () => {

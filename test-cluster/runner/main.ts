@@ -1,6 +1,6 @@
 // Runs suites of tests, one after the other, and ends with "N passed, N failed".
 //   node test-cluster/runner/main.ts SUITE...        a test file stands for its part of its suite
-//   node test-cluster/runner/main.ts --long FILE...  without a timeout, and without a second run after a failure
+//   node test-cluster/runner/main.ts --long FILE...  each in a process of its own, without a timeout
 //   node test-cluster/runner/main.ts --list SUITE    prints its files; "vm" lists those for virtual machines
 import { globSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { ROOT } from "#test-cluster/netns/cluster.ts";
 import { type Outcome, runBatch } from "#test-cluster/runner/run-batch.ts";
+import { SECOND_TRIES } from "#test-cluster/runner/second-tries.ts";
 import { batchesOf, runsInMachine, SUITES, type Suite, type SuiteName, suiteOf } from "#test-cluster/runner/suites.ts";
 
 const options = { list: { type: "boolean" }, long: { type: "boolean" } } as const;
@@ -27,7 +28,7 @@ const bytesOf = (files: readonly string[]): number =>
 const secondsSince = (start: number): number => Math.round((performance.now() - start) / 1000);
 
 const runSuite = async (name: SuiteName, files: readonly string[], signal: AbortSignal): Promise<Outcome[]> => {
-  const suite: Suite = values.long ? { ...SUITES[name], batchSize: 1, isRetried: false, timeoutMs: 0 } : SUITES[name];
+  const suite: Suite = values.long ? { ...SUITES[name], batchSize: 1, timeoutMs: 0 } : SUITES[name];
   // Large files tend to take longest, and should not be the last to start.
   const waiting = batchesOf(files, suite).sort((a, b) => bytesOf(b) - bytesOf(a));
   if (waiting.length === 0) throw new Error(`the suite ${name} has no test files`);
@@ -38,7 +39,7 @@ const runSuite = async (name: SuiteName, files: readonly string[], signal: Abort
     for (let files = waiting.shift(); files !== undefined && !signal.aborted; files = waiting.shift()) {
       const start = performance.now();
       const logs = join(LOGS, files[0]!.replaceAll("/", "_"));
-      const outcome = await runBatch({ files, logs, timeoutMs: suite.timeoutMs, signal }, suite.isRetried);
+      const outcome = await runBatch({ files, logs, timeoutMs: suite.timeoutMs, signal }, Object.keys(SECOND_TRIES));
       if (signal.aborted) return;
       outcomes.push(outcome);
       const what = files.length === 1 ? files[0] : `${files[0]} and ${files.length - 1} more`;

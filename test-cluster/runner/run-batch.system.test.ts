@@ -25,12 +25,13 @@ describe("a batch of test files", () => {
   });
   afterEach(() => rmSync(dir, { recursive: true }));
 
-  const run = (sources, isRetried = true) => {
+  /** @param retried how many of the first files get a second try */
+  const run = (sources, retried = sources.length) => {
     const files = sources.map((source, i) => {
       writeFileSync(join(dir, `${i}.test.ts`), source);
       return relative(ROOT, join(dir, `${i}.test.ts`));
     });
-    return runBatch({ files, logs, signal: new AbortController().signal }, isRetried);
+    return runBatch({ files, logs, signal: new AbortController().signal }, files.slice(0, retried));
   };
 
   it("leaves no logs if it passes", async () => {
@@ -46,11 +47,11 @@ describe("a batch of test files", () => {
     expect(readFileSync(join(logs, "output.log"), "utf8")).to.contain("first error");
   });
 
-  it("fails if a file fails twice, or once in a suite without a second run", async () => {
+  it("fails if a file fails twice, or once without being on the list", async () => {
     const { reports, ...counts } = await run([PASSES, FAILS]);
     expect(counts).to.deep.equal({ passed: 1, failed: 1 });
     expect(reports.join()).to.match(/^FAILED .*wrong sum/);
-    expect(await run([FAILS_ONCE], false)).to.include({ passed: 1, failed: 1 });
+    expect(await run([FAILS_ONCE, FAILS_ONCE], 1)).to.include({ passed: 2, failed: 2 });
   });
 
   it("fails if one file always breaks the next", async () => {
@@ -65,7 +66,7 @@ describe("a batch of test files", () => {
     "a test ends the process": `it("exits", () => process.reallyExit(0));`,
   };
   for (const [title, source] of Object.entries(withoutResult))
-    it(`fails if ${title}`, async () => expect(await run([PASSES, source], false)).to.include({ failed: 1 }));
+    it(`fails if ${title}`, async () => expect(await run([PASSES, source], 0)).to.include({ failed: 1 }));
 
   it("removes the cluster of a process that was killed, and keeps the logs of its nodes", async () => {
     const source = `
@@ -76,7 +77,7 @@ describe("a batch of test files", () => {
         writeFileSync(cluster.node("node1").dir + "/agent.log", "last words");
         process.kill(process.pid, "SIGKILL");
       });`;
-    expect((await run([source], false)).reports.join()).to.contain("mocha ended with SIGKILL");
+    expect((await run([source], 0)).reports.join()).to.contain("mocha ended with SIGKILL");
     expect(findCluster("tswbatch")).to.equal(undefined);
     expect(readFileSync(join(logs, "tswbatch/node1.log"), "utf8")).to.equal("last words");
   });
@@ -92,7 +93,7 @@ describe("a batch of test files", () => {
         console.log("left:", runDir, hostNetns);
         process.kill(process.pid, "SIGKILL");
       });`;
-    const [, ...paths] = /left: (\S+) (\S+)/.exec((await run([source], false)).reports.join());
+    const [, ...paths] = /left: (\S+) (\S+)/.exec((await run([source], 0)).reports.join());
     expect(paths.filter(existsSync)).to.deep.equal([]);
   });
 });

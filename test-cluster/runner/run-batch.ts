@@ -1,4 +1,4 @@
-// Runs one batch of test files, repeats it if it fails, and keeps the logs of each run that has failed.
+// Runs one batch of test files, repeats it if only files with a second try fail, and keeps the logs of each run that has failed.
 import { rmSync } from "node:fs";
 import { countPassed, type Failure, type TestResults } from "#test-cluster/runner/results.ts";
 import { type MochaRun, runMocha } from "#test-cluster/runner/run-mocha.ts";
@@ -19,9 +19,13 @@ const outcomeOf = (results: TestResults, logs: string): Outcome => {
   return { passed: countPassed(results), failed: reports.length, reports };
 };
 
-/** The second run has all files of the batch, so that a file that always breaks the next one is not called flaky. */
-export const runBatch = async (run: MochaRun, isRetried: boolean): Promise<Outcome> => {
+/**
+ * The second run has all files of the batch, so that a file that always breaks the next one is not called flaky.
+ * @param retried the files that get a second try
+ */
+export const runBatch = async (run: MochaRun, retried: readonly string[]): Promise<Outcome> => {
   const first = await runMocha(run);
+  const isRetried = first.failures.every(({ file }) => file !== undefined && retried.includes(file));
   if (first.failures.length === 0 || !isRetried || run.signal.aborted) return outcomeOf(first, run.logs);
 
   const logs = `${run.logs}.again`;

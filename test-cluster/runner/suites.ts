@@ -1,27 +1,26 @@
 // Which suite a test file belongs to, and how the files of each suite are run. The folder or the suffix decides.
-import { dirname, matchesGlob } from "node:path";
+import { dirname } from "node:path";
+import { matchesPath } from "#test-cluster/runner/matches-path.ts";
 
 export type Suite = {
   /** How many batches run at the same time. */
   readonly jobs: number;
   /** How many files of one top-level folder share a process. Loading the sources takes longer than most small files. */
   readonly batchSize: number;
-  /** Whether a batch that fails gets a second run. For tests that depend on the kernel and on real time. */
-  readonly isRetried: boolean;
   /** Mocha's timeout for a test, if it is not the one of .mocharc.mjs. 0 is none. */
   readonly timeoutMs?: number;
 };
 
-const ALONE = { jobs: 1, batchSize: 1, isRetried: false };
+const ALONE = { jobs: 1, batchSize: 1 };
 
 export const SUITES = {
-  unit: { jobs: 3, batchSize: 40, isRetried: false },
-  simulators: { jobs: 2, batchSize: 1, isRetried: false },
-  components: { jobs: 5, batchSize: 6, isRetried: true },
-  clusters: { jobs: 4, batchSize: 1, isRetried: true },
-  scenarios: { jobs: 4, batchSize: 1, isRetried: true },
-  long: { jobs: 3, batchSize: 1, isRetried: true },
-  clients: { jobs: 2, batchSize: 1, isRetried: true },
+  unit: { jobs: 3, batchSize: 40 },
+  simulators: { jobs: 2, batchSize: 1 },
+  components: { jobs: 5, batchSize: 6 },
+  clusters: { jobs: 4, batchSize: 1 },
+  scenarios: { jobs: 4, batchSize: 1 },
+  long: { jobs: 3, batchSize: 1 },
+  clients: { jobs: 2, batchSize: 1 },
   mutants: { ...ALONE, timeoutMs: 0 },
   fuzz: { ...ALONE, timeoutMs: 0 },
   scale: ALONE,
@@ -70,7 +69,7 @@ const RULES: readonly (readonly [pattern: string, home: Home])[] = [
 
 /** @throws if no suite would run the file */
 export const suiteOf = (file: string): Home => {
-  const rule = RULES.find(([pattern]) => matchesGlob(file, pattern));
+  const rule = RULES.find(([pattern]) => matchesPath(file, pattern));
   if (rule === undefined)
     throw new Error(`${file} belongs to no suite: move it, or add its folder to test-cluster/runner/suites.ts`);
   return rule[1];
@@ -79,13 +78,13 @@ export const suiteOf = (file: string): Home => {
 /** Tests of components whose result depends on the kernel also run in a virtual machine. */
 export const runsInMachine = (file: string): boolean =>
   suiteOf(file) === "vm" ||
-  matchesGlob(file, "{**/*.kernel.test.ts,base/linux/*,net/kernel/*,node-agent/{runtime,userns}/*}") ||
+  matchesPath(file, "{**/*.kernel.test.ts,base/linux/*,net/kernel/*,node-agent/{runtime,userns}/*}") ||
   file === "test-cluster/e2e/user-namespaces.long.test.ts";
 
 /** The files in each of these folders share one cluster, and therefore one process. */
 const SHARED_CLUSTERS = "test-cluster/e2e/*";
 
-const sharesCluster = (file: string): boolean => matchesGlob(dirname(file), SHARED_CLUSTERS);
+const sharesCluster = (file: string): boolean => matchesPath(dirname(file), SHARED_CLUSTERS);
 
 /** Splits the files of a suite into batches. Each batch is run by one process. */
 export const batchesOf = (files: readonly string[], { batchSize }: Suite): string[][] => {

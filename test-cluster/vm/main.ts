@@ -55,7 +55,7 @@ const testOnHost = async (files: readonly string[]): Promise<number> => {
   for (const name of ["SIGINT", "SIGTERM"] as const) process.once(name, () => interruption.abort());
   const logs = join(ROOT, "build/test-logs", `${PREFIX}${process.pid}`);
   const batch = { files, logs, timeoutMs: scaleTimeout(20_000), signal: interruption.signal };
-  const { passed, failed, reports } = await runBatch(batch, false);
+  const { passed, failed, reports } = await runBatch(batch, []);
   console.log([...reports, `${passed} passed, ${failed} failed`].join("\n"));
   return failed === 0 ? 0 : 1;
 };

@@ -1,5 +1,6 @@
 // The tests that `make test` leaves out, in the parts that `make verify-changed` runs one by one.
-import { dirname, join, matchesGlob } from "node:path";
+import { dirname, join } from "node:path";
+import { matchesPath } from "#test-cluster/runner/matches-path.ts";
 import { runsInMachine, SUITES, type SuiteName, suiteOf } from "#test-cluster/runner/suites.ts";
 
 export type LongTest = {
@@ -156,7 +157,7 @@ const COMMON_TEST_CODE = "{test-cluster/e2e/fixture.ts,test-cluster/{netns,image
 const testCodeIn = (file: string, source: string): string[] =>
   [...source.matchAll(/ from "([#.][^"]*)"/g)]
     .map(([, name]) => (name!.startsWith("#") ? name!.slice(1) : join(dirname(file), name!)))
-    .filter((imported) => matchesGlob(imported, TEST_CODE) && !matchesGlob(imported, COMMON_TEST_CODE));
+    .filter((imported) => matchesPath(imported, TEST_CODE) && !matchesPath(imported, COMMON_TEST_CODE));
 
 /** @param files all files of the repository */
 export const longTestsOf = (files: readonly string[], read: (file: string) => string): LongTest[] => {

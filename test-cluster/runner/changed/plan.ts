@@ -1,7 +1,8 @@
 // Selects and orders the long tests for changed files, and finds the gaps in the table of areas. Pure.
-import { dirname, matchesGlob } from "node:path";
+import { dirname } from "node:path";
 import { type Area, NOT_PRODUCT } from "#test-cluster/runner/changed/areas.ts";
 import { isTestFile, type LongTest } from "#test-cluster/runner/changed/long-tests.ts";
+import { matchesPath, withoutBraces } from "#test-cluster/runner/matches-path.ts";
 
 export type Table = { readonly areas: readonly Area[]; readonly tests: readonly LongTest[] };
 
@@ -18,7 +19,7 @@ const isOnlyForTests = (file: string): boolean =>
   isTestFile(file) || (!file.startsWith("test-cluster/") && /\/(testing|testdata)\//.test(file));
 
 const matching = (files: readonly string[], paths: readonly string[]): string[] =>
-  files.filter((file) => !isOnlyForTests(file) && paths.some((path) => matchesGlob(file, path)));
+  files.filter((file) => !isOnlyForTests(file) && paths.some((path) => matchesPath(file, path)));
 
 const testsOf = (area: Area): readonly string[] => ("tests" in area ? area.tests : []);
 
@@ -28,7 +29,7 @@ export const select = ({ areas, tests }: Table, files: readonly string[]): Selec
   const selected = tests.flatMap((test) => {
     const own = { rank: 0, causes: test.files.filter((file) => files.includes(file)) };
     const others = rows.map(({ globs, causes }) => ({
-      rank: globs.findIndex((glob) => matchesGlob(test.name, glob)),
+      rank: globs.findIndex((glob) => matchesPath(test.name, glob)),
       causes,
     }));
     const reasons = [own, ...others]
@@ -73,13 +74,6 @@ export const unlisted = (areas: readonly Area[], files: readonly string[]): stri
   return files.filter((file) => isProduct(file) && !listed.has(file));
 };
 
-/** The alternatives of a glob, so that one which matches nothing can't hide among the others. */
-const withoutBraces = (glob: string): string[] => {
-  const [braces, alternatives] = /\{([^{}]*)\}/.exec(glob) ?? [];
-  if (braces === undefined) return [glob];
-  return alternatives!.split(",").flatMap((alternative) => withoutBraces(glob.replace(braces, alternative)));
-};
-
 /**
  * Returns a sentence for each gap in the table.
  * @param files all files of the repository
@@ -88,6 +82,7 @@ const withoutBraces = (glob: string): string[] => {
 export const gapsIn = (table: Table, files: readonly string[], targets: readonly string[]): string[] => {
   const { areas, tests } = table;
   const folders = Map.groupBy(unlisted(areas, files), (file) => dirname(file));
+  // An alternative that matches nothing must not hide among the others.
   const globs = areas.flatMap(testsOf).flatMap(withoutBraces);
   const paths = areas.flatMap((area) => area.paths).flatMap(withoutBraces);
   return [
@@ -95,7 +90,7 @@ export const gapsIn = (table: Table, files: readonly string[], targets: readonly
       ([folder, [file]]) => `${folder}/ selects no long test for ${file}. Add it to an area, or say why it needs none`,
     ),
     ...tests
-      .filter(({ name }) => !globs.some((glob) => matchesGlob(name, glob)))
+      .filter(({ name }) => !globs.some((glob) => matchesPath(name, glob)))
       .map(({ name }) => `no folder selects the long test ${name}. Add it to an area`),
     ...targets
       .filter((target) => !tests.some((test) => test.target === target))
@@ -104,7 +99,7 @@ export const gapsIn = (table: Table, files: readonly string[], targets: readonly
       .filter((path) => matching(files, [path]).length === 0)
       .map((path) => `${path} matches no file. Correct or remove it`),
     ...globs
-      .filter((glob) => !tests.some(({ name }) => matchesGlob(name, glob)))
+      .filter((glob) => !tests.some(({ name }) => matchesPath(name, glob)))
       .map((glob) => `${glob} matches no long test. Correct or remove it`),
   ];
 };
