@@ -82,6 +82,8 @@ deb: build ## Build the Debian package build/tswarm_VERSION_ARCHITECTURE.deb, fo
 	@$(NODEJS) scripts/deb.ts $(ARCH)
 
 packages: build ## Build the Debian packages of both architectures, the tarball for npm and SHA256SUMS in build/packages
+	@version=v$$($(NODEJS) -p 'require("./package.json").version'); [ "$${TAG:-$$version}" = "$$version" ] || \
+	  { echo "the tag $$TAG does not match the version in package.json. Change the version, or use the tag $$version"; exit 1; }
 	@rm -rf build/packages && mkdir -p build/packages
 	@for arch in amd64 arm64; do $(MAKE) --no-print-directory deb ARCH=$$arch && \
 	  cp "build/tswarm_$$(cat dist/version)_$$arch.deb" build/packages || exit; done

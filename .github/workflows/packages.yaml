@@ -19,6 +19,8 @@ jobs:
         with:
           persist-credentials: false
       - run: make packages
+        env:
+          TAG: ${{ github.ref_name }}
       - uses: actions/upload-artifact@v4
         with:
           name: packages
