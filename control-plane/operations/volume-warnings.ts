@@ -1,15 +1,15 @@
 // Warns about a service whose tasks will write to the same volume, or read an empty one. That may be intended, so it is accepted.
 
-import { volumesOn } from "#control-plane/scheduler/volumes.ts";
+import { volumesOfService } from "#control-plane/scheduler/volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { type Mount, ServiceMode, type ServiceSpec, UpdateOrder } from "#proto/gen/types.ts";
+import { type Mount, ServiceMode, type ServiceSpec, type Task, UpdateOrder } from "#proto/gen/types.ts";
 import { dataBinds } from "#proto/model/data-binds.ts";
 import { isDrained, isLost } from "#proto/model/node.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { isGlobal } from "#proto/model/service.ts";
 import { isLive, isLocalVolume, writtenVolumes } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
-import { sharedVolumes } from "#specs/same-node.ts";
+import { SAME_NODE_LABEL, sharedVolumes } from "#specs/same-node.ts";
 import { listSome } from "./list-some.ts";
 import { leftoverWarnings } from "./stack-volumes.ts";
 import { lossWarnings } from "./volume-losses.ts";
@@ -70,25 +70,33 @@ const leavesBindsBehind = (tx: ReadTx, spec: ServiceSpec): string[] => {
   ];
 };
 
-/** The label never takes a replica away from its data. */
-const staysSplit = (tx: ReadTx, spec: ServiceSpec): string[] => {
-  const names = isGlobal(spec) ? [] : sharedVolumes(spec.task);
-  const service = names.length === 0 ? undefined : tx.serviceByName(specName(spec));
-  const tasks = service === undefined ? [] : tx.tasksOfService(service.id).filter(isLive);
-  const nodesWith = (name: string): Set<string> =>
-    new Set(tasks.filter((task) => task.nodeId !== "" && volumesOn(task).includes(name)).map(({ nodeId }) => nodeId));
-  return names
-    .filter((name) => nodesWith(name).size > 1)
-    .map(
-      (name) =>
-        `the replicas of ${specName(spec)} keep their separate copies of volume ${name}. ` +
+/** The label never takes a replica away from its data, and a node has only one volume of each name. */
+const sharingWarnings = (tx: ReadTx, spec: ServiceSpec): string[] => {
+  if (isGlobal(spec) || (spec.replicas < 2 && spec.autoscale === undefined)) return [];
+  const name = specName(spec);
+  const shared = sharedVolumes(spec.task);
+  const service = tx.serviceByName(name);
+  const kept = volumesOfService({ spec });
+  const hasData = (task: Task): boolean =>
+    isLive(task) && task.nodeId !== "" && task.spec!.container!.mounts.some(({ source }) => kept.includes(source));
+  const nodes = new Set((service ? tx.tasksOfService(service.id) : []).filter(hasData).map(({ nodeId }) => nodeId));
+  if (nodes.size > 1)
+    return [
+      `the replicas of ${name} stay with their data on ${nodes.size} nodes, so they have separate copies of volume ${listSome(shared)}. ` +
         "To share one, scale the service to 1, and then up again. The files of the other copies stay on their nodes",
+    ];
+  return writtenVolumes(spec.task)
+    .filter((volume) => !shared.includes(volume) && !volume.includes(".Task."))
+    .map(
+      (volume) =>
+        `the replicas of ${name} run on one node, so they also share volume ${volume}. ` +
+        `To give each its own, name it ${volume}-{{.Task.Slot}}. If they should share it, give it the label ${SAME_NODE_LABEL}=true`,
     );
 };
 
 export const volumeWarnings = (tx: ReadTx, spec: ServiceSpec): string[] => [
   ...(sharedVolumes(spec.task).length > 0
-    ? staysSplit(tx, spec)
+    ? sharingWarnings(tx, spec)
     : [...tooManyReplicas(tx, spec), ...readsElsewhere(tx, spec)]),
   ...startsFirst(spec),
   ...leavesBindsBehind(tx, spec),

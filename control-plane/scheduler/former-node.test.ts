@@ -73,7 +73,7 @@ describe("an update of replicas that fill the nodes with their bind mounts' data
   };
 
   /** Updates two replicas on four nodes. */
-  const update = (limit, order, hasLocalBinds) => {
+  const update = (limit, order, hasLocalBinds, parallelism = 1) => {
     let fewest = Infinity;
     let isUpdating = false;
     const running = () => cluster.tasks("db").filter((task) => isLive(task) && isRunning(task));
@@ -82,7 +82,7 @@ describe("an update of replicas that fill the nodes with their bind mounts' data
     });
     const nodes = () => Object.fromEntries(running().map(({ slot, nodeId }) => [slot, nodeId]));
     const deploy = (forceUpdate) => {
-      const spec = specOf(2, {}, { ...limit, forceUpdate }, { update: { order, parallelism: 1 } });
+      const spec = specOf(2, {}, { ...limit, forceUpdate }, { update: { order, parallelism } });
       cluster.commit((tx) => setSpec(tx, "db", spec));
       cluster.settle(600_000);
     };
@@ -106,10 +106,29 @@ describe("an update of replicas that fill the nodes with their bind mounts' data
         expect(fewest).to.equal(1);
       });
 
+    it(`stops one at a time although start-first may replace all at once, with ${title}`, () => {
+      const { before, after, fewest } = update(limit, UpdateOrder.START_FIRST, true, 0);
+      expect([after, fewest]).to.eql([before, 1]);
+    });
+
     it(`starts first on other nodes if these may have the folder too, with ${title}`, () => {
       const { before, after, fewest } = update(limit, UpdateOrder.START_FIRST, undefined);
       expect(after[1]).not.to.equal(before[1]);
       expect(fewest).to.equal(2);
     });
   }
+
+  it("waits for the predecessor of another replica on the same node", () => {
+    const cluster = createFakeCluster(1, 3);
+    const deploy = (memoryBytes, constraints) => {
+      const task = { reservations: { memoryBytes }, placement: { constraints } };
+      const spec = specOf(2, {}, task, { update: { order: UpdateOrder.START_FIRST, parallelism: 2 } });
+      cluster.commit((tx) => setSpec(tx, "db", spec));
+      cluster.settle(600_000);
+    };
+    deploy(4e9, ["node.id==n1"]);
+    deploy(5e9, []);
+    const running = cluster.tasks("db").filter(isRunning);
+    expect(running.map(({ nodeId, specVersion }) => [nodeId, specVersion])).to.eql(Array(2).fill(["n1", 2]));
+  });
 });

@@ -4,7 +4,7 @@
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Service, type Task, TaskState } from "#proto/gen/types.ts";
 import { dataBinds } from "#proto/model/data-binds.ts";
-import { byAge, isLeaving, isReplica, isRunning, isWanted, observed } from "#proto/model/task.ts";
+import { byAge, isLeaving, isLive, isReplica, isRunning, isWanted, observed } from "#proto/model/task.ts";
 import { taskErrorArgs } from "#proto/model/task-error.ts";
 import { type Candidate, candidateOf } from "./candidate.ts";
 import type { InMesh } from "./host-ports.ts";
@@ -50,7 +50,7 @@ export const formerNodeOf = (tx: ReadTx, task: Task): string | undefined => {
 
 /**
  * What stands between a task and its former node:
- *   leaving      tasks that are being stopped, such as the former one of its slot
+ *   leaving      tasks that are being stopped, or replicas of its service whose successors are starting
  *   predecessor  the task that a start-first update keeps running, and whose data no other node can have
  *   other        anything else
  */
@@ -67,8 +67,14 @@ export const obstacleOn = (
   };
   const isPredecessor = ({ serviceId, slot, specVersion, status }: Task): boolean =>
     serviceId === task.serviceId && slot === task.slot && specVersion < task.specVersion && !!status?.hasLocalBinds;
-  if (fitsWithout(isLeaving)) return "leaving";
-  return fitsWithout((other) => isLeaving(other) || isPredecessor(other)) ? "predecessor" : "other";
+  const siblings = tx.tasksOfNode(node.id).filter((other) => other.serviceId === task.serviceId && isLive(other));
+  const isReplaced = (old: Task): boolean =>
+    old.serviceId === task.serviceId &&
+    old.slot !== task.slot &&
+    siblings.some(({ slot, specVersion }) => slot === old.slot && specVersion > old.specVersion);
+  const willStop = (other: Task): boolean => isLeaving(other) || isReplaced(other);
+  if (fitsWithout(willStop)) return "leaving";
+  return fitsWithout((other) => willStop(other) || isPredecessor(other)) ? "predecessor" : "other";
 };
 
 /** The orchestrator replaces such a task together with its predecessor, as with the order stop-first. */

@@ -6,9 +6,11 @@ import {
   makeSpec,
   setSpec,
 } from "#control-plane/orchestrator/testing/fake-cluster.ts";
+import { ServiceMode } from "#proto/gen/types.ts";
 import { isLive } from "#proto/model/task.ts";
 
 const UPLOADS = { type: "volume", source: "uploads", target: "/uploads", labels: { "tswarm.same-node": "true" } };
+const DATA = { type: "volume", source: "data", target: "/data" };
 
 const specOf = (name, replicas, { mounts = [UPLOADS], ...task } = {}) =>
   makeSpec(name, replicas, { container: { image: "localhost/web:1", mounts }, ...task });
@@ -82,5 +84,29 @@ describe("a volume with the label tswarm.same-node", () => {
     expect(nodesOf("web")).to.eql(["n1", "n2", "n3"]);
     for (const replicas of [1, 3]) deploy(specOf("web", replicas, { forceUpdate: 1 }));
     expect(nodesOf("web")).to.have.length(1);
+  });
+
+  it("leaves replicas with their other volumes when it is added, and warns", () => {
+    deploy(specOf("web", 3, { mounts: [DATA] }));
+    const both = specOf("web", 3, { mounts: [DATA, UPLOADS] });
+    expect(volumeWarnings(cluster.state, both).join()).to.include("separate copies of volume uploads");
+    deploy(both);
+    expect(live("web").map(({ specVersion }) => specVersion)).to.eql([2, 2, 2]);
+    expect(nodesOf("web")).to.eql(["n1", "n2", "n3"]);
+  });
+
+  it("warns that the replicas share their other volumes too", () => {
+    const spec = specOf("web", 3, { mounts: [DATA, UPLOADS] });
+    expect(volumeWarnings(cluster.state, spec).join()).to.include("also share volume data");
+  });
+
+  it("is not confused with the copies of a global service", () => {
+    const reader = specOf("logs", 1, { mounts: [{ ...UPLOADS, readOnly: true, labels: {} }] });
+    deploy({ ...reader, serviceMode: ServiceMode.GLOBAL }, specOf("web", 3), specOf("worker", 2));
+    expect(nodesOf("web", "worker")).to.have.length(1);
+    deploy(specOf("web", 0), specOf("worker", 0));
+    for (const id of ["n1", "n2", "n3"]) giveCopy(id, id === "n2" ? 1_000 : 2_000, id === "n2" ? [1] : []);
+    deploy(specOf("worker", 2), specOf("web", 3));
+    expect(nodesOf("web", "worker")).to.eql(["n2"]);
   });
 });

@@ -5,7 +5,7 @@ import { volumeOn } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Mount, Node, Service, type Task, TaskState, type VolumeOwner } from "#proto/gen/types.ts";
 import { isGone, isLost } from "#proto/model/node.ts";
-import { nodeName } from "#proto/model/object-names.ts";
+import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { isGlobal } from "#proto/model/service.ts";
 import {
   byAge,
@@ -176,6 +176,38 @@ const writtenCopies = (name: string, holders: Set<string>, tasks: readonly Task[
   return latest.length === 0 ? holders : new Set(latest.map(({ nodeId }) => nodeId));
 };
 
+/**
+ * The nodes on which the task meets the others that share its volumes, or on which these have written them. Further copies
+ * belong to services without the label, such as a global one that reads them.
+ */
+const sharedCopies = <C extends Candidate>(
+  tx: ReadTx,
+  holders: readonly C[],
+  task: Task,
+  sharers: readonly Service[],
+): readonly C[] => {
+  const names = new Set(sharedVolumes(task.spec));
+  const partners = sharers.filter(
+    ({ spec }) => !isGlobal(spec) && sharedVolumes(spec?.task).some((name) => names.has(name)),
+  );
+  const services = [task.serviceName, ...partners.map(objectName)];
+  const usedBy = (ids: readonly string[]): C[] => {
+    const used = nodesUsing(
+      ids.flatMap((id) => tx.tasksOfService(id)),
+      names,
+    );
+    return holders.filter(({ node }) => used.has(node.id));
+  };
+  const isWritten = ({ node }: C): boolean =>
+    names.values().some((name) => volumeOn(tx, node, name)?.owners.some(({ service }) => services.includes(service)));
+  const choices = [
+    usedBy(isStandalone(task) ? [] : [task.serviceId]),
+    usedBy(partners.map(({ id }) => id)),
+    holders.filter(isWritten),
+  ];
+  return choices.find((choice) => choice.length > 0) ?? holders;
+};
+
 export type DataPlacement<C> = {
   /** Empty if no node has all volumes that the task needs. */
   readonly nodes: readonly C[];
@@ -253,12 +285,17 @@ export const nodesWithData = <C extends Candidate>(
     claimOf(tx, holder, task, names, Number.POSITIVE_INFINITY) === "foreign" &&
     holders.some((other) => claim(other) === "own");
   const home = holders.find((holder) => holder.node.id === last?.nodeId && !hasMovedAway(holder));
-  if (home !== undefined && hasNeeded(home)) return only([home]);
+  // Each of several replicas stays with the data that it had before the service got a shared volume.
+  const added = wanted > 1 && last ? sharedVolumes(task.spec).filter((name) => !volumesOn(last).includes(name)) : [];
+  if (home !== undefined && needed.every((name) => added.includes(name) || byVolume.get(name)!.has(home.node.id)))
+    return only([home]);
   const complete = holders.filter(hasNeeded);
   if (needed.length > 0 && (complete.length === 0 || (home !== undefined && ![...names].every(reads))))
     return splitData(nodes, byVolume);
-  if (sharedVolumes(task.spec).length > 0)
-    return only(withNewestFiles(tx, complete, task, names, nodesUsing([...replicas, ...others], names), 0));
+  if (sharedVolumes(task.spec).length > 0) {
+    const copies = sharedCopies(tx, complete, task, sharers);
+    return only(withNewestFiles(tx, copies, task, names, new Set(), 0));
+  }
 
   const taken = nodesUsing(
     replicas.filter(({ slot }) => slot !== task.slot),

@@ -79,7 +79,7 @@ export class NftSocket {
     for (let attempt = 1; ; attempt++) {
       const replies = this.#socket.dump(elementsRequest({ family, table }, set), `elements of ${set}`);
       const elements = replies.flatMap(({ payload }) => decodeElements(payload));
-      // In a set of intervals, one may begin with the key at which another ends.
+      // If keys still repeat, the set looks damaged, and is written again.
       if (attempt === DUMP_ATTEMPTS || !hasRepeatedKey(elements)) return elements;
     }
   }

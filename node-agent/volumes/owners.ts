@@ -5,12 +5,15 @@ import type { Task, VolumeOwner } from "#proto/gen/types.ts";
 import { ownerName } from "#proto/model/backup.ts";
 import { isReplica, writtenVolumes } from "#proto/model/task.ts";
 import { MAX_OWNERS } from "#proto/model/volume-records.ts";
+import { sharedVolumes } from "#specs/same-node.ts";
 
 export type Owner = Pick<VolumeOwner, "service" | "slot">;
 
 /** Adds the task's replica if it writes to the volume. Returns the same list if nothing changes. */
 export const withOwner = (owners: readonly Owner[], volume: string, task: Task): readonly Owner[] => {
-  const { serviceName: service, slot } = task;
+  const service = task.serviceName;
+  // Snapshots are found by the owners, so these must not depend on which of the replicas that share a copy starts first.
+  const slot = sharedVolumes(task.spec).includes(volume) ? 1 : task.slot;
   if (!isReplica(task) || !writtenVolumes(task.spec).includes(volume)) return owners;
   const ofService = owners.filter((owner) => owner.service === service);
   if (ofService.some((owner) => owner.slot === slot)) return owners;
@@ -22,5 +25,6 @@ export const withOwner = (owners: readonly Owner[], volume: string, task: Task):
 export const ownerWarning = (owners: readonly Owner[], volume: string, task: Task): string | undefined => {
   const first = owners.find(({ service }) => service === task.serviceName);
   if (!isReplica(task) || first === undefined || first.slot === task.slot) return undefined;
+  if (sharedVolumes(task.spec).includes(volume)) return undefined;
   return `shares volume ${volume} with ${ownerName(first)}`;
 };

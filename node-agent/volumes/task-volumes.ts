@@ -35,7 +35,6 @@ import { dataBinds } from "#proto/model/data-binds.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
 import { isStandalone, writtenVolumes } from "#proto/model/task.ts";
 import { withDefaultPropagation } from "#specs/container/bind-mounts.ts";
-import { sharedVolumes } from "#specs/same-node.ts";
 import { ownSocketFor } from "./api-sockets.ts";
 
 export type PreparedMounts = {
@@ -135,9 +134,7 @@ const firstFilesOf = ({ target, noCopy, subpath }: Mount, rootfs: string, seed?:
 };
 
 const warningFor = (dir: string, task: Task): string | undefined =>
-  writtenVolumes(task.spec)
-    .filter((name) => !sharedVolumes(task.spec).includes(name))
-    .flatMap((name) => ownerWarning(ownersOf(join(dir, name)), name, task) ?? [])[0];
+  writtenVolumes(task.spec).flatMap((name) => ownerWarning(ownersOf(join(dir, name)), name, task) ?? [])[0];
 
 /**
  * @param onCreated called with the name of each volume that is created for a task

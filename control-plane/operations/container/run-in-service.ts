@@ -22,6 +22,7 @@ import { hasCandidate } from "#proto/model/revision.ts";
 import { isAssigned, isLive } from "#proto/model/task.ts";
 import { volumesText } from "#proto/model/volume-move.ts";
 import { liveSettings, withoutLiveSettings } from "#specs/policy/live-settings.ts";
+import { sharedVolumes } from "#specs/same-node.ts";
 import { expandTemplates } from "#specs/templates.ts";
 import { runContainer } from "./containers.ts";
 
@@ -35,7 +36,8 @@ const isForeign = (tx: ReadTx, node: Node, { serviceName, slot }: Task, names: R
 
 /** The nodes with the volumes of the replica. Undefined if it has none yet. */
 const nodesOfData = (tx: ReadTx, service: Service, replica: Task, all: readonly Candidate[]): Allowed | undefined => {
-  const names = volumesFor(tx, replica);
+  const shared = sharedVolumes(replica.spec);
+  const names = new Set([...volumesFor(tx, replica)].filter((name) => !shared.includes(name)));
   const data = withData(tx, replica, all, () => false);
   const nodes = data.nodes.filter(({ node }) => !isForeign(tx, node, replica, names));
   if (data.because.length > 0 && (nodes.length > 0 || data.nodes.length === 0)) return { ...data, nodes };

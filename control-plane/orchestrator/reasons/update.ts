@@ -39,6 +39,7 @@ export function* update(view: View, batch: Batch, evicted: ReadonlySet<Classifie
   const reason = updateReasonOf(service);
   const common = { kind: "wish", reason, terms: termsOf(view, batch, evicted), hasOwnPace: true } as const;
   const isStartFirst = updateConfigOf(service).order === UpdateOrder.START_FIRST;
+  const oneAtATime: Terms = { ...common.terms, limit: 1 };
   const outdatedIn = (slot: ClassifiedSlot): Task[] =>
     slot.live.filter((task) => !slot.current.includes(task) && !slot.held.includes(task));
 
@@ -60,7 +61,9 @@ export function* update(view: View, batch: Batch, evicted: ReadonlySet<Classifie
     const replacesRunning =
       !startsFirst && live.some((task) => isRunning(task) || isRecovering(task) || isPendingReplacement(task));
     const successor = { replacesRunning, fixedNodeId: slot.tasks[0]!.fixedNodeId };
-    yield { ...common, slot, tasks: [...live, ...slot.tasks.filter(isFinal)], startsFirst, successor };
+    // The parallelism may be high only because start-first takes no replica away.
+    const terms = isStartFirst && !startsFirst ? oneAtATime : common.terms;
+    yield { ...common, terms, slot, tasks: [...live, ...slot.tasks.filter(isFinal)], startsFirst, successor };
   }
   if (batch.waiting !== undefined) yield { ...common, ...batch.waiting, tasks: outdatedIn(batch.waiting.slot) };
 }
