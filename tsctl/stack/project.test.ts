@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
@@ -83,6 +83,13 @@ describe("shipping the files of a stack", () => {
       expect(containerOf(stack, 1).mounts[0].labels["tswarm.same-node"]).to.equal(label);
       expect(stack.warnings.join()).to.match(warning);
     });
+
+  it("refuses a path of Windows, and a name in another encoding", () => {
+    expect(() => ship([".\\d:/d"], { "d/a": "1" })).to.throw(/backslash/);
+    const directory = mkdtempSync(join(root, "latin-"));
+    writeFileSync(Buffer.from(`${directory}/grüße`, "latin1"), "1");
+    expect(() => projectIn(directory).pack(directory, { emptied: new Set() })).to.throw(/not UTF-8/);
+  });
 
   it("uses the volume that the file defines for a source", () => {
     const more = { volumes: { d: { name: "prod", external: true } } };

@@ -44,7 +44,11 @@ class LocalProject implements Project {
 
   kindOf(source: string): Kind {
     return this.#reading(source, () => {
-      if (lstatSync(source, { throwIfNoEntry: false }) === undefined) return "missing";
+      if (lstatSync(source, { throwIfNoEntry: false }) === undefined) {
+        // As a volume, it would hide the folder that a user of Windows has meant.
+        if (!relativePath(this.#directory, source).includes("\\")) return "missing";
+        throw this.#error(source, "it does not exist, and has a backslash", "Separate folders with /");
+      }
       this.#checkLink(source, source, realpathSync(source));
       const stats = statSync(source);
       if (!stats.isDirectory()) return stats.size === 0 ? "empty file" : "file";
@@ -115,6 +119,8 @@ class LocalProject implements Project {
       return read();
     } catch (error) {
       if (error instanceof TswarmError) throw error;
+      // Node.js replaces the bytes that it can't decode.
+      if (path.includes("\ufffd")) throw this.#error(path, "its name is not UTF-8", "Rename it");
       throw this.#error(path, fileReason(error), `Make it readable. ${FOR_DATA}`);
     }
   }
