@@ -17,7 +17,7 @@ import { createImageMounts, type MountImages } from "#node-agent/reconcile/image
 import { createLinks } from "#node-agent/reconcile/links.ts";
 import type { NamespaceOwners } from "#node-agent/reconcile/namespace-owners.ts";
 import { replacedFiles } from "#node-agent/reconcile/shared-files.ts";
-import { removeShippedFiles, unpackShippedFiles } from "#node-agent/reconcile/shipped-files.ts";
+import { ownEmptyFolders, removeShippedFiles, unpackShippedFiles } from "#node-agent/reconcile/shipped-files.ts";
 import type { StatusContext } from "#node-agent/reconcile/statuses.ts";
 import type { TaskContext } from "#node-agent/reconcile/task-context.ts";
 import { taskPaths } from "#node-agent/reconcile/task-files.ts";
@@ -111,9 +111,11 @@ const createContainer = async (
   const files = sharedFiles.write(entry.task, view().files, users?.firstId);
   const written = entry.task;
   const user = task.spec!.container!.user || image.config.user;
-  const { mounts: shared, seeds } = await unpackShippedFiles(task, paths.dir, files, () => userIn(merged, user));
+  const ownerOf = () => userIn(merged, user);
+  const { mounts: shared, seeds } = await unpackShippedFiles(task, paths.dir, files, ownerOf);
   const { mounts, warning, hasLocalBinds, close } = await volumes.prepare(task, paths.dir, merged, seeds);
   cleanup.defer(close);
+  await ownEmptyFolders(task, mounts, ownerOf);
   if (users !== undefined) {
     // Not earlier, because new volumes must get the image's files with their plain owners.
     await rootfs.unmount({ dir: paths.rootfs });

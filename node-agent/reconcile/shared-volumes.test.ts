@@ -38,12 +38,16 @@ describe("a second task on the volume of a replica", () => {
       expect(outcome()).to.deep.equal([TaskState.TASK_RUNNING, warning]);
     });
 
-  it("waits for a former task of its slot that is being stopped", async () => {
-    host.runtime.fail("stop", "old");
-    await assign(replica("new", 1));
-    expect(host.runtime.calls).not.to.include("start new");
-    host.runtime.exit("old", 0);
-    await settle();
-    expect(outcome()).to.deep.equal([TaskState.TASK_RUNNING, undefined]);
-  });
+  for (const [what, serviceName] of [
+    ["a former task of its slot", "db"],
+    ["the task of a removed service", "renamed"],
+  ])
+    it(`waits for ${what} that is being stopped`, async () => {
+      host.runtime.fail("stop", "old");
+      await assign(replica("new", 1, serviceName));
+      expect(host.runtime.calls).not.to.include("start new");
+      host.runtime.exit("old", 0);
+      await settle();
+      expect(outcome()).to.deep.equal([TaskState.TASK_RUNNING, undefined]);
+    });
 });

@@ -1,14 +1,15 @@
 // Unpacks the configs with shipped files into the folder of a task. That is on disk, because the files may be many, and /run
 // often forbids executing them. Each new container gets them afresh, so they need not survive a power loss.
 
-import { chmod, lchown, mkdir, readFile, rm, symlink, writeFile } from "node:fs/promises";
+import { chmod, lchown, lstat, mkdir, opendir, readFile, rm, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { fieldError } from "#base/errors.ts";
 import type { FileMount } from "#node-agent/runtime/runtime.ts";
+import { hasOptions } from "#node-agent/volumes/volume-folder.ts";
 import { unpackTree } from "#proto/file-tree.ts";
 import type { TreeEntry } from "#proto/gen/file_tree.ts";
-import type { Task } from "#proto/gen/types.ts";
-import { isShipped } from "#proto/model/shipped-files.ts";
+import type { Mount, Task } from "#proto/gen/types.ts";
+import { isShipped, SHIPPED_LABEL } from "#proto/model/shipped-files.ts";
 
 type Owner = { readonly uid: number; readonly gid: number };
 
@@ -29,6 +30,11 @@ const writeTree = async (root: string, entries: readonly TreeEntry[], { uid, gid
     await lchown(path, uid, gid);
     if (content?.$case !== "link") await chmod(path, mode & 0o7777);
   }
+};
+
+const isEmpty = async (path: string): Promise<boolean> => {
+  await using folder = await opendir(path);
+  return (await folder.read()) === null;
 };
 
 export const removeShippedFiles = (taskDir: string): Promise<void> =>
@@ -70,4 +76,24 @@ export const unpackShippedFiles = async (
     else result.mounts.push({ ...file, hostPath });
   }
   return result;
+};
+
+/**
+ * Gives the container's user the empty volumes that stand for folders of the project, unless the image has given them another
+ * owner than root. On the user's machine, these folders were writable.
+ * @param prepared the task's mounts, with paths on this node
+ */
+export const ownEmptyFolders = async (
+  { spec }: Task,
+  prepared: readonly Mount[],
+  ownerOf: () => Owner,
+): Promise<void> => {
+  const own = spec!.container!.mounts;
+  for (const [i, { source, labels, readOnly, driverOpts }] of prepared.entries()) {
+    if (!(SHIPPED_LABEL in labels) || readOnly || hasOptions(driverOpts) || own[i]!.type !== "volume") continue;
+    const stats = await lstat(source);
+    if (!stats.isDirectory() || stats.uid !== 0 || !(await isEmpty(source))) continue;
+    const { uid, gid } = ownerOf();
+    if (uid !== 0) await lchown(source, uid, gid);
+  }
 };

@@ -38,7 +38,7 @@ services:
     image: localhost/postgres:1
     entrypoint: /start.sh
     healthcheck: { test: pg_isready, interval: 1s, start_period: 2m }
-    volumes: [./start.sh:/start.sh:ro, ./init:/docker-entrypoint-initdb.d:ro, ./pgdata:/data]
+    volumes: [./start.sh:/start.sh:ro, ./init:/docker-entrypoint-initdb.d:ro, ./pgdata:/data, ./dumps:/dumps]
 `,
     "start.sh": {
       mode: 0o700,
@@ -147,9 +147,18 @@ describe("Compose projects with files beside them", function () {
 
   it("keep a database, also after a local run has filled its folder", () => {
     deploy("shop", {}, "");
+    sh("shop_db", "test $(id -u) != 0 && pg_dump -f /dumps/first.sql");
     sh("shop_db", "psql -c 'INSERT INTO notes VALUES (2)'");
     expect(deploy("shop", { "pgdata/PG_VERSION": "15", "init/2.sql": "" }, "")).to.include("Updating service shop_db");
     expect(sh("shop_db", "psql -Atc 'SELECT sum(id) FROM notes'")).to.equal("3");
+  });
+
+  it("run one database at a time when its service is renamed", () => {
+    writeProject(pathOf("shop"), { "renamed.yaml": PROJECTS.shop["compose.yaml"].replace("  db:", "  pg:") });
+    expect(inProject("shop", "stack deploy -c renamed.yaml shop")).to.match(/add --prune.*exit [1-9]/s);
+    deploy("shop", {}, "--prune -c renamed.yaml");
+    expect(sh("shop_pg", "psql -Atc 'SELECT sum(id) FROM notes'")).to.equal("3");
+    deploy("shop", {}, "--prune");
   });
 
   it("name the volume that a release leaves behind, also after the stack was removed", () => {

@@ -19,7 +19,7 @@ const withReplicas = (shipments: readonly Shipment[], isTogether: boolean): Sour
   });
 
 const about = (sources: readonly Source[], text: (paths: string, first: Source) => string): string[] =>
-  sources.length === 0 ? [] : [text(sources.map(({ path }) => path).join(", "), sources[0]!)];
+  sources.length === 0 ? [] : [text(sources.map(({ path }) => (path === "." ? "./" : path)).join(", "), sources[0]!)];
 
 /** Whether the service of this use mounts `inner` where its mount of `outer` would show it. */
 const mountsInPlace = ({ service, mount }: Use, outer: Source, inner: Source): boolean => {
@@ -58,7 +58,7 @@ export const shippingWarnings = (
     ...about(
       withReplicas(shipments, true),
       (paths) =>
-        `All replicas that mount these run on one node, so that they share the files: ${paths}. To spread them, use a volume on NFS, or give each node its own with the volume's label ${SAME_NODE_LABEL}=false`,
+        `New replicas that mount these run on one node, so that they share the files: ${paths}. To spread them, use a volume on NFS, or give each node its own with the volume's label ${SAME_NODE_LABEL}=false`,
     ),
     ...about(
       withReplicas(shipments, false),

@@ -20,6 +20,7 @@ import { policyWarnings } from "#control-plane/operations/policy/warnings.ts";
 import { historyOf } from "#control-plane/operations/releases/history.ts";
 import { recordRelease } from "#control-plane/operations/releases/record.ts";
 import { deploymentOfRelease, type Restored } from "#control-plane/operations/releases/restore.ts";
+import { checkRenamedServices } from "#control-plane/operations/renamed-services.ts";
 import { updateWarnings } from "#control-plane/operations/replacement-warnings.ts";
 import { lostOptionWarnings, routeWarnings } from "#control-plane/operations/routes/checks.ts";
 import { secretWarnings } from "#control-plane/operations/secret-warnings.ts";
@@ -81,6 +82,7 @@ export const stackHandlers = (
     const written = services.map((spec) => tx.serviceByName(specName(spec))!);
     const specs = written.map(({ spec }) => spec!);
     const warnings = [...openingWarnings("deployment", openings()), ...resets(), ...newSubnetWarnings(tx)];
+    warnings.push(...checkRenamedServices(state, tx, stack, specs));
     const room = createRoom(tx);
     yield* forEachInSteps(specs, (spec, i) => {
       warnings.push(
