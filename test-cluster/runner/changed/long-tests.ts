@@ -114,11 +114,13 @@ const MINUTES: Readonly<Record<string, number>> = {
   "e2e/slow-start.long": 2,
   "e2e/slow-clients.long": 2,
   "hosts/profiles": 12,
+  "install/firewalls": 35,
   "install/https": 20,
   "install/tunnels": 7,
   "install/machine": 35,
   "install/shutdown": 35,
   "install/tutorial": 20,
+  "vm:net/exec": 15,
 };
 
 const nameOf = (file: string): string => file.replace(/^test-cluster\/|\.test\.ts$/g, "");
@@ -142,7 +144,7 @@ const ofFile = (file: string): LongTest[] => {
 const inMachines = (testFiles: readonly string[]): LongTest[] => {
   const groupOf = (file: string): string => (file.startsWith("test-cluster/") ? nameOf(file) : dirname(file));
   return [...Map.groupBy(testFiles.filter(runsInMachine), groupOf)].map(([group, files]) => ({
-    ...make(`vm:${group}`, MACHINE_MINUTES, "verify-vm"),
+    ...make(`vm:${group}`, MINUTES[`vm:${group}`] ?? MACHINE_MINUTES, "verify-vm"),
     command: ["make", "verify-vm", `FILES=${files.join(" ")}`],
     files,
   }));
