@@ -28,7 +28,7 @@ describe("load balancing", () => {
     [...NODES.map(byName), ...SOURCES.map((source) => byPort(source, NODES, 2))].map(slotsOf);
 
   before(async () => {
-    cluster = await startCluster("tswbalance", NUMBER, 2, 1);
+    cluster = await startCluster("tswmethods", NUMBER, 2, 1);
     for (const source of SOURCES) onSwitch("ip", "addr", "add", `${source}/24`, "dev", "br0");
     at("network create --driver overlay --attachable --ipv6 app");
     for (const node of NODES)

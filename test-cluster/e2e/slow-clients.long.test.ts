@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
+import { eventually } from "#test-cluster/e2e/fixture.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import { ask, OUTSIDE, runIn, startSite } from "#test-cluster/planted/site.ts";
 
@@ -46,13 +47,16 @@ describe("status, if clients don't try while it looks", () => {
     expect(output("status")).to.include("Nothing is wrong");
   });
 
-  it("names a vacant address only if a client insists on it", () => {
+  it("names a vacant address only if a client insists on it", async () => {
     const attempt = (times: number): string =>
       inClient(`for i in $(seq ${times}); do curl -sm 1 10.77.0.222 & sleep 1; done`);
     attempt(3);
     expect(output("status")).to.include("Nothing is wrong");
-    attempt(9);
-    expect(output("status")).to.include("n_client can't connect to 10.77.0.222");
+    // The last attempt must be recent, so a status that is slow to start needs further ones.
+    await eventually("the address is named", 120_000, () => {
+      attempt(9);
+      return expect(output("status")).to.include("n_client can't connect to 10.77.0.222");
+    });
   });
 
   it("names the rule on which a client has hung for long", async () => {

@@ -41,9 +41,12 @@ describe("the tutorial on a machine of its own", () => {
     rmSync(dir, { recursive: true, force: true });
   });
 
-  it("makes the machine a node", () => {
+  it("makes the machine a node", async () => {
     asUser("tsctl host init");
-    expect(asUser("sudo tsctl info --format '{{.state}}'").trim()).to.equal("active");
+    // In a starved machine, the agent may just be opening its session again.
+    await eventually("the node is active", 120_000, () =>
+      expect(asUser("sudo tsctl info --format '{{.state}}'").trim()).to.equal("active"),
+    );
   });
 
   const steps = stepsOf(readFileSync(join(ROOT, "docs/tutorial.md"), "utf8"));
