@@ -6,7 +6,14 @@ import { dirname, join } from "node:path";
 import { parseArgs } from "node:util";
 import { formOptionsOf, placeHosts } from "#test-cluster/hosts/homes.ts";
 import { usualArchives } from "#test-cluster/images/images.ts";
-import { createCluster, findCluster, ROOT, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+import {
+  createCluster,
+  findCluster,
+  ROOT,
+  scaleTimeout,
+  type TestCluster,
+  tsctl,
+} from "#test-cluster/netns/cluster.ts";
 import { startDashboard } from "#test-cluster/netns/dashboard.ts";
 import { datastoreFromEnvironment } from "#test-cluster/netns/datastore.ts";
 import { type ClusterEtcd, findEtcd } from "#test-cluster/netns/etcd.ts";
@@ -45,7 +52,7 @@ const exampleUrl = ({ http }: LoopbackPorts): string => `http://plain.demo.local
 
 /** The proxies start with the first route, and the health checks find them a moment later. */
 const waitForAnswer = (url: string): void => {
-  const retries = ["--retry", "60", "--retry-delay", "1", "--retry-all-errors"];
+  const retries = ["--retry", String(scaleTimeout(60_000) / 1_000), "--retry-delay", "1", "--retry-all-errors"];
   run("curl", ["--disable", "-fsS", "--noproxy", "*", "--max-time", "5", ...retries, url]);
 };
 

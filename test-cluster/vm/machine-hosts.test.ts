@@ -37,6 +37,12 @@ describe("a cluster of virtual machines", function () {
     expect({ stdout, stderr, status }).to.deep.equal({ stdout: "node2\n", stderr: "a 'b'  $c\n", status: 7 });
   });
 
+  it("has the user and the group that HAProxy runs as", () => {
+    const config = "global\\n user haproxy\\n group haproxy\\nfrontend any\\n bind :80\\n timeout client 1s\\n";
+    const script = 'printf "$1" >/tmp/haproxy.cfg && haproxy -c -f /tmp/haproxy.cfg';
+    expect(cluster.onHost("node1", "sh", "-c", script, "sh", config)).to.contain("Configuration file is valid");
+  });
+
   it("connects them, unless a link is cut", () => {
     expect(ping()).to.equal(true);
     cluster.setLink("node2", false);

@@ -31,6 +31,7 @@ const EMPTY_FOLDERS = ["proc", "sys", "dev", "run", "tmp", "root"];
 
 const PASSWD = `root:x:0:0:root:/root:/bin/sh
 sshd:x:100:65534::/run/sshd:/bin/false
+haproxy:x:101:101::/var/lib/haproxy:/bin/false
 nobody:x:65534:65534::/:/bin/false
 `;
 
@@ -88,7 +89,7 @@ const build = ({ kernel, initrd, root: disk }: BootFiles, dir: string): void => 
   cpSync(guest, join(root, "guest"), { recursive: true });
   writeFileSync(join(root, "etc/passwd"), PASSWD);
   writeFileSync(join(root, "etc/shadow"), "root::20000::::::\n");
-  writeFileSync(join(root, "etc/group"), "root:x:0:\ntty:x:5:\nnogroup:x:65534:\n");
+  writeFileSync(join(root, "etc/group"), "root:x:0:\ntty:x:5:\nhaproxy:x:101:\nnogroup:x:65534:\n");
   run("ssh-keygen", ["-q", "-t", "ed25519", "-N", "", "-f", join(root, "etc/ssh/host_key")]);
   const version = readdirSync(join(root, "lib/modules"))[0]!;
   packInitrd(root, join(dir, "early"), initrd);
