@@ -2,25 +2,16 @@
 // So both keep three copies on disk, and both use mutual TLS. Each number of agents and each datastore gets a new cluster.
 // The agents join and idle. Then services of 100 tasks are created, a fifth of them is updated, and the leader is killed.
 // All agents then reconnect at once, while commands are sent. The run fails if a node goes down or a task moves.
-// The agents are on a fourth host, because managers serve connections from each other's hosts first.
+// With `--until-idle` it ends after the idle phase. `--commit` measures the managers of that commit instead of the working tree.
 // Usage, as root: node bench/managers.ts [--agents 1000,…] [--services 100] [--datastores embedded,etcd] [--idle 15]
+//   [--until-idle] [--commit COMMIT] [--number 81]
 import { parseArgs } from "node:util";
-import { ControlDefinition } from "#proto/gen/control.ts";
-import { QuorumDefinition } from "#proto/gen/quorum.ts";
-import { createClient, openChannel } from "#proto/rpc/client.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import type { DatastoreKind } from "#test-cluster/netns/datastore.ts";
-import { formCluster } from "#test-cluster/netns/form.ts";
-import { sleep } from "#test-cluster/netns/system.ts";
-import { type SimulatedAgents, startSimulatedAgents } from "#test-cluster/scale/simulated-agents.ts";
+import { buildCommit, WORKING_TREE } from "#test-cluster/upgrade/builds.ts";
 import { parseCount } from "./measure/arguments.ts";
-import { withHosts } from "./measure/cluster.ts";
 import { comparePlacements, failOver, readPlacement } from "./measure/managers/fail-over.ts";
-import { startMeter } from "./measure/managers/meter.ts";
+import { type IdleCluster, measureIdleLeader, withIdleAgents } from "./measure/managers/idle-leader.ts";
 import { createServices, REPLICAS, updateServices } from "./measure/managers/services.ts";
-
-const MANAGERS = 3;
-const SETTLE_MS = 5_000;
 
 const parseDatastore = (name: string): DatastoreKind => {
   if (name === "embedded" || name === "etcd") return name;
@@ -34,6 +25,9 @@ const { values } = parseArgs({
     services: { type: "string", default: "100" },
     datastores: { type: "string", default: "embedded,etcd" },
     idle: { type: "string", default: "15" },
+    "until-idle": { type: "boolean", default: false },
+    commit: { type: "string" },
+    number: { type: "string", default: "81" },
   },
 });
 const sizes = values.agents.split(",").map((size) => parseCount("agents", size));
@@ -41,6 +35,9 @@ const services = parseCount("services", values.services);
 const updated = Math.ceil(services / 5);
 const datastores = values.datastores.split(",").map(parseDatastore);
 const idleMs = parseCount("idle", values.idle) * 1000;
+const number = parseCount("number", values.number);
+const identity = { name: `tswbench${number}`, number };
+const build = values.commit === undefined ? WORKING_TREE : buildCommit(values.commit);
 
 const printCommands = ([first = 0, ...later]: readonly number[]): void => {
   const sorted = later.toSorted((a, b) => a - b).map(Math.round);
@@ -48,42 +45,26 @@ const printCommands = ([first = 0, ...later]: readonly number[]): void => {
   console.log(`the first command took ${Math.round(first)} ms, and ${later.length} further ones: ${times}`);
 };
 
-const bench = async (cluster: TestCluster, size: number, netns: string): Promise<void> => {
-  const { nodes } = cluster.layout;
-  const channels = nodes.map(({ socket }) => openChannel(`unix:${socket}`));
-  const controls = channels.map((channel) => createClient(ControlDefinition, channel));
+const benchChanges = async ({ cluster, controls, agents, meter }: IdleCluster): Promise<void> => {
   const control = controls[0]!;
-  let agents: SimulatedAgents | undefined;
-  const meter = startMeter(cluster, createClient(QuorumDefinition, channels[0]!), () => agents?.pids ?? []);
-  try {
-    await meter.measure("join", async () => {
-      agents = await startSimulatedAgents(cluster, size, netns);
-    });
-    await sleep(SETTLE_MS);
-    await meter.measure("idle", () => sleep(idleMs));
-    await meter.measure(`create ${services * REPLICAS} tasks`, () => createServices(control, services));
-    await meter.measure(`replace ${updated * REPLICAS} tasks`, () => updateServices(control, updated));
-    const before = await readPlacement(control);
-    await meter.printSizes();
-    const leaderPid = await meter.leaderPid();
-    const survivor = controls[nodes.findIndex(({ name }) => cluster.managerPid(name) !== leaderPid)]!;
-    let commandTimes: number[] = [];
-    await meter.measure("reconnect", async () => {
-      commandTimes = await failOver(leaderPid, agents!, survivor);
-    });
-    printCommands(commandTimes);
-    comparePlacements(before, await readPlacement(survivor));
-  } finally {
-    agents?.stop();
-    for (const channel of channels) channel.close();
-  }
+  await meter.measure(`create ${services * REPLICAS} tasks`, () => createServices(control, services));
+  await meter.measure(`replace ${updated * REPLICAS} tasks`, () => updateServices(control, updated));
+  const before = await readPlacement(control);
+  await meter.printSizes();
+  const leaderPid = await meter.leaderPid();
+  const survivor = controls[cluster.layout.nodes.findIndex(({ name }) => cluster.managerPid(name) !== leaderPid)]!;
+  let commandTimes: number[] = [];
+  await meter.measure("reconnect", async () => {
+    commandTimes = await failOver(leaderPid, agents, survivor);
+  });
+  printCommands(commandTimes);
+  comparePlacements(before, await readPlacement(survivor));
 };
 
-for (const size of sizes)
-  for (const datastore of datastores)
-    await withHosts(MANAGERS + 1, async (hosts) => {
-      const cluster = { ...hosts, layout: { ...hosts.layout, nodes: hosts.layout.nodes.slice(0, MANAGERS) } };
-      await formCluster(cluster, MANAGERS, [], { datastore });
-      console.log(`\n${size} agents, ${datastore}`);
-      await bench(cluster, size, hosts.layout.nodes[MANAGERS]!.netns);
-    });
+for (const agents of sizes)
+  for (const datastore of datastores) {
+    console.log(`\n${agents} agents, ${datastore}, ${build.name}`);
+    const options = { build, agents, datastore, idleMs, identity, print: console.log };
+    if (values["until-idle"]) await measureIdleLeader(options);
+    else await withIdleAgents(options, benchChanges);
+  }

@@ -22,10 +22,10 @@ const COLUMNS = [
   "load",
 ];
 
-const printRow = (what: string, cells: readonly string[]): void =>
-  console.log(what.padEnd(22), ...cells.map((cell, i) => cell.padStart(Math.max(6, COLUMNS[i]!.length + 1))));
+const formatRow = (what: string, cells: readonly string[]): string =>
+  [what.padEnd(22), ...cells.map((cell, i) => cell.padStart(Math.max(6, COLUMNS[i]!.length + 1)))].join(" ");
 
-const memoryMibOf = (pid: number): number =>
+export const memoryMibOf = (pid: number): number =>
   Number(/^VmRSS:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, "latin1"))![1]) / 1024;
 
 const total = (pids: readonly number[], value: (pid: number) => number): number =>
@@ -44,7 +44,9 @@ export const startMeter = (
   cluster: TestCluster,
   quorum: RpcClient<QuorumDefinition>,
   agentPids: () => readonly number[],
+  printLine: (line: string) => void,
 ): Meter => {
+  const printRow = (what: string, cells: readonly string[]): void => printLine(formatRow(what, cells));
   const etcd = findEtcd(cluster);
   const etcdPids = etcd?.members.map(({ name }) => etcd.pid(name)) ?? [];
   const managerPids = (): number[] =>
