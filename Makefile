@@ -144,7 +144,7 @@ test-clients: root test-packages docker-clients ## Test with the newest docker, 
 	@$(TESTS) clients
 
 bench: root build docker-clients ## Run all benchmarks (needs micromamba)
-	@$(call apt_install,chromium iptables wrk nghttp2-client)
+	@$(call apt_install,chromium iptables mmdebstrap wrk nghttp2-client)
 	@for b in bench/*.ts; do echo "== $$b"; $(NODEJS) $$b || exit 1; done
 
 sim: install ## Simulate raft clusters for SECONDS (60) each, with SEEDS (1000) seeds or for MINUTES, beginning with seed FIRST

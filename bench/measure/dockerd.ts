@@ -1,15 +1,45 @@
-// Debian's dockerd on a host of a test cluster, for comparisons. It is not installed, and changes nothing outside of that host.
+// Docker of Debian 13 on a host of a test cluster, for comparisons. It is not installed, and changes nothing outside of that host.
 import { execFileSync } from "node:child_process";
-import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
-import { debianDocker, unpackPackage } from "#base/testing/debian-package.ts";
+import { copyFileSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { basename, join } from "node:path";
+import { unpackPackage } from "#base/testing/debian-package.ts";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
+import { buildOnce } from "#test-cluster/images/build-once.ts";
+import { ROOT, type TestCluster } from "#test-cluster/netns/cluster.ts";
 import { startInNode } from "#test-cluster/netns/namespace-hosts.ts";
+import { run } from "#test-cluster/netns/system.ts";
 import { engineSocket } from "./engine-client.ts";
 
-/** The command line of Debian's `docker`, connected to a socket. */
-export const dockerCommand = (socket: string): string[] => [debianDocker(), ...["--host", `unix://${socket}`]];
+const RELEASE = "trixie";
+const PACKAGES = ["docker.io", "docker-cli", "containerd"];
+/** These also run on Debian 12. Other programs of the release need its libraries, so runc and iptables come from this machine's. */
+const PROGRAMS = [
+  "usr/sbin/dockerd",
+  "usr/sbin/docker-proxy",
+  "usr/bin/docker",
+  "usr/bin/docker-init",
+  "usr/bin/containerd",
+  "usr/bin/containerd-shim-runc-v2",
+];
+
+/** Returns the folder with Docker's programs. The first call needs root, mmdebstrap and a Debian mirror. */
+export const ensureDocker = (): string => {
+  const folder = join(ROOT, `build/docker-${RELEASE}`);
+  buildOnce(folder, (unfinished) => {
+    const root = join(unfinished, "root");
+    run("mmdebstrap", ["--quiet", "--mode=root", "--variant=extract", `--include=${PACKAGES.join()}`, RELEASE, root]);
+    for (const path of PROGRAMS) copyFileSync(join(root, path), join(unfinished, basename(path)));
+    rmSync(root, { recursive: true });
+  });
+  return folder;
+};
+
+/** The command line of `docker`, connected to a socket. */
+export const dockerCommand = (socket: string): string[] => [
+  join(ensureDocker(), "docker"),
+  "--host",
+  `unix://${socket}`,
+];
 
 export const docker = (socket: string, ...args: string[]): string => {
   const [program, ...flags] = dockerCommand(socket);
@@ -20,15 +50,14 @@ export const docker = (socket: string, ...args: string[]): string => {
 export const prepareDockerd = (cluster: TestCluster, name: string): string[] => {
   const node = cluster.node(name);
   const socket = engineSocket(node);
-  const folders = ["docker.io", "containerd", "runc"].map(unpackPackage);
+  const runc = unpackPackage("runc");
   const stubs = join(node.dir, "bin");
-  const path = [stubs, ...folders.flatMap((folder) => [`${folder}/usr/bin`, `${folder}/usr/sbin`]), process.env.PATH];
+  const path = [stubs, ensureDocker(), `${runc}/usr/bin`, `${runc}/usr/sbin`, process.env.PATH];
   const config = {
     hosts: [`unix://${socket}`],
     "data-root": join(node.dir, "data"),
     "cgroup-parent": `/${node.cgroup}/containers`,
     "exec-opts": ["native.cgroupdriver=cgroupfs"],
-    "deprecated-key-path": join(node.dir, "key.json"),
   };
   const file = join(node.dir, "daemon.json");
   writeFileSync(file, JSON.stringify(config));

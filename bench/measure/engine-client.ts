@@ -4,8 +4,8 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import type { NodeLayout } from "#test-cluster/netns/layout.ts";
 
-/** The newest version that Docker 20.10 supports. */
-const VERSION = "v1.41";
+/** The newest version that both support. */
+const VERSION = "v1.44";
 const TIMEOUT_MS = 60_000;
 
 export type EngineClient = {

@@ -2,10 +2,10 @@
 // hosts and the machine to itself, so that one system's background work is never counted against the other.
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";
-import { unpackPackage } from "#base/testing/debian-package.ts";
 import { ensureImages } from "#test-cluster/images/images.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import { withHosts } from "./cluster.ts";
+import { ensureDocker } from "./dockerd.ts";
 import { ENDPOINT_MODE } from "./engine-services.ts";
 import { printFigures, spread } from "./figures.ts";
 import { type Orchestrator, SWARM, TSWARM } from "./orchestrators.ts";
@@ -37,7 +37,7 @@ const firstLine = (error: unknown): string => (error as Error).message.split("\n
 export const prepareSystems = async (): Promise<Orchestrator[]> => {
   await ensureImages();
   try {
-    const dockerd = join(unpackPackage("docker.io"), "usr/sbin/dockerd");
+    const dockerd = join(ensureDocker(), "dockerd");
     console.log(`Swarm: ${execFileSync(dockerd, ["--version"], { encoding: "utf8" }).trim()}`);
   } catch (error) {
     console.log(`Swarm can't run, so there are no ratios: ${firstLine(error)}`);
