@@ -1,25 +1,31 @@
 // Compares routes with the same HAProxy configured by hand and with Traefik, in short interleaved rounds. A second HAProxy by hand shows
-// the noise. Two more clusters have the routes of an earlier commit, and routes beside trusted proxies and passed TLS.
+// the noise. A second cluster has trusted proxies. A third passes TLS through, and is compared with an HAProxy by hand that does too.
 // Then it measures how soon a new route is served, alternating between a cluster with 10 routes and one with 1,000.
 // It needs h2load (nghttp2-client) and `make docker-clients`.
-// Usage, as root: node bench/https.ts [seconds for each comparison = 30] [number of the first of three clusters = 81] [commit = 88d3740b]
+// Usage, as root: node bench/https.ts [seconds for each comparison = 30] [number of the first of three clusters = 81]
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { seededRandom } from "#base/random.ts";
 import type { Route } from "#proto/gen/route.ts";
 import { RequestLogsRequest } from "#proto/gen/traffic.ts";
 import { tsctl } from "#test-cluster/netns/cluster.ts";
-import { buildCommit, RELEASE_0_3 } from "#test-cluster/upgrade/builds.ts";
 import { withCluster } from "./measure/cluster.ts";
 import { mediansOfParts, printFigures } from "./measure/figures.ts";
 import { startOtherProxies } from "./measure/https/other-proxies.ts";
 import { LOADS, sendRequests } from "./measure/https/requests.ts";
 import { fillRoutes, routeTo, timeNewRoute, warmUp } from "./measure/https/route-changes.ts";
-import { createSite, HOST, HOST_WITH_PATH, type HttpsProxy, type Site, untilAnswering } from "./measure/https/site.ts";
+import {
+  createSite,
+  HOST,
+  HOST_WITH_PATH,
+  type HttpsProxy,
+  PASSED_HOST,
+  type Site,
+  untilAnswering,
+} from "./measure/https/site.ts";
 
 const REQUEST_SECONDS = Number(process.argv[2] ?? 30);
 const NUMBER = Number(process.argv[3] ?? 81);
-const COMMIT = process.argv[4] ?? RELEASE_0_3;
 const CHANGE_SECONDS = 10;
 const random = seededRandom(1);
 
@@ -52,7 +58,8 @@ const routesOf = (site: Site, suffix = ""): [Site, HttpsProxy][] => [
 ];
 
 const compareProxies = async (proxies: readonly [Site, HttpsProxy][]): Promise<void> => {
-  for (const [at, proxy] of proxies) await untilAnswering(at, proxy, `${at.clientAddress} https ${proxy.host}`);
+  for (const [at, proxy] of proxies)
+    await untilAnswering(at, proxy, `${proxy.forwardedFor ?? at.clientAddress} https ${proxy.host}`);
   const names = proxies.map(([, { name }]) => name);
   for (const [protocol, load] of Object.entries(LOADS)) {
     const results = await interleaved(proxies, REQUEST_SECONDS, ([at, proxy]) => sendRequests(at, proxy, load));
@@ -72,20 +79,23 @@ const compareProxies = async (proxies: readonly [Site, HttpsProxy][]): Promise<v
 };
 
 /** In small groups, each proxy gets its turns so often that it counts as busy all the time, as under a lasting load. */
-const measureRequests = async (site: Site, earlier: Site, featured: Site): Promise<void> => {
-  tsctl(featured.node, "cluster", "update", "--trusted-proxy=192.0.2.0/24");
-  tsctl(featured.node, "service", "update", "--publish-add=mail.test:80/tls", "web");
-  const [byHand, again, logging, traefik] = (await startOtherProxies(site)).map((proxy): [Site, HttpsProxy] => [
-    site,
-    proxy,
-  ]);
-  await compareProxies([byHand!, again!, logging!, ...routesOf(site), routesOf(earlier, ` of ${COMMIT}`)[0]!]);
+const measureRequests = async (site: Site, trusting: Site, passing: Site): Promise<void> => {
+  tsctl(trusting.node, "cluster", "update", "--trusted-proxy=192.0.2.0/24");
+  tsctl(passing.node, "service", "update", `--publish-add=${PASSED_HOST}:80/tls`, "web");
+  const [byHand, again, logging, passingByHand, traefik] = (await startOtherProxies(site)).map(
+    (proxy): [Site, HttpsProxy] => [site, proxy],
+  );
+  await compareProxies([byHand!, again!, logging!, ...routesOf(site)]);
+  await compareProxies([passingByHand!, routesOf(passing, " beside passed TLS")[0]!]);
+  await compareProxies([byHand!, routesOf(trusting, " with trusted proxies, for another client")[0]!]);
+  tsctl(trusting.node, "cluster", "update", `--trusted-proxy=${trusting.clientAddress}/32`);
+  const [, behindProxy] = routesOf(trusting, " behind a trusted proxy")[0]!;
   for await (const _ of site.control.requestLogs(RequestLogsRequest.fromPartial({ follow: true, statuses: ["5xx"] })))
     return await compareProxies([
       byHand!,
       traefik!,
       routesOf(site, " whose log has a reader")[0]!,
-      routesOf(featured, " beside trusted proxies and passed TLS")[0]!,
+      [trusting, { ...behindProxy, forwardedFor: "203.0.113.5" }],
     ]);
 };
 
@@ -108,16 +118,13 @@ const measureChanges = async (small: Site, large: Site): Promise<void> => {
   }
 };
 
-const withSite = (number: number, bench: (site: Site) => Promise<void>, root?: string): Promise<void> =>
-  withCluster(
-    1,
-    async (cluster, control) => bench(await createSite(cluster, control)),
-    { name: `tswhttps${number}`, number },
-    root,
-  );
+const withSite = (number: number, bench: (site: Site) => Promise<void>): Promise<void> =>
+  withCluster(1, async (cluster, control) => bench(await createSite(cluster, control)), {
+    name: `tswhttps${number}`,
+    number,
+  });
 
-const { root } = buildCommit(COMMIT);
 await withSite(NUMBER, (site) =>
-  withSite(NUMBER + 1, (featured) => withSite(NUMBER + 2, (earlier) => measureRequests(site, earlier, featured), root)),
+  withSite(NUMBER + 1, (trusting) => withSite(NUMBER + 2, (passing) => measureRequests(site, trusting, passing))),
 );
 await withSite(NUMBER, (small) => withSite(NUMBER + 1, (large) => measureChanges(small, large)));

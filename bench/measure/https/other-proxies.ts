@@ -9,9 +9,27 @@ import { splitPrefix } from "#net/model/cidr.ts";
 import { tsctl } from "#test-cluster/netns/cluster.ts";
 import { joinCgroup, run } from "#test-cluster/netns/system.ts";
 import { COMMAND } from "../tasks.ts";
-import { bindMount, HOST, type HttpsProxy, type Site, tasksOf, writeOnNode } from "./site.ts";
+import { bindMount, HOST, type HttpsProxy, PASSED_HOST, type Site, tasksOf, writeOnNode } from "./site.ts";
 
-const haproxyConfig = (pem: string, backends: readonly string[], logs: boolean): string => `
+type Extras = { readonly logs?: boolean; readonly passesTls?: boolean };
+
+/** The usual way to share a port: a frontend reads the server name, and hands other names on through a Unix socket. */
+const passingTls = (backend: string): string => `
+frontend tls
+  mode tcp
+  bind :443
+  tcp-request inspect-delay 5s
+  tcp-request content accept if { req.ssl_hello_type 1 }
+  use_backend passed if { req.ssl_sni -i ${PASSED_HOST} }
+  default_backend decrypt
+backend passed
+  mode tcp
+  server passed ${backend}:80
+backend decrypt
+  mode tcp
+  server https abns@https send-proxy-v2`;
+
+const haproxyConfig = (pem: string, backends: readonly string[], { logs, passesTls }: Extras): string => `
 global
   maxconn 4000
 defaults
@@ -19,8 +37,9 @@ defaults
   timeout connect 5s
   timeout client 1m
   timeout server 1m
+${passesTls ? passingTls(backends[0]!) : ""}
 frontend https
-  bind :443 ssl crt ${pem} alpn h2,http/1.1
+  bind ${passesTls ? "abns@https accept-proxy" : ":443"} ssl crt ${pem} alpn h2,http/1.1
   ${logs ? "option httplog\n  log stdout format raw daemon" : ""}
   http-request set-header x-forwarded-for %[src]
   http-request set-header x-forwarded-proto https
@@ -44,7 +63,7 @@ const selfSigned = (): string => {
   return run("openssl", `req -x509 ${key} -subj /CN=${HOST} -addext subjectAltName=DNS:${HOST}`.split(" "));
 };
 
-/** Starts HAProxy three times, and Traefik. They end with the cluster. */
+/** Starts HAProxy four times, and Traefik. They end with the cluster. */
 export const startOtherProxies = async (site: Site): Promise<HttpsProxy[]> => {
   const { node } = site;
   const pem = writeOnNode(node, "web.pem", selfSigned());
@@ -63,10 +82,10 @@ export const startOtherProxies = async (site: Site): Promise<HttpsProxy[]> => {
     return { name, host: HOST, port, ca: pem };
   };
   // Only the namespace is that of a container. The node's proxy does not pay for a seccomp filter either.
-  const startHaproxy = async (name: string, port: number, logs = false): Promise<HttpsProxy> => {
+  const startHaproxy = async (name: string, port: number, extras: Extras = {}): Promise<HttpsProxy> => {
     const proxy = publish(name, port, [], COMMAND);
     const [task] = await tasksOf(site, `proxy${port}`);
-    const config = writeOnNode(node, `haproxy${port}.cfg`, haproxyConfig(pem, backends, logs));
+    const config = writeOnNode(node, `haproxy${port}.cfg`, haproxyConfig(pem, backends, extras));
     const child = spawn("nsenter", [`--net=/proc/${task!.status!.pid}/ns/net`, "haproxy", "-f", config], {
       stdio: ["ignore", openSync(join(node.dir, `haproxy${port}.log`), "a"), "inherit"],
     });
@@ -83,7 +102,8 @@ export const startOtherProxies = async (site: Site): Promise<HttpsProxy[]> => {
   return [
     await startHaproxy("HAProxy by hand", 8001),
     await startHaproxy("the same again (noise)", 8002),
-    await startHaproxy("the same with its usual log in a file", 8004, true),
+    await startHaproxy("the same with its usual log in a file", 8004, { logs: true }),
+    await startHaproxy("HAProxy by hand that passes TLS through", 8005, { passesTls: true }),
     publish(
       "Traefik",
       8003,

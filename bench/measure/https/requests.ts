@@ -3,7 +3,7 @@
 import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { promisify } from "node:util";
-import { type HttpsProxy, type Site, writeOnNode } from "./site.ts";
+import { type HttpsProxy, headerFlags, type Site, writeOnNode } from "./site.ts";
 
 const REQUESTS = 1_200;
 /** The first requests compete with handshakes, and are not counted. */
@@ -31,6 +31,7 @@ export const sendRequests = async (site: Site, proxy: HttpsProxy, { flags, bodyB
   const h2load = [
     "h2load",
     ...flags,
+    ...headerFlags(proxy),
     ...(bodyBytes ? [`--data=${writeOnNode(site.node, "body", "x".repeat(bodyBytes))}`] : []),
     `--requests=${REQUESTS}`,
     `--log-file=${log}`,

@@ -14,6 +14,8 @@ import type { Control } from "../cluster.ts";
 export const HOST = "web.test";
 /** Has a route with the path /api. */
 export const HOST_WITH_PATH = "api.test";
+/** Its TLS is passed through, where a benchmark asks for that. */
+export const PASSED_HOST = "mail.test";
 export const WEB_IMAGE = "localhost/web:1";
 
 /** Does little, so that the proxies make the difference. */
@@ -39,7 +41,18 @@ export type Site = {
   readonly ca: string;
 };
 
-export type HttpsProxy = { readonly name: string; readonly host: string; readonly port: number; readonly ca: string };
+export type HttpsProxy = {
+  readonly name: string;
+  readonly host: string;
+  readonly port: number;
+  readonly ca: string;
+  /** The client acts as a proxy for this address. */
+  readonly forwardedFor?: string;
+};
+
+/** The flags of curl and h2load for the headers of a request. */
+export const headerFlags = ({ forwardedFor }: HttpsProxy): string[] =>
+  forwardedFor ? ["-H", `x-forwarded-for: ${forwardedFor}`] : [];
 
 /** Returns the file's path. */
 export const writeOnNode = (node: NodeLayout, name: string, content: string): string => {
@@ -55,11 +68,8 @@ export const tasksOf = async ({ control }: Site, service: string): Promise<Task[
   (await control.listTasks({ filters: [{ key: "service", values: [service] }] })).tasks;
 
 /** Waits until the proxy has a valid certificate, and gives an answer that contains `expected`. */
-export const untilAnswering = (
-  site: Site,
-  { name, host, port, ca }: HttpsProxy,
-  expected: string,
-): Promise<boolean> => {
+export const untilAnswering = (site: Site, proxy: HttpsProxy, expected: string): Promise<boolean> => {
+  const { name, host, port, ca } = proxy;
   const curl = [
     "curl",
     "-isS",
@@ -73,7 +83,7 @@ export const untilAnswering = (
     `::${site.node.ipv4}:${port}`,
   ];
   return eventually(`${name} answers "${expected}"`, 15_000, () =>
-    run("ip", [...site.asClient, ...curl, `https://${host}/api/`]).includes(expected),
+    run("ip", [...site.asClient, ...curl, ...headerFlags(proxy), `https://${host}/api/`]).includes(expected),
   );
 };
 
