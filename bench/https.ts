@@ -90,7 +90,7 @@ const measureRequests = async (site: Site, trusting: Site, passing: Site): Promi
   await compareProxies([byHand!, routesOf(trusting, " with trusted proxies, for another client")[0]!]);
   tsctl(trusting.node, "cluster", "update", `--trusted-proxy=${trusting.clientAddress}/32`);
   const [, behindProxy] = routesOf(trusting, " behind a trusted proxy")[0]!;
-  for await (const _ of site.control.requestLogs(RequestLogsRequest.fromPartial({ follow: true, statuses: ["5xx"] })))
+  for await (const _ of site.control.requestLogs(RequestLogsRequest.fromPartial({ follow: true, statuses: ["3xx"] })))
     return await compareProxies([
       byHand!,
       traefik!,

@@ -9,8 +9,10 @@ import { isSameBesidesServices } from "#node-agent/networking/view-changes.ts";
 import { withProxyPorts } from "#node-agent/proxy/attachment.ts";
 import { proxyChanges } from "#node-agent/proxy/changes.ts";
 import { NodeProxy, type ProxyDriver } from "#node-agent/proxy/node-proxy.ts";
+import { RequestLog } from "#node-agent/proxy/requests/request-log.ts";
 import { applyAssignments, emptyView, type View } from "#node-agent/session/view.ts";
 import { Assignments } from "#proto/gen/dispatcher.ts";
+import { RequestLogsRequest } from "#proto/gen/traffic.ts";
 import { proxyIdOf } from "#proto/model/route.ts";
 import { routesKey } from "#proto/node-view/keys.ts";
 
@@ -83,14 +85,18 @@ describe("the proxy of a node", () => {
   let calls: string[];
   let updates: PromiseWithResolvers<void>[];
   let leaving: boolean[];
+  let unsampled: string[];
+  let requests: RequestLog;
   let startError: Error | undefined;
   let proxy: NodeProxy;
   const driver: ProxyDriver = {
-    async openProxy() {
+    async openProxy(_, all) {
       if (startError) throw startError;
+      unsampled = [...all.settings.unsampled];
       calls.push("open");
       const update = ({ settings }): Promise<void> => {
         if (settings) leaving.push(settings.isLeaving);
+        if (settings) unsampled = [...settings.unsampled];
         updates.push(Promise.withResolvers<void>());
         return updates.at(-1)!.promise;
       };
@@ -114,6 +120,7 @@ describe("the proxy of a node", () => {
       loadDriver: async () => driver,
       attach: async () => "",
       aliases: () => [],
+      requests,
       onProcess() {},
       onStatus() {},
     });
@@ -130,6 +137,7 @@ describe("the proxy of a node", () => {
   beforeEach(() => {
     dir = mkdtempSync(join(tmpdir(), "tswarm-proxy-"));
     [calls, updates, leaving, startError] = [[], [], [], undefined];
+    requests = new RequestLog({ hostname: "n1", clock, logger: silentLogger });
     proxy = create();
   });
   afterEach(async () => {
@@ -165,6 +173,20 @@ describe("the proxy of a node", () => {
     proxy.beginShutdown();
     await clock.pass(0);
     expect(leaving).to.deep.equal([true, false, true]);
+  });
+
+  it("tells the process which services have readers, also after its restart", async () => {
+    const end = new AbortController();
+    await show(VIEW, "first");
+    void requests.serve(RequestLogsRequest.fromPartial({ follow: true, host: "b.test" }), [], end.signal);
+    await clock.pass(0);
+    expect(unsampled.splice(0)).to.deep.equal(["b"]);
+    updates[0]!.reject(new Error("no answer"));
+    await clock.pass(1_000);
+    expect(unsampled).to.deep.equal(["b"]);
+    end.abort();
+    await clock.pass(0);
+    expect(unsampled).to.deep.equal([]);
   });
 
   it("acknowledges a view only when the process has it, also after a failed update", async () => {

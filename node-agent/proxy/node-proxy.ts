@@ -40,7 +40,7 @@ export type NodeProxyOptions = {
   readonly attach: () => Promise<string>;
   /** Only after `attach`. */
   readonly aliases: () => readonly Alias[];
-  readonly requests?: Pick<RequestLog, "add" | "update" | "hasReader" | "onFollowers">;
+  readonly requests?: Pick<RequestLog, "add" | "update" | "unsampled" | "onFollowers">;
   /** Called when the result of `process` has changed. */
   readonly onProcess: () => void;
   /** Called when the result of `status` has changed. */
@@ -179,7 +179,7 @@ export class NodeProxy {
 
   #settings(view: View): ProxySettings {
     const isLeaving = this.#isShuttingDown || this.#endpoint?.drained === true;
-    return { ...proxySettings(view, this.#aliases, isLeaving), logsAll: this.#options.requests?.hasReader() ?? false };
+    return { ...proxySettings(view, this.#aliases, isLeaving), unsampled: this.#options.requests?.unsampled() };
   }
 
   #end(): Promise<void> {

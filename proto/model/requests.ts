@@ -4,8 +4,14 @@ import type { LoggedRequest } from "#proto/gen/traffic.ts";
 /** `kept`: by each node. `answered`: in one answer of a node. `lineBytes`: longer lines lose the end of their path. */
 export const REQUEST_LOG = { kept: 20_000, answered: 1_000, lineBytes: 1_024 } as const;
 
-/** Without a reader, a proxy logs only a sample of the successful requests that it sends to a busy service. */
-export const REQUEST_SAMPLE = { abovePerSecond: 1_000, oneIn: 50 } as const;
+/** A proxy logs only a sample of the successful requests that it sends to a busy service, unless somebody reads them. */
+export const REQUEST_SAMPLE = { abovePerSecond: 1_000, oneIn: 50, firstStatus: 200, lastStatus: 399 } as const;
+
+/** Whether a sample may lack requests with this status, or class of statuses. */
+export const isSampledStatus = (pattern: string): boolean => {
+  const status = Number(pattern.replace("xx", "00"));
+  return status >= REQUEST_SAMPLE.firstStatus && status <= REQUEST_SAMPLE.lastStatus;
+};
 
 export const isStatusPattern = (text: string): boolean => /^[1-5](\d\d|xx)$/.test(text);
 

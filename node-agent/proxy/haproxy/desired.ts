@@ -110,7 +110,7 @@ export class Desired {
   }
 
   change({ settings, services, certificates }: ProxyChanges): void {
-    if (settings) this.#setEntries("settings", settingsEntries((this.#settings = settings)));
+    if (settings) this.#setSettings(settings);
     const hosts = new Set<string>();
     for (const [id, service] of services ?? []) this.#setService(id, service, hosts);
     for (const host of hosts) {
@@ -181,6 +181,14 @@ export class Desired {
     return [...(this.#served.get(host)?.values() ?? [])];
   }
 
+  #setSettings(settings: ProxySettings): void {
+    const before = this.#settings?.unsampled;
+    this.#settings = settings;
+    this.#setEntries("settings", settingsEntries(settings));
+    for (const [number, { serviceId }] of this.pools)
+      if (before?.has(serviceId) !== settings.unsampled?.has(serviceId)) this.#setPoolEntries(number);
+  }
+
   /** A certificate with challenges has its host as its id. */
   #setHost(host: string): void {
     const isChallenged = Boolean(this.#certificates.get(host)?.challenges.length);
@@ -220,11 +228,18 @@ export class Desired {
     const number = this.#numbers.get(key) ?? this.#free.shift() ?? this.poolCount++;
     this.#numbers.set(key, number);
     assign(this.pools, number, pool);
-    const [canary] = pool?.servers.entries().find(([, { isPreview }]) => isPreview) ?? [];
-    this.#setEntries(`pool ${number}`, canary ? [["canaries", backendsOf(number)[0]!, canary]] : []);
+    this.#setPoolEntries(number);
     this.#passedThrough[pool?.protocol === "tls" ? "add" : "delete"](number);
     if (pool === undefined) this.#released.add(key);
     this.changed.pools.add(number);
+  }
+
+  #setPoolEntries(number: number): void {
+    const [pool, backend] = [this.pools.get(number), backendsOf(number)[0]!];
+    const [canary] = pool?.servers.entries().find(([, { isPreview }]) => isPreview) ?? [];
+    const entries: Entry[] = canary ? [["canaries", backend, canary]] : [];
+    if (pool && this.#settings?.unsampled?.has(pool.serviceId)) entries.push(["unsampled", backend, "1"]);
+    this.#setEntries(`pool ${number}`, entries);
   }
 
   /** Returns whether the route has changed. */

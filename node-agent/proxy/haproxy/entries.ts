@@ -7,7 +7,6 @@ import type { Challenge } from "#proto/gen/certificate.ts";
 import type { Route } from "#proto/gen/route.ts";
 import { isRestricted, needsPathGuard, routeKey } from "#proto/model/route.ts";
 import { backendsOf, LEAVING, type PoolProtocol, poolOf } from "./config.ts";
-import { UNSAMPLED } from "./request-lines.ts";
 import { type MapName, ROUTE_FIELDS, type RouteField } from "./syntax.ts";
 import type { ProxySettings } from "./types.ts";
 
@@ -99,10 +98,9 @@ export const hostEntries = (host: string, routes: readonly PlacedRoute[], isChal
   return entries;
 };
 
-export const settingsEntries = ({ trusted, isLeaving, logsAll }: ProxySettings): Entry[] => [
+export const settingsEntries = ({ trusted, isLeaving }: ProxySettings): Entry[] => [
   ...trusted.filter((prefix) => hexPrefixes(prefix).length > 0).map((prefix): Entry => ["trusted", prefix, "1"]),
   ...(isLeaving ? [["node", LEAVING, "1"] as const] : []),
-  ...(logsAll ? [["node", UNSAMPLED, "1"] as const] : []),
 ];
 
 /** Tokens are base64url (RFC 8555, section 8.3). */

@@ -7,13 +7,10 @@ import { READY_PATH } from "#proto/model/route.ts";
 import { found, mapPath } from "./syntax.ts";
 import type { ProxiedTask, ServedRequest, ServedRoute } from "./types.ts";
 
-/** The key in the map "node" while the log has a reader. */
-export const UNSAMPLED = "unsampled";
-
 /** For a backend. The second line of the ACL never matches: it only marks the requests that stand for the omitted ones. */
 export const SAMPLING = `acl omitted rand(${REQUEST_SAMPLE.oneIn}) gt 0
   acl omitted int(${REQUEST_SAMPLE.oneIn}),set-var(txn.weight) -m int 0
-  http-response set-log-level silent if { be_sess_rate gt ${REQUEST_SAMPLE.abovePerSecond} } { status 200:399 } !${found(`str(${UNSAMPLED}),map_str(${mapPath("node")})`)} omitted`;
+  http-response set-log-level silent if { be_sess_rate gt ${REQUEST_SAMPLE.abovePerSecond} } { status ${REQUEST_SAMPLE.firstStatus}:${REQUEST_SAMPLE.lastStatus} } !${found(`var(txn.backend),map_str(${mapPath("unsampled")})`)} omitted`;
 
 /**
  * For a frontend. Descriptor 5 is the FIFO of request-pipe.ts. HAProxy escapes control characters, and braces in the host.

@@ -7,6 +7,7 @@ export const MAPS = [
   "challenges",
   "sources",
   "canaries",
+  "unsampled",
   "routes",
   "restricted",
   "hosts",

@@ -1,4 +1,5 @@
 import { expect } from "chai";
+import { readMap } from "./maps.ts";
 import { certificate, Site, service, until } from "./testing/site.ts";
 
 describe("the traffic at HAProxy", () => {
@@ -117,7 +118,7 @@ describe("the traffic at HAProxy", () => {
     expect(logged[0].at).to.be.closeTo(Date.now(), 600_000);
   });
 
-  it("logs a sample of a busy service, but all its errors, and everything for a reader", async function () {
+  it("logs a sample of a busy service, but all its errors, and everything for its reader", async function () {
     this.timeout(60_000);
     const send = async (path) => {
       site.requests.length = 0;
@@ -128,17 +129,37 @@ describe("the traffic at HAProxy", () => {
       return site.requests.filter(({ served }) => served).map(({ weight }) => weight);
     };
     await site.open(withCanary(0));
+    await site.update({ other: service([5], { host: "b.test", scheme: "http" }) });
+    await site.configure({ unsampled: new Set(["other"]) });
     expect(await send("error")).to.deep.equal(Array(8_000).fill(1));
     const weights = await send("");
     expect(weights).to.include(50);
     expect(weights.reduce((a, b) => a + b)).to.be.closeTo(8_000, 3_000);
-    await site.configure({ logsAll: true });
+    await site.configure({ unsampled: new Set(["web"]) });
     expect(await send("")).to.deep.equal(Array(8_000).fill(1));
+  });
+
+  it("exempts a service from sampling in its new pools and a new process, but not the pools' next service or agent", async () => {
+    const exempt = async () => [...(await readMap((command) => site.ask(command), "unsampled")).keys()].sort();
+    const other = service([5], { host: "b.test" });
+    await site.open({ web: service([2], {}), other });
+    await site.configure({ unsampled: new Set(["web"]) });
+    await site.update({ web: service([2], {}, { path: "/b", port: 81 }) });
+    expect(await exempt()).to.deep.equal(["pool0", "pool2"]);
+    await site.configure({ unsampled: new Set(["web", "other"]), trusted: ["192.0.2.0/24"] });
+    expect(await exempt()).to.deep.equal(["pool0", "pool1", "pool2"]);
+    await site.update({ web: undefined });
+    await site.update({ next: service([3], {}) });
+    await site.configure({ unsampled: new Set(["web", "other"]) });
+    expect(await exempt()).to.deep.equal(["pool1"]);
+    const pid = site.proxy.pid();
+    await site.open({ other });
+    expect([await exempt(), site.proxy.pid()]).to.deep.equal([[], pid]);
   });
 
   it("keeps serving when no agent reads the log, and gives the next one what has fitted and a warning", async () => {
     await site.open(withCanary(0));
-    await site.configure({ logsAll: true });
+    await site.configure({ unsampled: new Set(["web"]) });
     site.proxy.close();
     await site.run(["h2load", "--h1", "-n1500", "--connect-to=127.0.0.1:80", URL + "a".repeat(900)]);
     await site.open(withCanary(0));

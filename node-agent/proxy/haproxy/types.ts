@@ -28,8 +28,8 @@ export type ProxySettings = {
   readonly proxyProtocol: boolean;
   /** The node is drained, or shuts down. */
   readonly isLeaving: boolean;
-  /** Also the requests of busy services: see `REQUEST_SAMPLE`. */
-  readonly logsAll?: boolean;
+  /** The ids of the services whose requests are all logged, however busy they are: see `REQUEST_SAMPLE`. */
+  readonly unsampled?: ReadonlySet<string> | undefined;
 };
 
 /** Items by their ids. Undefined removes one. An item that has not changed costs only a comparison. */

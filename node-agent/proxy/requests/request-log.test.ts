@@ -67,14 +67,44 @@ describe("the request log of a node", () => {
     expect([1, 2].map((tail) => serve({ tail }).answers[0].isSample)).to.deep.equal([false, true]);
   });
 
-  it("has a reader as long as somebody follows it", async () => {
-    const [end, states] = [new AbortController(), []];
-    log.onFollowers = () => states.push(log.hasReader());
-    serve({ follow: true }, end.signal);
-    end.abort();
-    await new Promise(setImmediate);
-    expect(states).to.deep.equal([true, false]);
+  it("needs all requests of a service as long as anybody follows it", async () => {
+    const [ends, states] = [[], []];
+    log.onFollowers = () => states.push([...log.unsampled()].sort().join());
+    serve({ tail: 1 });
+    for (const host of ["shop", "", "shop"]) {
+      ends.push(new AbortController());
+      serve({ follow: true, host }, ends.at(-1).signal);
+    }
+    for (const end of ends) {
+      end.abort();
+      await new Promise(setImmediate);
+    }
+    expect(states).to.deep.equal(["shop", "blog,shop", "blog,shop", "blog,shop", "shop", ""]);
   });
+
+  for (const [selection, expected] of [
+    [{}, ["shop", "api", "any", "alone"]],
+    [{ host: "shop.a.test" }, ["shop", "api"]],
+    [{ host: "other.a.test" }, ["any"]],
+    [{ host: "*.a.test" }, ["any"]],
+    [{ host: "unrouted.test" }, []],
+    [{ stacks: ["a*"] }, ["api", "any"]],
+    [{ stacks: ["a*"], host: "shop.a.test" }, ["api"]],
+    [{ stacks: ["shop"], statuses: ["5xx", "3xx"] }, ["shop"]],
+    [{ stacks: ["shop"], statuses: ["200"] }, ["shop"]],
+    [{ statuses: ["101", "400", "5xx"] }, []],
+  ])
+    it(`needs all requests of [${expected}] for an earlier follower of ${JSON.stringify(selection)}`, () => {
+      serve({ follow: true, ...selection });
+      log.unsampled();
+      show(
+        routed("shop", { routes: [{ host: "shop.a.test" }] }),
+        routed("api", { routes: [{ host: "api.test" }, { host: "shop.a.test", path: "/api" }] }),
+        routed("any", { routes: [{ host: "*.a.test" }] }),
+        routed("alone", { stack: undefined }),
+      );
+      expect([...log.unsampled()]).to.deep.equal(expected);
+    });
 
   it("has figures of the last minute, and totals until a route is removed", async () => {
     add("shop", "/", 500);
@@ -99,7 +129,7 @@ describe("the request log of a node", () => {
     await once(receiver, "listening");
     const logging = { driver: "syslog", options: { "syslog-address": `udp://127.0.0.1:${receiver.address().port}` } };
     show(routed("shop", { forwarding: { logging } }), routed("blog"));
-    expect(log.hasReader()).to.equal(true);
+    expect([...log.unsampled()]).to.deep.equal(["shop"]);
     add("blog", "/other");
     add("shop", "/cart?key=1");
     const [message] = await once(receiver, "message");

@@ -16,7 +16,8 @@ import {
   type RouteStatsRequest,
 } from "#proto/gen/traffic.ts";
 import { isOfCanary } from "#proto/model/canary.ts";
-import { matchesStatus, REQUEST_LOG } from "#proto/model/requests.ts";
+import { wildcardOf } from "#proto/model/certificate.ts";
+import { isSampledStatus, matchesStatus, REQUEST_LOG } from "#proto/model/requests.ts";
 import { createForwarder, type Forwarder, type ForwardOptions } from "./forward.ts";
 import { RequestHistory } from "./request-history.ts";
 import { RouteStats } from "./route-stats.ts";
@@ -26,14 +27,31 @@ const MAX_WAITING_BYTES = 512 << 10;
 
 type Follower = (requests: readonly ServedRequest[]) => void;
 
+const isInStacks = (service: RoutedService | undefined, stacks: readonly string[]): boolean => {
+  const stack = service?.stack;
+  return stacks.length === 0 || (stack !== undefined && stacks.some((pattern) => matchesWildcard(pattern, stack)));
+};
+
+/** The services of which a follower would miss requests in a sample. A wildcard serves only the hosts without routes of their own. */
+const readInFull = ({ host, statuses, stacks }: RequestLogsRequest, all: RoutedService[]): RoutedService[] => {
+  if (statuses.length > 0 && !statuses.some(isSampledStatus)) return [];
+  const servicesOf = (name: string | undefined): RoutedService[] =>
+    all.filter(({ routes }) => routes.some((route) => route.host === name));
+  const ofHost = host === "" ? all : servicesOf(host);
+  const serving = ofHost.length > 0 ? ofHost : servicesOf(wildcardOf(host));
+  return serving.filter((service) => isInStacks(service, stacks));
+};
+
 export class RequestLog {
   readonly #options: ForwardOptions;
   readonly #stats = new RouteStats();
-  readonly #followers = new Set<Follower>();
+  readonly #followers = new Map<Follower, RequestLogsRequest>();
   /** By service. */
   readonly #forwarders = new Map<string, Forwarder>();
   readonly #histories = new Map<string, RequestHistory>();
   #services: ReadonlyMap<string, RoutedService> = new Map();
+  /** Undefined after a change of the services or the followers. */
+  #unsampled: ReadonlySet<string> | undefined;
   #view = emptyView;
   /** A ring, whose oldest item is at `#next`. */
   #kept: ServedRequest[] = [];
@@ -60,6 +78,7 @@ export class RequestLog {
       if (forwarder !== undefined) this.#forwarders.set(id, forwarder);
     }
     this.#services = services;
+    this.#unsampled = undefined;
     for (const id of this.#histories.keys()) if (!services.has(id)) this.#histories.delete(id);
     this.#stats.keepOnly(
       services.values().flatMap(({ serviceId, routes }) => routes.map((route) => ({ serviceId, route }))),
@@ -67,8 +86,16 @@ export class RequestLog {
     if (services.size === 0) [this.#kept, this.#next] = [[], 0];
   }
 
-  hasReader(): boolean {
-    return this.#followers.size + this.#forwarders.size > 0;
+  /** The ids of the services of which a follower or a log driver needs all requests. */
+  unsampled(): ReadonlySet<string> {
+    this.#unsampled ??= new Set([
+      ...this.#forwarders.keys(),
+      ...this.#followers
+        .values()
+        .flatMap((request) => readInFull(request, [...this.#services.values()]))
+        .map(({ serviceId }) => serviceId),
+    ]);
+    return this.#unsampled;
   }
 
   add(requests: readonly ServedRequest[]): void {
@@ -82,7 +109,7 @@ export class RequestLog {
       if (!this.#histories.has(serviceId)) this.#histories.set(serviceId, new RequestHistory());
       this.#histories.get(serviceId)!.add(request);
     }
-    for (const follower of this.#followers) follower(requests);
+    for (const follower of this.#followers.keys()) follower(requests);
   }
 
   totals(): ReturnType<RouteStats["totals"]> {
@@ -127,23 +154,24 @@ export class RequestLog {
       skipped += selected.length - sent.length;
       if (sent.length > 0) send(sent);
     };
-    this.#followers.add(follower);
-    this.onFollowers();
+    this.#followers.set(follower, request);
+    this.#followersChanged();
     await once(signal, "abort");
     this.#followers.delete(follower);
+    this.#followersChanged();
+  }
+
+  #followersChanged(): void {
+    this.#unsampled = undefined;
     this.onFollowers();
   }
 
   #selector({ host, statuses, stacks }: RequestLogsRequest): (request: ServedRequest) => boolean {
-    const hasStack = ({ served }: ServedRequest): boolean => {
-      const stack = served && this.#services.get(served.serviceId)?.stack;
-      return stack !== undefined && stacks.some((pattern) => matchesWildcard(pattern, stack));
-    };
     const hasHost = (request: ServedRequest): boolean =>
       request.served?.route.host === host || request.details(false).host === host;
     return (request) =>
       (statuses.length === 0 || statuses.some((pattern) => matchesStatus(pattern, request.status))) &&
-      (stacks.length === 0 || hasStack(request)) &&
+      isInStacks(request.served && this.#services.get(request.served.serviceId), stacks) &&
       (host === "" || hasHost(request));
   }
 }
