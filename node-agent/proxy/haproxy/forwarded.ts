@@ -37,9 +37,24 @@ export const isTrusted = (address: string): string => found(`${address},map_ip($
 /** Some proxies add a port and brackets, or write an IPv4 address as IPv6. The result is absent if the text is no address. */
 const TO_ADDRESS = String.raw`regsub("'^\\x5b|\\x5d.*'",,g),regsub("'^(::ffff:)?([0-9.]{7,15})(:[0-9]+)?\$'","\\2",i),ipmask(32,128)`;
 
-/** Each proxy appends its own client. So the list is read from its end, and only while the address so far is trusted. */
-const hop = (count: number): string =>
-  `http-request set-var(txn.hops) int(${count}) if { var(txn.hops) -m int ${count - 1} } ${isTrusted("var(txn.client)")} ${found(`req.hdr(x-forwarded-for,-${count}),${TO_ADDRESS},set-var(txn.client)`)}`;
+/** 1 for a trusted address, and else 0. */
+const TRUST = `map_ip_int(${mapPath("trusted")},0)`;
+
+/** The peer of the connection is a trusted proxy. */
+const PROXIED = found("var(txn.hop)");
+
+/**
+ * Each proxy appends its own client. So the list is read from its end, and only while the address so far is trusted. `txn.hop` is the
+ * position to read next, or 0.
+ */
+const hop = (position: number, address: string): string =>
+  `http-request set-var(txn.hop) ${address},set-var(txn.client),${TRUST},mul(${position + 1}) if { var(txn.hop) -m int ${position} }`;
+
+/** The first rule spares the usual request the expressions of `TO_ADDRESS`. */
+const HOPS = [
+  `${hop(1, "req.hdr_ip(x-forwarded-for,-1)")} !{ req.hdr(x-forwarded-for,-1) -m beg : }`,
+  ...Array.from({ length: MOST_HOPS }, (_, i) => hop(i + 1, `req.hdr(x-forwarded-for,-${i + 1}),${TO_ADDRESS}`)),
+].join("\n  ");
 
 const TELL_HOST = "http-request add-header x-forwarded-host %[req.fhdr(host,1)]";
 
@@ -57,22 +72,25 @@ export const direct = (listener: Scheme): Forwarding => ({
 
 /**
  * Traefik calls the scheme of a WebSocket "ws" or "wss". HAProxy does not split a list after a quote, so a client could hide what
- * its proxy appends behind one.
+ * its proxy appends behind one. Expressions are expensive, so cheaper rules and conditions come before them.
  */
-export const behindProxies = (listener: Scheme): Forwarding => ({
-  rules: `
-  http-request set-var(txn.client) src
-  http-request set-var(txn.scheme) str(${listener})
-  http-request set-var(txn.hops) int(0) if ${isTrusted("src")}
-  http-request del-header '^(${OF_CDNS})$' -m reg unless ${found("var(txn.hops)")}
-  http-request set-var(txn.scheme) req.hdr(x-forwarded-proto,1),lower,regsub(^ws,http) if ${found("var(txn.hops)")} { req.hdr(x-forwarded-proto,1) -i -m str http https ws wss }
-  http-request replace-header x-forwarded-for '^.*"(.*)' '\\1' if ${found("var(txn.hops)")}
-  ${Array.from({ length: MOST_HOPS }, (_, i) => hop(i + 1)).join("\n  ")}
+export const behindProxies = (listener: Scheme): Forwarding => {
+  const other = listener === "http" ? "https" : "http";
+  const usedScheme = `var(txn.scheme,${listener})`;
+  return {
+    rules: `
+  http-request set-var(txn.hop) src,set-var(txn.client),map_ip_int(${mapPath("trusted")})
+  http-request del-header '^(${OF_CDNS})$' -m reg if !${PROXIED} { req.hdr_names -m reg '${OF_CDNS}' }
+  http-request set-var(txn.scheme) str(${other}) if ${PROXIED} { req.hdr(x-forwarded-proto,1) -i -m str ${other} ${other.replace("http", "ws")} }
+  http-request replace-header x-forwarded-for '^.*"(.*)' '\\1' if ${PROXIED} { req.fhdr(x-forwarded-for) -m sub '"' }
+  ${HOPS}
+  http-request del-header x-forwarded- -m beg
   ${REMOVE_FORGED}
   http-request add-header x-forwarded-for %[var(txn.client)]
-  http-request add-header x-forwarded-proto %[var(txn.scheme)]
+  http-request add-header x-forwarded-proto %[${usedScheme}]
   ${TELL_HOST}`,
-  address: "var(txn.client)",
-  scheme: "%[var(txn.scheme)]",
-  uses: (scheme) => `{ var(txn.scheme) -m str ${scheme} }`,
-});
+    address: "var(txn.client)",
+    scheme: `%[${usedScheme}]`,
+    uses: (scheme) => `${scheme === listener ? "!" : ""}${found("var(txn.scheme)")}`,
+  };
+};

@@ -54,6 +54,10 @@ describe("HAProxy behind CDNs and load balancers", () => {
         "2001:db8:1::5": "2001:db8:1::5",
         '10.0.0.1]", 203.0.113.5': "203.0.113.5",
         '", 203.0.113.5': "203.0.113.5",
+        '10.0.0.1", 203.0.113.5': "203.0.113.5",
+        '10.0.0.1:80", 203.0.113.5': "203.0.113.5",
+        "[::ffff:203.0.113.5]:4711, ::ffff:198.51.100.7": "203.0.113.5",
+        "10.0.0.1, 198.51.100.5, 198.51.100.4, 198.51.100.3, 198.51.100.2, 198.51.100.1": "198.51.100.5",
         "10.0.0.1, unknown": "127.0.9.1",
         "10.0.0.1,,198.51.100.7": "198.51.100.7",
       };
@@ -61,6 +65,7 @@ describe("HAProxy behind CDNs and load balancers", () => {
       for (const list of Object.keys(table)) found[list] = await clientOf(...CDN, ...says("For", list));
       assert.deepEqual(found, table);
       assert.equal(await clientOf(...CDN, ...says("For", "10.0.0.1", "203.0.113.5")), "203.0.113.5");
+      assert.equal(await clientOf(...CDN, ...says("For", '10.0.0.1", 203.0.113.5', "198.51.100.7")), "203.0.113.5");
       assert.equal(await clientOf(...CDN), "127.0.9.1");
     });
 
@@ -87,6 +92,8 @@ describe("HAProxy behind CDNs and load balancers", () => {
       assert.equal(await site.reach("http://a.test", ...claims), 308);
       const { headers } = await site.echo("https://a.test", ...claims, "-H", "True-Client_IP: 203.0.113.5");
       assert.doesNotMatch(JSON.stringify(headers), /203\.0/);
+      for (const name of ["CloudFront-Viewer-Address", "X-Original-Forwarded-For", "X_Forwarded_For", "X-Real-IP"])
+        assert.doesNotMatch((await site.curl("https://simple.test", "-H", `${name}: 203.0.113.5`)).body, /203\.0/);
       assert.equal((await site.echo("https://a.test", ...CDN, ...claims)).headers["cf-connecting-ip"], "203.0.113.5");
     });
 
@@ -94,6 +101,8 @@ describe("HAProxy behind CDNs and load balancers", () => {
       for (const host of ["a.test", "simple.test"]) {
         const { headers } = await site.echo(`http://${host}`, ...CDN, ...says("Proto", "HTTPS"));
         assert.equal(headers["x-forwarded-proto"], "https");
+        assert.equal(await site.reach(`http://${host}`, ...CDN, ...says("Proto", "wss")), 2);
+        assert.equal(await site.reach(`https://${host}`, ...CDN, ...says("Proto", "ws")), 308);
         assert.equal(await site.reach(`http://${host}`, ...CDN), 308);
         assert.equal(await site.reach(`http://${host}`, ...CDN, ...says("Proto", "gopher")), 308);
         assert.equal(await site.reach(`https://${host}`, ...CDN, ...says("Proto", "http")), 308);
