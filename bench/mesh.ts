@@ -1,6 +1,6 @@
-// Measures whether a published port gets slower with the number of nodes, for this checkout and an earlier commit. Each mesh has two
+// Measures whether a published port gets slower with the number of nodes. Each mesh has two
 // real hosts: one accepts the connections, and one has the task. The other members exist only in their tables.
-// Usage, as root: node bench/mesh.ts [rounds = 200] [commit = 57c607c2]
+// Usage, as root: node bench/mesh.ts [rounds = 200]
 import { netnsPathOf } from "#net/exec/kernel.ts";
 import { Reconciler } from "#net/exec/reconciler.ts";
 import { removeScratchHosts, scratchHost } from "#net/exec/testing/scratch-host.ts";
@@ -8,11 +8,9 @@ import { scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
 import type { MeshMember } from "#net/model/host-networks.ts";
 import { deriveMac } from "#net/model/mac.ts";
 import { attach, container, overlayNetwork, remote, virtualService } from "#net/plan/testing/testdata.ts";
-import { buildCommit, FORMAT_3 } from "#test-cluster/upgrade/builds.ts";
 import { compareInTurns, type TrafficPath } from "./measure/turns.ts";
 
 const ROUNDS = Number(process.argv[2] ?? 200);
-const COMMIT = process.argv[3] ?? FORMAT_3;
 const TASK = 2;
 const network = overlayNetwork(1, { subnets: [{ subnet: "10.1.0.0/16", gateway: "10.1.0.1" }] });
 
@@ -21,7 +19,7 @@ const member = (n: number): MeshMember => {
   return { ipv4: `10.1.${end}`, ipv6: "", mac: deriveMac(`mesh ${n}`), vtep: `10.200.${end}` };
 };
 
-const createMesh = (name: string, nodes: number, Version: typeof Reconciler): TrafficPath => {
+const createMesh = (name: string, nodes: number): TrafficPath => {
   const members = Array.from({ length: nodes }, (_, n) => member(n));
   const [owner, entry] = [members[0]!, members.at(-1)!];
   const client = scratchNetns();
@@ -31,7 +29,7 @@ const createMesh = (name: string, nodes: number, Version: typeof Reconciler): Tr
     const { netns, place } = scratchHost();
     client.exec("sh", "-ec", `ip link add p${i} up master lan type veth peer name eth0 netns ${netns.name}`);
     netns.exec("sh", "-ec", `ip link set lo up; ip link set eth0 up; ip address add ${self.vtep}/16 dev eth0`);
-    const { errors } = new Version(place).apply({
+    const { errors } = new Reconciler(place).apply({
       node: { vtep: self.vtep, dataPathPort: 4789, managers: [] },
       networks: [{ ...network, mesh: { self, others: members.filter((other) => other !== self) } }],
       containers: self === owner ? [container("web", attach(network, TASK))] : [],
@@ -51,14 +49,8 @@ const createMesh = (name: string, nodes: number, Version: typeof Reconciler): Tr
   };
 };
 
-const earlier = await import(`${buildCommit(COMMIT).root}/net/exec/reconciler.ts`);
 try {
-  await compareInTurns(ROUNDS, [
-    createMesh("3 nodes", 3, Reconciler),
-    createMesh("1,000 nodes", 1_000, Reconciler),
-    createMesh(`3 nodes of ${COMMIT}`, 3, earlier.Reconciler),
-    createMesh(`1,000 nodes of ${COMMIT}`, 1_000, earlier.Reconciler),
-  ]);
+  await compareInTurns(ROUNDS, [createMesh("3 nodes", 3), createMesh("1,000 nodes", 1_000)]);
 } finally {
   removeScratchHosts(process.pid);
 }

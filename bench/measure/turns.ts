@@ -8,11 +8,18 @@ export type TrafficPath = Readonly<
   Record<"name" | "client" | "server" | "address", string> & Record<"port" | "target", number>
 >;
 
-/** Compares each path with the first, round by round. */
-export const compareInTurns = async (rounds: number, paths: readonly TrafficPath[]): Promise<void> => {
+/** What happened in a second, by path and round. */
+type Rates = Readonly<Record<"bits" | "connections" | "requests", readonly (readonly number[])[]>>;
+
+export const ratesInTurns = async (rounds: number, paths: readonly TrafficPath[]): Promise<Rates> => {
   const args = [`${import.meta.dirname}/interleaved-traffic.py`, `${rounds}`, "0", JSON.stringify(paths)];
   const { stdout } = await promisify(execFile)("python3", args, { timeout: 600_000 });
-  const rates: Record<string, number[][]> = JSON.parse(stdout);
+  return JSON.parse(stdout);
+};
+
+/** Compares each path with the first, round by round. */
+export const compareInTurns = async (rounds: number, paths: readonly TrafficPath[]): Promise<void> => {
+  const rates = await ratesInTurns(rounds, paths);
   for (const [what, [base, ...others]] of Object.entries(rates)) {
     console.log(`== ${what} a second, in turns`);
     const [scale, unit] = what === "bits" ? [1e9, "Gbit/s"] : [1e3, "/ms"];
