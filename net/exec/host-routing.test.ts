@@ -179,6 +179,13 @@ describe("a host with routes and rules of its own", () => {
       expect(await ask(router.path, address.includes(":") ? HOST6 : HOST, TARGET, address)).to.equal(`host ${address}`);
   });
 
+  it("passes a reverse path filter that regards marks, after a rule that sets the DSCP", async () => {
+    const rules = "ip dscp set 10; ip6 dscp set 10; meta l4proto tcp fib saddr . mark . iif oif missing drop";
+    host.netns.exec("nft", `table inet theirs { chain in { type filter hook prerouting priority -150; ${rules}; }; }`);
+    await start();
+    await expectPortsServed();
+  });
+
   it("keeps the DSCP of answers, or the one that the host's firewall sets", async () => {
     await start();
     const replaceRules = (hook: string, rules: string): string =>

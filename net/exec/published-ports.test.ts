@@ -374,22 +374,66 @@ describe("published ports on two hosts", () => {
     });
   });
 
-  it("keeps a connection that was opened before its backend left", async () => {
-    const echo = `require("net").createServer((s) => s.on("data", (d) => s.write(d)).on("error", () => {})).listen(8001, "::", () => console.log("ready"))`;
+  const serveEcho = async (target: number): Promise<void> => {
+    const echo = `require("net").createServer((s) => s.on("data", (d) => s.write(d)).on("error", () => {})).listen(${target}, "::", () => console.log("ready"))`;
     const server = hosts[1]!.spawn("c-t3", process.execPath, "-e", echo);
     children.push(server);
     await once(server.stdout, "data");
-    const published = [port(8084, [3], { target: 8001 })];
-    done(hosts[0]!.reconciler.apply({ ...desired(0), published }));
-    const talk = `const s = require("net").connect(8084, "${VTEPS[0]}"); s.on("data", (d) => process.stdout.write(d)); process.stdin.on("data", (d) => s.write(d))`;
+  };
+  /** Opens a connection from the client. The result checks that a word comes back on it. */
+  const connectToEcho = (address: string, to: number): ((word: string) => Promise<void>) => {
+    const talk = `const s = require("net").connect(${to}, "${address}"); s.on("data", (d) => process.stdout.write(d)).on("error", (e) => console.log(e.code)); process.stdin.on("data", (d) => s.write(d))`;
     const client = spawn("nsenter", [`--net=${segment!.path}`, process.execPath, "-e", talk]);
     children.push(client);
-    client.stdin.write("one");
-    expect(String((await once(client.stdout, "data"))[0])).to.equal("one");
+    return async (word) => {
+      client.stdin.write(word);
+      expect(String((await once(client.stdout, "data"))[0])).to.equal(word);
+    };
+  };
+
+  it("keeps its tables and connections while a manager joins and leaves", async () => {
+    await serveEcho(8009);
+    const third = { ipv4: "10.1.0.199", ipv6: "fd00:1::199", mac: deriveMac("mesh 2"), vtep: "192.0.2.3" };
+    const applyWith = (joined: readonly MeshMember[]): void => {
+      for (const side of [0, 1] as const) {
+        const { node, networks } = desired(side);
+        const managers = [member(0), ...joined].map(({ vtep }) => ({ address: vtep, port: 2377 }));
+        const { self, others } = meshOn(side).mesh!;
+        const ingress = { ...mesh, mesh: { self, others: [...joined, ...others] } };
+        const published = [port(8085, [3], { target: 8009 })];
+        const change = { node: { ...node, managers }, networks: networks.with(0, ingress), published };
+        done(hosts[side]!.reconciler.apply({ ...desired(side), ...change }));
+      }
+    };
+    // A table that is written again gets a new handle.
+    const tables = (): string[] =>
+      hosts.flatMap((host) => [
+        host.netns.exec("nft", "-j", "list tables"),
+        host.inside(overlayNs(mesh.vni), "nft", "-j", "list tables"),
+      ]);
+    applyWith([]);
+    const before = tables();
+    expect(before[0]).to.contain('"handle"');
+    const connections = VTEPS.map((address) => connectToEcho(address, 8085));
+    for (const joined of [[], [third], []]) {
+      applyWith(joined);
+      for (const expectEcho of connections) await expectEcho("word");
+      expect(tables()).to.eql(before);
+      const closed = hosts[0]!.netns.exec("nft", "list set inet tswarm managers2377_nodes4");
+      expect(closed.includes(third.vtep)).to.equal(joined.length > 0);
+    }
+    for (const side of [0, 1] as const) done(hosts[side]!.reconciler.apply(desired(side)));
+  });
+
+  it("keeps a connection that was opened before its backend left", async () => {
+    await serveEcho(8001);
+    const published = [port(8084, [3], { target: 8001 })];
+    done(hosts[0]!.reconciler.apply({ ...desired(0), published }));
+    const expectEcho = connectToEcho(VTEPS[0], 8084);
+    await expectEcho("one");
     done(hosts[0]!.reconciler.apply({ ...desired(0), published: [port(8084, [], { target: 8001 })] }));
     expect(await fromClient(TCP_CLIENT, VTEPS[0], 8084)).to.equal("ECONNREFUSED");
-    client.stdin.write("two");
-    expect(String((await once(client.stdout, "data"))[0])).to.equal("two");
+    await expectEcho("two");
     done(hosts[0]!.reconciler.apply(desired(0)));
   });
 });

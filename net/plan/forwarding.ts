@@ -7,7 +7,7 @@ import {
   type NamespaceState,
 } from "#net/model/host-state.ts";
 import { isNameForRules } from "#net/model/ifname.ts";
-import { anyOf, type Chain, quoted, quotedPatterns } from "#net/plan/nat/ruleset.ts";
+import { anyOf, quoted, quotedPatterns } from "#net/plan/nat/ruleset.ts";
 import type { TargetNamespace } from "#net/plan/target.ts";
 
 /** Enables forwarding between the links of a namespace, for the address families of these prefixes. */
@@ -75,25 +75,24 @@ const betweenBridges = ({ links }: NamespaceState): string[] => {
 };
 
 /**
- * A chain that keeps the host from becoming a router for its neighbours in these families. It passes what belongs to
+ * Rules that keep the host from becoming a router for its neighbours in these families. They pass what belongs to
  * containers, what the host's own rules have translated, and frames that stay on bridges: with br_netfilter they come by too.
  */
 export const forwardingGuard = (
   families: readonly (4 | 6)[],
   gatewayLinks: readonly string[],
   host: NamespaceState,
-): Chain[] => {
+): string[] => {
   if (families.length === 0) return [];
   const containers = linksOfContainers(gatewayLinks);
   const drops = families.map((family) => `meta nfproto ipv${family} drop`);
-  const rules = [
+  return [
     // First, because a look-up among names with wildcards is slow.
-    "ct status dnat accept",
-    `iifname ${containers} accept`,
-    `oifname ${containers} accept`,
+    "ct status dnat return",
+    `iifname ${containers} return`,
+    `oifname ${containers} return`,
     ...betweenBridges(host).flatMap((match) => drops.map((drop) => `${match} ${drop}`)),
-    'meta iifkind "bridge" meta oifkind "bridge" accept',
+    'meta iifkind "bridge" meta oifkind "bridge" return',
     ...drops,
   ];
-  return [{ name: "no_router", hook: "filter hook forward priority 0", rules }];
 };

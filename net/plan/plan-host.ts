@@ -108,11 +108,11 @@ export const targetOf = (desired: HostNetworks, observed: HostState, limits: Lim
     [
       ...encryptedPortChains(desired),
       ...tunnelChains(desired.node, links),
-      ...guard,
       ...routing,
       ...restricted,
       ...(links.length > 0 ? tunnelMtuChains(desired) : []),
     ],
+    guard,
     gatewayLinks,
     withArrivals(desired.published, observed.namespaces.get("")!),
     desired.node,

@@ -57,6 +57,8 @@ export const planOverlay: PlanNetwork = (on, target) => {
   const mac = network.mesh?.self.mac ?? deriveMac(network.id);
   // Every node has the gateway's IPv6 address, so duplicate address detection would fail.
   ns.sysctls.set("net/ipv6/conf/all/accept_dad", "0").set("net/ipv6/conf/default/accept_dad", "0");
+  // This namespace only forwards, so the kernel need not look for a socket for each packet.
+  ns.sysctls.set("net/ipv4/ip_early_demux", "0");
   // No rule here filters bridged packets, so they need not be tracked by conntrack.
   if (on.bridgeNetfilter)
     ns.sysctls.set("net/bridge/bridge-nf-call-iptables", "0").set("net/bridge/bridge-nf-call-ip6tables", "0");

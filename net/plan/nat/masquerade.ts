@@ -10,13 +10,15 @@ import type { GatewayLink } from "#net/plan/nat/gateway-link.ts";
 import { INBOUND_HOPS, OUTBOUND_HOPS, returnHop } from "#net/plan/nat/hop-limits.ts";
 import { STRAY_RESETS } from "#net/plan/nat/invalid-packets.ts";
 import { isolateBackends } from "#net/plan/nat/isolated-backends.ts";
+import { addressSet, type NodeSet } from "#net/plan/nat/node-sets.ts";
 import { type ArrivingPort, publishRules } from "#net/plan/nat/publish.ts";
-import { anyOf, type Chain, ipOf, makeRuleset, quoted, quotedLink } from "#net/plan/nat/ruleset.ts";
-import { earlyOutput, joinChains } from "#net/plan/nat/shared-chains.ts";
+import { AFTER_FIREWALLS, anyOf, type Chain, ipOf, makeRuleset, quoted, quotedLink } from "#net/plan/nat/ruleset.ts";
+import { earlyOutput, joinChains, sourceNat } from "#net/plan/nat/shared-chains.ts";
 import { stampChains, stampRules } from "#net/plan/nat/stamps.ts";
 import type { Ruleset, TargetNamespace } from "#net/plan/target.ts";
 
 const IS_SYN = "tcp flags & syn != 0";
+const FORWARD = "filter hook forward priority 0";
 const IPV4_TCP_HEADER_BYTES = 40;
 
 /**
@@ -32,15 +34,11 @@ export const overlayRuleset = (
   bridgeChains: readonly Chain[],
   portRules: readonly string[],
 ): Ruleset | undefined => {
-  const postrouting: Chain = {
-    name: "postrouting",
-    hook: "nat hook postrouting priority 100",
-    rules: [`oifname "${OVERLAY_UPLINK}" masquerade`],
-  };
+  const postrouting = sourceNat([`oifname "${OVERLAY_UPLINK}" masquerade`]);
   const hops = returnHop(`iifname "${OVERLAY_BRIDGE}" oifname "${OVERLAY_UPLINK}"`, OUTBOUND_HOPS);
   const forward: Chain = {
     name: "forward",
-    hook: "filter hook forward priority 0",
+    hook: FORWARD,
     rules: [
       // The links' MTU can be larger, for IPv6. The host's connections to its own published ports ignore ICMP errors about that.
       `${IS_SYN} meta nfproto ipv4 tcp option maxseg size set ${pathMtuBytes - IPV4_TCP_HEADER_BYTES}`,
@@ -63,10 +61,11 @@ export const overlayRuleset = (
 
 /**
  * The ruleset of the host's namespace: isolation, masquerading and published ports. Undefined if there is nothing to do.
- * `more`: further chains. `placement`: the backends in the host's present table.
+ * `more`: further chains. `noRouter`: see `forwardingGuard`. `placement`: the backends in the host's present table.
  */
 export const hostRuleset = (
   more: readonly Chain[],
+  noRouter: readonly string[],
   gatewayLinks: readonly GatewayLink[],
   published: readonly ArrivingPort[],
   node: NodeDataPath,
@@ -74,7 +73,9 @@ export const hostRuleset = (
   placement: Placement,
   hasRelays = false,
 ): Ruleset | undefined => {
-  if (gatewayLinks.length === 0) return makeRuleset(joinChains(more));
+  const guard: Chain[] = noRouter.length === 0 ? [] : [{ name: "no_router", rules: noRouter }];
+  if (gatewayLinks.length === 0)
+    return makeRuleset(joinChains([...more, ...guard.map((chain) => ({ ...chain, hook: FORWARD }))]));
   const publish = publishRules(published, gatewayLinks, placement);
   const internalLinks = gatewayLinks.filter(({ internal }) => internal);
   const all = anyOf(quoted(gatewayLinks.map(({ link }) => link)));
@@ -93,16 +94,19 @@ export const hostRuleset = (
   const isolation = isolateBackends(gatewayLinks);
   const transits = gatewayLinks.filter(({ isTransit }) => isTransit).map(({ link }) => link);
   const hops = transits.length === 0 ? undefined : returnHop(`oifname ${anyOf(quoted(transits))}`, INBOUND_HOPS);
+  const closed = closedBeyond(all, node);
   const forward = [
     ...(hops?.forward ?? []),
     ...isolation.forward,
     // A container knows only its own link. If the way on has a smaller MTU, the peer would depend on ICMP errors.
     `${IS_SYN} jump clamp`,
     `${fromLinkLocal} jump between`,
+    // Packets of published ports leave here. The rules above apply to established connections too.
+    ...(hasRelays || published.length > 0 ? ["ct status dnat accept"] : []),
+    ...guard.map(({ name }) => `jump ${name}`),
     ...publish.forward,
-    ...(hasRelays && published.length === 0 ? ["ct status dnat accept"] : []),
     `iifname ${all} oifname ${all} jump between`,
-    ...closedBeyond(all, node),
+    ...closed.rules,
     `ct state invalid iifname ${all} jump invalid`,
     ...(internalLinks.length > 0 ? [`iifname ${internal} drop`, `oifname ${internal} drop`] : []),
     ...routed.map((prefix) => `${ipOf(prefix)} daddr ${prefix} meta l4proto { icmp, icmpv6 } accept`),
@@ -112,24 +116,27 @@ export const hostRuleset = (
   const between = gatewayLinks.map(({ link }) => `iifname ${quotedLink(link)} oifname ${quotedLink(link)} accept`);
   const chains: Chain[] = [
     ...more,
+    ...guard,
     ...publish.chains,
     ...(hops?.chains ?? []),
     { name: "clamp", rules: ["iifname", "oifname"].map((end) => `${end} ${all} tcp option maxseg size set rt mtu`) },
     { name: "between", rules: [...between, "drop"] },
     // These packets are not translated, and would leave with the address of their container.
     { name: "invalid", rules: masqueraded.map((match) => `${match} drop`) },
-    { name: "forward", hook: "filter hook forward priority 0", rules: forward },
+    { name: "forward", hook: FORWARD, rules: forward, sets: closed.sets },
     earlyOutput(STRAY_RESETS.rules),
+    { name: "unanswered", rules: publish.input },
     {
       name: "input",
-      hook: "filter hook input priority 0",
-      rules: [`iifname != ${all} accept`, `${fromLinkLocal} drop`, ...closedHere(all, node)],
+      hook: AFTER_FIREWALLS,
+      rules: [
+        `iifname != ${all} goto unanswered`,
+        `${fromLinkLocal} drop`,
+        ...closedHere(all, node),
+        "goto unanswered",
+      ],
     },
-    {
-      name: "postrouting",
-      hook: "nat hook postrouting priority 100",
-      rules: [...publish.postrouting, ...masqueraded.map((match) => `${match} masquerade`)],
-    },
+    sourceNat([...publish.postrouting, ...masqueraded.map((match) => `${match} masquerade`)]),
   ];
   chains.push(...stampChains(ns, "prerouting"));
   // A bridge without containers keeps its rules, so that the next one only adds elements.
@@ -149,15 +156,22 @@ export const hostRuleset = (
  * address can put frames into any overlay. Packets of containers leave with their node's address, so containers must
  * reach neither the ports for overlays of any node nor the managers.
  */
-const closedBeyond = (containers: string, { dataPathPort, managers }: NodeDataPath): string[] => [
-  `iifname ${containers} udp dport ${anyOf(overlayPorts(dataPathPort).map(String))} drop`,
-  ...([4, 6] as const).flatMap((family) => {
-    const addresses = managers.filter(({ address }) => familyOf(address) === family);
-    if (addresses.length === 0) return [];
-    const closed = anyOf(addresses.map(({ address, port }) => `${address} . ${port}`).toSorted());
-    return [`iifname ${containers} ${family === 4 ? "ip" : "ip6"} daddr . tcp dport ${closed} drop`];
-  }),
-];
+const closedBeyond = (
+  containers: string,
+  { dataPathPort, managers }: NodeDataPath,
+): { rules: string[]; sets: NodeSet[] } => {
+  const rules = [`iifname ${containers} udp dport ${anyOf(overlayPorts(dataPathPort).map(String))} drop`];
+  const sets: NodeSet[] = [];
+  const byPort = managers.toSorted((a, b) => a.port - b.port || familyOf(a.address) - familyOf(b.address));
+  for (const group of Map.groupBy(byPort, ({ address, port }) => `${port} ${familyOf(address)}`).values()) {
+    const { address, port } = group[0]!;
+    const addresses = group.map((manager) => manager.address);
+    const set = addressSet(`managers${port}`, familyOf(address), addresses);
+    sets.push(set);
+    rules.push(`tcp dport ${port} iifname ${containers} ${ipOf(address)} daddr @${set.name} drop`);
+  }
+  return { rules, sets };
+};
 
 /**
  * The same for what containers send to this host. A manager may listen on all addresses of its node (--listen-addr),

@@ -13,7 +13,7 @@ import { linksOfContainers } from "#net/plan/forwarding.ts";
 import type { Placement } from "#net/plan/nat/backend-sets.ts";
 import { balancedSet, bucketLookup, bucketMap, bucketMapName } from "#net/plan/nat/balanced-sets.ts";
 import type { GatewayLink } from "#net/plan/nat/gateway-link.ts";
-import { AFTER_FIREWALLS, anyOf, type Chain, ipOf, quoted, quotedLink } from "#net/plan/nat/ruleset.ts";
+import { anyOf, type Chain, ipOf, quoted, quotedLink } from "#net/plan/nat/ruleset.ts";
 import { earlyPrerouting } from "#net/plan/nat/shared-chains.ts";
 import type { BackendSet } from "#net/plan/target.ts";
 
@@ -26,7 +26,8 @@ const FAMILIES = [
 export type PublishRules = {
   readonly chains: readonly Chain[];
   readonly backendSets: readonly BackendSet[];
-  /** Rules that go before all others of the chains `forward` and `postrouting`. */
+  /** Rules for the chains of these hooks. */
+  readonly input: readonly string[];
   readonly forward: readonly string[];
   readonly postrouting: readonly string[];
 };
@@ -50,7 +51,7 @@ export const publishRules = (
   gatewayLinks: readonly GatewayLink[],
   placement: Placement,
 ): PublishRules => {
-  if (published.length === 0) return { chains: [], backendSets: [], forward: [], postrouting: [] };
+  if (published.length === 0) return { chains: [], backendSets: [], input: [], forward: [], postrouting: [] };
   const isRouted: IsRouted = (address) =>
     gatewayLinks.some(({ prefixes }) => prefixes.some(({ prefix, routed }) => routed && contains(prefix, address)));
   const links = anyOf(quoted(gatewayLinks.map(({ link }) => link)));
@@ -70,10 +71,10 @@ export const publishRules = (
         dispatch,
       ),
       { name: "output", hook: "nat hook output priority -100", rules: ["ip6 daddr ::1 accept", dispatch] },
-      ...unanswered(published),
     ],
     backendSets: backendSetsOf(published, isRouted, placement),
-    forward: ["ct status dnat accept", ...published.flatMap((port) => open(port, isRouted))],
+    input: refusals(published),
+    forward: published.flatMap((port) => open(port, isRouted)),
     postrouting: [
       `ip saddr 127.0.0.0/8 oifname ${links} masquerade`,
       ...gatewayLinks.flatMap(({ link, prefixes }) =>
@@ -112,16 +113,14 @@ const REFUSALS = { tcp: "reject with tcp reset", udp: "reject with icmpx port-un
  * Refuses what was not translated, as for a port without backends. It would otherwise arrive at the socket with which the
  * agent reserves the port, which never answers.
  */
-const unanswered = (published: readonly PublishedPort[]): Chain[] => {
-  const rules = Object.entries(REFUSALS).flatMap(([protocol, refusal]) => {
+const refusals = (published: readonly PublishedPort[]): string[] =>
+  Object.entries(REFUSALS).flatMap(([protocol, refusal]) => {
     const ports = published.filter((port) => port.protocol === protocol);
     const anywhere = ports.filter(({ hostIp }) => hostIp === "").map(({ port }) => String(port));
     const matches = ports.filter(({ hostIp }) => hostIp !== "").map(matchOf);
     if (anywhere.length > 0) matches.push(`${protocol} dport ${anyOf(anywhere)}`);
     return matches.map((match) => `${match} ${refusal}`);
   });
-  return rules.length === 0 ? [] : [{ name: "unanswered", hook: AFTER_FIREWALLS, rules }];
-};
 
 const dispatchRules = (published: readonly PublishedPort[]): string[] => {
   const bound = published.filter(({ hostIp }) => hostIp !== "");

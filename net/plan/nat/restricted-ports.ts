@@ -150,10 +150,12 @@ export const wantRestrictedPorts = (
   const ingress = overlays.find(({ network }) => network.mesh !== undefined);
   for (const { family } of WORKLOADS)
     if (ingress && hasFamily(ingress.network, family)) wantRouteTo(host, ingress, WORKLOAD_RANGES[family]);
-  const relays = ingress === undefined ? [] : restricted.relays.map(({ address, via }): Pair => [address, via]);
-  const relayMaps = [...Map.groupBy(relays.toSorted(), ([from]) => familyOf(from))]
-    .sort(([a], [b]) => a - b)
-    .map(([family, pairs]) => ({ ip: ipOf(pairs[0]![0]), ...nodeMap(`restricted_relays${family}`, pairs) }));
+  const relayMaps = (ingress === undefined ? [] : WORKLOADS).map(({ family, ip }) => {
+    const pairs = restricted.relays
+      .filter(({ address }) => familyOf(address) === family)
+      .map(({ address, via }): Pair => [address, via]);
+    return { ip, ...nodeMap(`restricted_relays${family}`, pairs.toSorted()) };
+  });
   const sets = addressSetsOf(restricted.ports);
   const links = anyOf(quoted(gatewayLinks.map(({ link }) => link)));
   const internal = quoted(gatewayLinks.filter((each) => each.internal).map(({ link }) => link));

@@ -2,6 +2,7 @@
 // the destination, so the sending node would apply the container's MTU to all packets for this node, including those of VXLAN.
 
 import { familyOf } from "#net/model/cidr.ts";
+import { DRIVERS } from "#net/model/drivers.ts";
 import type { HostNetworks } from "#net/model/host-networks.ts";
 import { isTunnelled } from "#net/model/host-networks.ts";
 import { addressSet } from "#net/plan/nat/node-sets.ts";
@@ -49,8 +50,10 @@ export const tunnelMtuChains = (desired: HostNetworks): Chain[] => {
   const plain = peersOf(desired).filter((peer) => familyOf(peer) === family && !isTunnelled(desired.node, peer));
   const set = addressSet("vxlan", family, plain);
   const chainsFor = family === 4 ? allowFragments : dropErrors;
+  // Also without peers, so that the first one only adds an element.
+  const hasOverlays = desired.networks.some(({ driver }) => DRIVERS[driver].spansNodes);
   return [
-    ...(plain.length > 0 || tunnel ? chainsFor(vtep, `@${set.name}`).map((chain) => ({ ...chain, sets: [set] })) : []),
+    ...(hasOverlays || tunnel ? chainsFor(vtep, `@${set.name}`).map((chain) => ({ ...chain, sets: [set] })) : []),
     ...(tunnel && familyOf(tunnel.subnet) === family ? chainsFor(vtep, tunnel.subnet) : []),
   ];
 };

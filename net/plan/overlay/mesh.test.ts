@@ -1,6 +1,7 @@
 import { expect } from "chai";
 import type { MeshMember } from "#net/model/host-networks.ts";
 import { planHost } from "#net/plan/plan-host.ts";
+import { meshHost } from "#net/plan/testing/mesh-host.ts";
 import { attach, container, emptyHost, host, macOf, overlayNetwork } from "#net/plan/testing/testdata.ts";
 
 describe("routing mesh", () => {
@@ -19,5 +20,12 @@ describe("routing mesh", () => {
         .to.include(`mesh_marks ${others[i].mac} ${number}`)
         .and.to.include(`mesh_macs ${2 ** 24 + number} ${others[i].mac}`);
     expect(own.filter(({ op }) => op === "rule-add")).to.have.length(1);
+  });
+
+  it("has few base chains on the host that every packet passes", () => {
+    const { ruleset } = planHost(meshHost(2), emptyHost()).find(({ op, ns }) => op === "nft-set" && ns === "");
+    const [inet] = ruleset.split("table bridge");
+    const hooks = [...inet.matchAll(/type (?:filter|route) hook (\w+)/g)].map(([, hook]) => hook);
+    expect(hooks.sort()).to.eql(["forward", "input", "output", "prerouting", "prerouting"]);
   });
 });

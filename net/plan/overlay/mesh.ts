@@ -56,6 +56,9 @@ export const wantMesh = (
     // Packets with any source address arrive over the bridge, and some leave over it again.
     ns.sysctls.set(`net/ipv4/conf/${where}/rp_filter`, "0").set(`net/ipv4/conf/${where}/send_redirects`, "0");
   }
+  // Spares each packet a second route lookup, for its source. Containers can't forge one (nat/senders.ts), and the host masquerades
+  // clients that have an address of this namespace.
+  ns.sysctls.set("net/ipv4/conf/all/accept_local", "1");
   for (const address of addressesOf(mesh.self)) {
     const subnet = network.subnets.find((s) => contains(s.subnet, address))!.subnet;
     wantAddress(ns, OVERLAY_BRIDGE, `${address}/${splitPrefix(subnet).length}`);
@@ -89,29 +92,29 @@ const wantVia = (ns: TargetNamespace, address: string, via: string): void => {
 /** The chains in the ingress network's namespace that set zones and marks. They run before routing. */
 export const meshChains = (network: HostNetwork, mesh: Mesh): readonly Chain[] => {
   const fromBridge = `iifname "${OVERLAY_BRIDGE}"`;
-  // Connections from this host are answered over it, even if another host used the same ports before.
-  const rules = [`iifname "${OVERLAY_UPLINK}" ct direction original ct mark set 0 accept`];
-  const zones: string[] = [];
-  const sets: NodeSet[] = [];
-  if (mesh.others.length > 0) {
-    const byMac = (name: NodeSet["name"], mask: number): string => {
-      sets.push(
-        nodeMap(
-          name,
-          mesh.others.map((member) => [member.mac, `${numberOf(member, network) & mask}`]),
-        ),
-      );
-      return `ether saddr map @${name}`;
-    };
-    zones.push(`${fromBridge} ct original zone set ${byMac("mesh_zones", MOST_ZONES)}`);
-    rules.push(`${fromBridge} ct direction original ct mark set ${byMac("mesh_marks", ~WAY_BACK.mask)}`);
-  }
-  // Answers come from a backend, or from this host if the connection was relayed to it (nat/restricted-ports.ts).
-  rules.push(`ct direction reply ct mark != 0 meta mark set ct mark | ${WAY_BACK.mark}`);
+  const byMac = (name: NodeSet["name"], mask: number): NodeSet =>
+    nodeMap(
+      name,
+      mesh.others.map((member) => [member.mac, `${numberOf(member, network) & mask}`]),
+    );
+  const [zones, marks] = [byMac("mesh_zones", MOST_ZONES), byMac("mesh_marks", ~WAY_BACK.mask)];
+  const rules = [
+    // Answers come from a backend, or from this host if the connection was relayed to it (nat/restricted-ports.ts).
+    `ct direction reply ct mark != 0 meta mark set ct mark | ${WAY_BACK.mark}`,
+    "ct direction reply accept",
+    // Connections from this host are answered over it, even if another host used the same ports before.
+    `iifname "${OVERLAY_UPLINK}" ct mark set 0 accept`,
+    `${fromBridge} ct mark set ether saddr map @${marks.name}`,
+  ];
   return [
     // Before conntrack (priority -200).
-    { name: "zones", hook: "filter hook prerouting priority -300", rules: zones, sets },
-    { name: "prerouting", hook: "filter hook prerouting priority -150", rules },
+    {
+      name: "zones",
+      hook: "filter hook prerouting priority -300",
+      rules: [`${fromBridge} ct original zone set ether saddr map @${zones.name}`],
+      sets: [zones],
+    },
+    { name: "prerouting", hook: "filter hook prerouting priority -150", rules, sets: [marks] },
   ];
 };
 
@@ -130,10 +133,10 @@ export const neighbourRules = ({ mesh, subnets }: HostNetwork): string[] => {
 
 /** For the table of the bridge: gives each answer the MAC of the member that has accepted its connection. */
 export const wayBackChains = (network: HostNetwork): Chain[] => {
-  const macs = (network.mesh?.others ?? []).map(
+  if (network.mesh === undefined) return [];
+  const macs = network.mesh.others.map(
     (member) => [`${WAY_BACK.mark + numberOf(member, network)}`, member.mac] as const,
   );
-  if (macs.length === 0) return [];
   const map = nodeMap("mesh_macs", macs);
   const rules = [
     `meta mark & ${WAY_BACK.mask} != ${WAY_BACK.mark} accept`,

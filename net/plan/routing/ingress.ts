@@ -10,9 +10,9 @@ import type { HostNetwork, PublishedPort } from "#net/model/host-networks.ts";
 import { type ForeignRules, INGRESS_ROUTES } from "#net/model/host-state.ts";
 import { egressName } from "#net/model/ifname.ts";
 import { anyOf, type Chain } from "#net/plan/nat/ruleset.ts";
-import { earlyOutput } from "#net/plan/nat/shared-chains.ts";
+import { earlyOutput, sourceNat } from "#net/plan/nat/shared-chains.ts";
 import type { Transit } from "#net/plan/overlay/transit.ts";
-import { BEFORE_ROUTING, byFamily, LOOSE_RP_FILTER, ownRulePriority } from "#net/plan/routing/common.ts";
+import { byFamily, LOOSE_RP_FILTER, ownRulePriority } from "#net/plan/routing/common.ts";
 import { type TargetNamespace, wantRoute, wantRule } from "#net/plan/target.ts";
 
 const { mark, table } = INGRESS_ROUTES;
@@ -59,8 +59,15 @@ export const wantIngressRoutes = (
   host.sysctls.set(`net/ipv4/conf/${link}/rp_filter`, LOOSE_RP_FILTER);
 };
 
-/** The chains that mark connections to the ingress network, and masquerade clients that have one of its addresses. */
-export const ingressChains = ({ vni, subnets }: HostNetwork, published: readonly PublishedPort[]): Chain[] => {
+/**
+ * The chains that mark connections to the ingress network, and masquerade clients that have one of its addresses.
+ * `afterFilters`: rules for the packets from there, once they have passed the prerouting chains of others.
+ */
+export const ingressChains = (
+  { vni, subnets }: HostNetwork,
+  published: readonly PublishedPort[],
+  afterFilters: readonly string[],
+): Chain[] => {
   const link = `"${egressName(vni)}"`;
   const families = byFamily(subnets.map(({ subnet }) => subnet));
   // nft 1.0.6 lists a set of these ports in a form that it can't read again. A verdict map has no such fault.
@@ -69,7 +76,7 @@ export const ingressChains = ({ vni, subnets }: HostNetwork, published: readonly
     return `meta l4proto ${protocol} ct original proto-dst vmap ${verdicts}`;
   });
   const translated = families.map(({ ip, set }) => `ct reply ${ip} saddr ${set} goto ingress_mark`);
-  const isAnswer = `iifname ${link} ct direction reply ct mark & ${MARK} != 0`;
+  const isAnswer = `ct direction reply ct mark & ${MARK} != 0`;
   return [
     { name: "ingress_connection", rules: [`ct mark set ct mark | ${MARK} ${MARK_PACKET}`] },
     {
@@ -82,31 +89,27 @@ export const ingressChains = ({ vni, subnets }: HostNetwork, published: readonly
       ],
     },
     { name: "ingress_translated", rules: translated },
-    // Before the reverse path filters in iptables' table mangle (-150).
-    { name: "ingress_early", hook: "filter hook prerouting priority -160", rules: [`${isAnswer} ${MARK_PACKET}`] },
-    // After the translation (priority -100), and so after the chains in which others overwrite the whole mark (-150).
     {
-      name: "ingress_prerouting",
-      hook: "filter hook prerouting priority -90",
-      rules: ["ct status dnat goto ingress_translated"],
-    },
-    // The translation routes the host's own packets again, and drops them if that fails. So they need the mark before it.
-    earlyOutput(["ct status dnat jump ingress_translated", ...markOwnConnections(published)]),
-    {
-      // The mark must not lead an answer back to the ingress network, nor hide it from rules that compare the whole mark.
-      name: "ingress_answers",
-      hook: BEFORE_ROUTING,
+      name: "ingress_arrival",
       rules: [
-        `iifname != ${link} accept`,
+        ...afterFilters,
+        // Most answers still have the mark from reverse-path.ts, and no other.
+        ...families.map(({ ip, set }) => `meta mark ${MARK} ${ip} daddr != ${set} accept`),
+        "ct status dnat jump ingress_translated",
+        // The mark must not lead an answer back to the ingress network, nor hide it from rules that compare the whole mark.
         `meta mark != ${MARK} ${isAnswer} ${UNMARK_PACKET}`,
         ...families.map(({ ip, set }) => `${ip} daddr ${set} ${isAnswer} ${UNMARK_PACKET}`),
       ],
     },
+    // After the chains in which others overwrite the whole mark, and before answers.ts changes the source.
     {
-      // A backend would look for such a client on the ingress network.
-      name: "ingress_clients",
-      hook: "nat hook postrouting priority 99",
-      rules: families.map(({ ip, set }) => `oifname ${link} ct status dnat ${ip} saddr ${set} masquerade`),
+      name: "ingress_prerouting",
+      hook: "filter hook prerouting priority 9999",
+      rules: [`iifname ${link} goto ingress_arrival`, "ct status dnat goto ingress_translated"],
     },
+    // The translation routes the host's own packets again, and drops them if that fails. So they need the mark before it.
+    earlyOutput(["ct status dnat jump ingress_translated", ...markOwnConnections(published)]),
+    // A backend would look for such a client on the ingress network.
+    sourceNat(families.map(({ ip, set }) => `${ip} saddr ${set} oifname ${link} ct status dnat masquerade`)),
   ];
 };

@@ -25,6 +25,6 @@ export const wantPublishedRouting = (
   const answers = wantAnswersBySource(host, gatewayLinks, foreignRules);
   if (ingress === undefined) return [...answers, ...toGateways];
   wantIngressRoutes(host, ingress, transits.get(ingress.vni)!, foreignRules);
-  const reversePath = wantReversePath(host, ingress, foreignRules);
-  return [...ingressChains(ingress, published), ...reversePath, ...answers, ...toGateways];
+  const { chains, restore } = wantReversePath(host, ingress, foreignRules);
+  return [...ingressChains(ingress, published, restore), ...chains, ...answers, ...toGateways];
 };

@@ -3,6 +3,7 @@
 // Such a filter looks up the route to a packet's source, which is not in the main table (ingress.ts). It may ignore marks, but it
 // always regards the DSCP. So packets from the ingress network have a DSCP of ours while they pass the prerouting chains of others,
 // and a routing rule selects our table by it. Meanwhile their own DSCP is kept in the packet's priority, which a veth has cleared.
+// They also get our mark, for a filter that regards marks and comes after a rule that sets the DSCP.
 //
 // Packets of others with the same addresses come in by other links, and are looked up in the host's tables as before.
 
@@ -13,6 +14,7 @@ import { egressName } from "#net/model/ifname.ts";
 import type { Chain } from "#net/plan/nat/ruleset.ts";
 import { earlyPrerouting } from "#net/plan/nat/shared-chains.ts";
 import { byFamily, ownRulePriority } from "#net/plan/routing/common.ts";
+import { MARK_PACKET } from "#net/plan/routing/ingress.ts";
 import { type TargetNamespace, wantRule } from "#net/plan/target.ts";
 
 /** One for local use (RFC 2474, section 6). Rules for IPv4 can only compare the three lowest bits. */
@@ -22,12 +24,15 @@ const NONZERO_DSCPS = Array.from({ length: 63 }, (_, index) => index + 1);
 /** The major number is "ts" in ASCII. */
 const priorityFor = (dscp: number): string => `7473:${dscp.toString(16)}`;
 
-/** Adds the routing rules for reverse path filters, and returns the chains that replace and restore the DSCP. */
+/** `restore`: the rules that give packets from the ingress network their own DSCP again. */
+type ReversePath = { readonly chains: readonly Chain[]; readonly restore: readonly string[] };
+
+/** Adds the routing rules for reverse path filters, and returns the chains that replace the DSCP. */
 export const wantReversePath = (
   host: TargetNamespace,
   { vni, subnets }: HostNetwork,
   foreign: Readonly<Record<Family, ForeignRules>>,
-): Chain[] => {
+): ReversePath => {
   const { table } = INGRESS_ROUTES;
   for (const { subnet } of subnets) {
     const family = familyOf(subnet);
@@ -37,8 +42,7 @@ export const wantReversePath = (
   }
   const families = byFamily(subnets.map(({ subnet }) => subnet));
   const fromIngress = families.map(({ ip, set }) => ({ ip, match: `${ip} saddr ${set}` }));
-  const skipOthers = [`iifname != "${egressName(vni)}" accept`];
-  return [
+  const chains = [
     // nft 1.1.3 looks up the DSCP of IPv6 in a map with the wrong byte order.
     ...families.map(({ ip }) => ({
       name: `dscp_save_${ip}`,
@@ -48,7 +52,7 @@ export const wantReversePath = (
       name: "dscp_replace",
       rules: fromIngress.flatMap(({ ip, match }) => [
         `${ip} dscp != 0 ${match} jump dscp_save_${ip}`,
-        `${match} ${ip} dscp set ${OWN_DSCP} return`,
+        `${match} ${ip} dscp set ${OWN_DSCP} ${MARK_PACKET} return`,
       ]),
     },
     earlyPrerouting([`iifname "${egressName(vni)}" jump dscp_replace`]),
@@ -60,15 +64,10 @@ export const wantReversePath = (
         "meta priority set none",
       ],
     })),
-    {
-      // Before answers.ts changes the source. A DSCP that others have set in the meantime stays.
-      name: "dscp_restore",
-      hook: "filter hook prerouting priority 9999",
-      rules: skipOthers.concat(
-        fromIngress.map(
-          ({ ip, match }) => `${match} ${ip} dscp ${OWN_DSCP} ${ip} dscp set 0 meta priority != none jump dscp_${ip}`,
-        ),
-      ),
-    },
   ];
+  // A DSCP that others have set in the meantime stays.
+  const restore = fromIngress.map(
+    ({ ip, match }) => `${match} ${ip} dscp ${OWN_DSCP} ${ip} dscp set 0 meta priority != none jump dscp_${ip}`,
+  );
+  return { chains, restore };
 };
