@@ -6,6 +6,10 @@ import type { Clock } from "#base/clock.ts";
 
 /** Managers have joined the raft group by then. */
 const DELAY_MS = 4_000;
+const SECOND_MS = 1_000;
+/** In a quiet second, the event loop works for at most this time. */
+const QUIET_BUSY_MS = 30;
+const MAX_WAIT_SECONDS = 60;
 /** Collecting 15 MiB takes about 20 ms. A process with a larger heap allocates enough to trigger collections itself. */
 const MAX_HEAP_BYTES = 64 << 20;
 
@@ -17,12 +21,26 @@ export const collectGarbage = (): void => {
   collect?.({ type: "major", flavor: "last-resort" });
 };
 
+const collectSmallHeap = (): void => {
+  if (getHeapStatistics().used_heap_size <= MAX_HEAP_BYTES) collectGarbage();
+};
+
 /**
  * Runs one garbage collection after a short delay, and returns the memory to the system. Call it when the process or thread is
- * ready.
+ * ready. It waits for a quiet second, because a node that has just started often has containers to start.
+ * @param busyMs the time for which the event loop has worked so far
  */
-export const collectStartGarbage = (clock: Clock): void => {
-  clock.after(DELAY_MS, () => {
-    if (getHeapStatistics().used_heap_size <= MAX_HEAP_BYTES) collectGarbage();
-  });
+export const collectStartGarbage = (
+  clock: Pick<Clock, "after">,
+  busyMs = (): number => performance.eventLoopUtilization().active,
+  collect = collectSmallHeap,
+): void => {
+  const collectIfQuiet = (secondsLeft: number): void => {
+    const before = busyMs();
+    clock.after(SECOND_MS, () => {
+      if (secondsLeft > 1 && busyMs() - before > QUIET_BUSY_MS) collectIfQuiet(secondsLeft - 1);
+      else collect();
+    });
+  };
+  clock.after(DELAY_MS - SECOND_MS, () => collectIfQuiet(MAX_WAIT_SECONDS));
 };
