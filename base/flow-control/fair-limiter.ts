@@ -11,8 +11,8 @@ export type FairLimiter = {
   run<T>(group: string, work: () => Promise<T>): Promise<T>;
   /** Like `run`, but before all operations that wait there. */
   runFirst<T>(work: () => Promise<T>): Promise<T>;
-  /** The number of operations that wait. */
-  readonly waiting: () => number;
+  /** The number of operations that wait or run, without those that are late. */
+  readonly pending: () => number;
 };
 
 /**
@@ -73,6 +73,6 @@ export const createFairLimiter = (limit: number, clock: Pick<Clock, "after">, la
   return {
     run: (group, work) => runWhenFree((start) => enqueue(group, start), work),
     runFirst: (work) => runWhenFree((start) => urgent.push(start), work),
-    waiting: () => waitingCount,
+    pending: () => waitingCount + limit - free,
   };
 };

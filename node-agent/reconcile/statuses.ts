@@ -14,8 +14,8 @@ import { isEnded, isStandalone } from "#proto/model/task.ts";
 import { errorFields } from "#proto/model/task-error.ts";
 
 export type StatusesOptions = TaskContext & {
-  /** The number of containers that wait for their turn to be created or started. */
-  readonly waitingStarts: () => number;
+  /** The number of containers that are being created or started, or wait for that. */
+  readonly pendingStarts: () => number;
   /** Called when the status of a task has changed. */
   readonly onChange: (taskId: string) => void;
   /** Called when a task has ended, with its final status. */
@@ -46,14 +46,14 @@ export type StatusContext = TaskContext & { readonly statuses: Statuses };
 /** For faults that may repeat as long as a container runs. Each report is a write to the replicated log. */
 export const FAULT_PAUSES = { firstMs: 10_000, longestMs: 300_000 } as const;
 
-/** Less than a start takes, so the delay has ended before the last one. */
-const DELAY_PER_START_MS = 10;
+/** The report of the last start has no delay, and takes the others along. */
+const DELAY_PER_START_MS = 100;
 const MAX_DELAY_MS = 500;
 
 /** Most containers run after this time, so the managers never get the states before that. */
 const PASSING_DELAY_MS = 200;
 
-/** Whether a standalone container is in a state that it leaves by itself, and for which no client waits. */
+/** Whether a task is in a state that it leaves by itself, and for which no client waits. */
 const isPassing = ({ task, status }: Entry): boolean =>
   status.state < Math.min(task.desiredState, TaskState.TASK_RUNNING) &&
   status.error === "" &&
@@ -61,13 +61,14 @@ const isPassing = ({ task, status }: Entry): boolean =>
 
 /**
  * Each message with statuses is an entry in the replicated log, and leads to a new view for many nodes. So the progress
- * of services is reported in larger steps while many containers wait to start. Nothing is delayed that needs a reaction.
+ * of services is reported in larger steps while other containers start. Nothing is delayed that needs a reaction.
  */
-const reportDelayMs = (entry: Entry, waitingStarts: number): number => {
+const reportDelayMs = (entry: Entry, pendingStarts: number): number => {
   const { task, status } = entry;
   if (isStandalone(task)) return isPassing(entry) ? PASSING_DELAY_MS : 0;
   if (isEnded(status.state) || status.health?.state === HealthState.HEALTH_UNHEALTHY) return 0;
-  return Math.min(waitingStarts * DELAY_PER_START_MS, MAX_DELAY_MS);
+  const delayMs = Math.min(pendingStarts * DELAY_PER_START_MS, MAX_DELAY_MS);
+  return isPassing(entry) ? Math.max(delayMs, PASSING_DELAY_MS) : delayMs;
 };
 
 /** The value of `nodeRestarted` for a task in `state`. */
@@ -85,7 +86,7 @@ const reportedStatus = ({ task, status, container }: Entry): TaskStatus =>
     : status;
 
 export const createStatuses = (options: StatusesOptions): Statuses => {
-  const { tasksDir, save, clock, logger, supervisor, networking, report, waitingStarts, onChange, onEnded } = options;
+  const { tasksDir, save, clock, logger, supervisor, networking, report, pendingStarts, onChange, onEnded } = options;
   let onFailure = (_: unknown): void => {};
   /**
    * A component that fails when a record can't be written. The supervisor restarts it, which succeeds once the disk is
@@ -132,7 +133,7 @@ export const createStatuses = (options: StatusesOptions): Statuses => {
   const update = (entry: Entry, change: Partial<TaskStatus>): void => {
     entry.status = { ...entry.status, ...change };
     tryToRecord(entry);
-    if (entry.assigned) report(updateOf(entry), reportDelayMs(entry, waitingStarts()));
+    if (entry.assigned) report(updateOf(entry), reportDelayMs(entry, pendingStarts()));
     onChange(entry.task.id);
   };
 

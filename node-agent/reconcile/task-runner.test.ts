@@ -153,15 +153,35 @@ describe("task runner", () => {
     expect([delayOf("t10"), delayOf("alone"), host.reports.at(-1)!.withinMs]).to.deep.equal([0, 0, 0]);
   });
 
-  it("reports a standalone container at once when it is created or runs, but not on its way there", async () => {
+  for (const serviceId of ["", "web"])
+    it(`reports a ${serviceId ? "task" : "standalone container"} at once when it is ready or runs, but not on its way there`, async () => {
+      const { runner } = await host.agent();
+      const created = { ...fakeTask("created"), serviceId, desiredState: TaskState.TASK_READY };
+      runner.assign(view(created));
+      await settle();
+      runner.assign(view(created, { ...fakeTask("started"), serviceId }));
+      await settle();
+      const urgent = (id: string) =>
+        host.reports.filter((each) => each.taskId === id && each.withinMs === 0).map(({ status }) => status!.state);
+      expect(urgent("created")).to.deep.equal([TaskState.TASK_READY]);
+      expect(urgent("started")).to.deep.equal([TaskState.TASK_STARTING, TaskState.TASK_RUNNING]);
+    });
+
+  it("lets a replica's report wait while another one is created, and sends both with the last", async () => {
     const { runner } = await host.agent();
-    const created = { ...fakeTask("created"), serviceId: "", desiredState: TaskState.TASK_READY };
-    runner.assign(view(created, { ...fakeTask("started"), serviceId: "" }));
+    const slow = Promise.withResolvers<void>();
+    const create = host.runtime.create.bind(host.runtime);
+    host.runtime.create = async (spec) => (spec.id === "slow" ? slow.promise.then(() => create(spec)) : create(spec));
+    const replicas = ["slow", "quick"].map((id) => ({ ...fakeTask(id), serviceId: "web" }));
+    const urgent = () => host.reports.filter(({ withinMs }) => withinMs === 0).map(({ taskId }) => taskId);
+    runner.assign(view(replicas[0]!));
     await settle();
-    const urgent = (id: string) =>
-      host.reports.filter(({ taskId, withinMs }) => taskId === id && withinMs === 0).map(({ status }) => status!.state);
-    expect(urgent("created")).to.deep.equal([TaskState.TASK_READY]);
-    expect(urgent("started")).to.deep.equal([TaskState.TASK_STARTING, TaskState.TASK_RUNNING]);
+    runner.assign(view(...replicas));
+    await settle();
+    expect([last("quick").state, urgent()]).to.deep.equal([TaskState.TASK_RUNNING, []]);
+    slow.resolve();
+    await settle();
+    expect([last("slow").state, urgent().at(-1)]).to.deep.equal([TaskState.TASK_RUNNING, "slow"]);
   });
 
   it("updates /etc/hosts when the networks of a running container change, also after a restart of the agent", async () => {

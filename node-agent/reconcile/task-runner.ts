@@ -231,7 +231,7 @@ export const startTaskRunner = async (given: TaskRunnerOptions): Promise<TaskRun
   watchers.subscribe(owners.statusChanged);
   const statuses = createStatuses({
     ...options,
-    waitingStarts: limiter.waiting,
+    pendingStarts: limiter.pending,
     onChange: watchers.publish,
     onEnded(task, status) {
       // A task that was waiting for its restart has nothing else to release.
