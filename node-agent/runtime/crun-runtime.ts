@@ -155,6 +155,7 @@ export class CrunRuntime implements Runtime {
       writeFileSync(join(bundle, "config.json"), JSON.stringify(this.#crun.withCompiledFilter(config)));
       const { pid, conmon } = await createWithConmon({
         ...this.#options,
+        crunPath: this.#crun.sealedPath(),
         crunRoot: this.#crun.root,
         id: spec.id,
         bundle,

@@ -9,6 +9,7 @@ import type { Logger } from "#base/log.ts";
 import { unlessMissing } from "#base/node/files.ts";
 import type { ContainerRecord } from "./container-record.ts";
 import { type OciConfig, parseConfig } from "./oci/bundle.ts";
+import { followProgram } from "./sealed-program.ts";
 import { continueContainer, finishInterruptedStart, START_FIFO } from "./start-fifo.ts";
 
 type Options = { readonly crunPath: string; readonly limitMs: number; readonly logger: Logger };
@@ -16,6 +17,8 @@ type Options = { readonly crunPath: string; readonly limitMs: number; readonly l
 export class Crun {
   /** crun's --root, with a folder for each container. */
   readonly root: string;
+  /** The path of a sealed copy of crun. Any other crun makes such a copy for each container, and then loads its libraries again. */
+  readonly sealedPath: () => string;
   readonly #options: Options;
   /** The compiled BPF program of each seccomp profile. There is one profile per set of capabilities in use. */
   readonly #filters = new Map<string, string>();
@@ -23,6 +26,9 @@ export class Crun {
   constructor(root: string, options: Options) {
     this.root = root;
     this.#options = options;
+    this.sealedPath = followProgram(options.crunPath, (error) =>
+      options.logger.warn("failed to copy crun, containers start more slowly", { error }),
+    );
     mkdirSync(root, { recursive: true, mode: 0o700 });
     this.clearCache();
   }

@@ -1,13 +1,13 @@
 // Starts `enter`, which runs a program in a container whenever it is asked to. `make build` compiles it from enter.c.
-import { closeSync, openSync, readFileSync, writeSync } from "node:fs";
+import { closeSync, openSync, readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { TswarmError } from "#base/errors.ts";
-import { closeFd, highFd } from "#base/linux/descriptors.ts";
-import { sealableFile, sealFile } from "#base/linux/files.ts";
+import { closeFd } from "#base/linux/descriptors.ts";
 import { isAlive, type ProcessId, pidfdOpen } from "#base/linux/pidfd.ts";
 import { type Child, spawn } from "#base/linux/spawn.ts";
 import type { OciProcess } from "./oci/bundle.ts";
 import { ALL_CAPABILITIES } from "./oci/capabilities.ts";
+import { sealProgram } from "./sealed-program.ts";
 
 /** The resources of setrlimit(2). The index is the kernel's number. */
 const RESOURCES =
@@ -63,10 +63,7 @@ export const isEnterProcess = (pid: number): boolean => running.has(pid);
 
 let program: string | undefined;
 
-/**
- * The path of a copy of `enter` that nobody can change. Otherwise a container that may trace processes could open the
- * file through /proc, and replace a program that the agent runs as root (CVE-2019-5736).
- */
+/** The path of a copy of `enter` that nobody can change. */
 const sealedProgram = (): string => {
   if (program !== undefined) return program;
   const path = fileURLToPath(import.meta.resolve("#node-agent/runtime/enter"));
@@ -76,10 +73,7 @@ const sealedProgram = (): string => {
   } catch (cause) {
     throw new TswarmError("internal", `failed to read ${path}. To create it, run: make build`, { cause });
   }
-  const fd = highFd(sealableFile("tswarm-enter"));
-  writeSync(fd, bytes);
-  sealFile(fd);
-  program = `/proc/${process.pid}/fd/${fd}`;
+  program = sealProgram("tswarm-enter", bytes);
   return program;
 };
 
