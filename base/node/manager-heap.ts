@@ -13,3 +13,9 @@ export const MANAGER_YOUNG_GENERATION = "--max-semi-space-size=8";
  * The manager sets it after its start. With the flag, V8 rejects the compiled code that Node.js has for its own modules.
  */
 export const MANAGER_BUFFER_ACCOUNTING = "--external-memory-accounted-in-global-limit";
+
+/**
+ * For a leader with many sessions. V8 would let the heap grow to four times its live objects before a full collection. Even an
+ * idle leader gets there, because what waits for an agent's next heartbeat outlives the young generation.
+ */
+export const LARGE_LEADER_HEAP_GROWTH = "--heap-growing-percent=25";

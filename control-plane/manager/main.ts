@@ -37,6 +37,7 @@ import { followTraffic } from "#control-plane/controllers/traffic/follow-traffic
 import { openAgentPipe } from "#control-plane/manager/agent-pipe.ts";
 import { bootstrapCluster } from "#control-plane/manager/bootstrap.ts";
 import { parseManagerConfig } from "#control-plane/manager/config.ts";
+import { saveConnectionMemory } from "#control-plane/manager/connection-memory.ts";
 import { findLeader } from "#control-plane/manager/find-leader.ts";
 import { followLock } from "#control-plane/manager/follow-lock.ts";
 import { managerMembership } from "#control-plane/manager/membership.ts";
@@ -325,6 +326,7 @@ const main = async (): Promise<void> => {
     // Raft and forwarded commands must not wait behind thousands of agents.
     isUrgent: (client) => log.status().members.some(({ addr }) => comesFrom(client, callerAddress(addr))),
     nodeCount: () => replicated.state.count("node"),
+    beforeBuffer: saveConnectionMemory(dispatcher.sessions, logger),
     onInvalidCertificate: (address, reason) =>
       refusals.note(undefined, address, `its certificate is not valid: ${reason}`),
   });
