@@ -12,7 +12,7 @@ import { createDataDisk } from "#test-cluster/vm/data-disk.ts";
 import { packProject } from "#test-cluster/vm/project-disk.ts";
 import { ensureBootFiles } from "#test-cluster/vm/root-image.ts";
 
-const MEMORY_MIB = 768;
+const MEMORY_MIB = Number(process.env.TSWARM_TEST_MEMORY_MIB || 768);
 const BOOT_TIMEOUT_S = 300;
 const AGENT_TIMEOUT_S = 300;
 const projectRoot = resolve(import.meta.dirname, "../..");
