@@ -143,7 +143,7 @@ suite: test-packages ## Run SUITE: suites or test files
 test-clients: root test-packages docker-clients ## Test with the newest docker, Compose, buildx and Traefik (needs micromamba)
 	@$(TESTS) clients
 
-bench: root build docker-clients ## Run all benchmarks (needs micromamba)
+bench: root build docker-clients vm-packages ## Run all benchmarks (needs micromamba)
 	@$(call apt_install,chromium iptables mmdebstrap wrk nghttp2-client)
 	@for b in bench/*.ts; do echo "== $$b"; $(NODEJS) $$b || exit 1; done
 

@@ -8,7 +8,7 @@ import { prepareDockerd } from "./dockerd.ts";
 import { engineClient } from "./engine-client.ts";
 import { secondsFor, until } from "./timing.ts";
 
-const START_MS = 30_000;
+const START_MS = 120_000;
 
 export type Orchestrator = {
   readonly name: string;

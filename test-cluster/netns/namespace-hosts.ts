@@ -126,7 +126,7 @@ export const namespaceHosts: Hosts = {
     rmSync(node.socket, { force: true });
     const pid = startInNode(node, agent, "agent.log");
     writeFileSync(agentFile(node), String(pid));
-    for (const deadline = Date.now() + 60_000; !existsSync(node.socket); await sleep(10)) {
+    for (const deadline = Date.now() + 120_000; !existsSync(node.socket); await sleep(10)) {
       if (!isAlive(pid))
         throw new Error(
           `the agent of ${node.name} ended: ${readFileSync(join(node.dir, "agent.log"), "utf8").slice(-2000)}`,
