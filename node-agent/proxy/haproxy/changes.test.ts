@@ -73,6 +73,22 @@ describe("changes of HAProxy", () => {
     assert.equal(site.proxy.pid(), pid);
   });
 
+  it("loses no request while trusted proxies and passed TLS are switched on and off", async () => {
+    let isDone = false;
+    const load = async (...flags: string[]): Promise<void> => {
+      const curl = ["curl", "-sk", "-o/dev/null", "-w%{http_code},", ...flags, "--connect-to", "::127.0.0.1:"];
+      while (!isDone) assert.equal(await site.run([...curl, `${URL}/?[1-100]`]), "200,".repeat(100), flags.join(" "));
+    };
+    const change = async (): Promise<void> => {
+      for (const isOn of [true, false]) {
+        await site.configure({ trusted: isOn ? ["127.0.0.1/32"] : [] });
+        await site.update({ mail: isOn ? service([3], { host: "mail.test", scheme: "tls" }) : undefined });
+      }
+    };
+    const loads = ["--http1.1", "--http2"].flatMap((version) => [load(version), load(version, "-da=1")]);
+    await Promise.all([...loads, change().finally(() => (isDone = true))]);
+  });
+
   it("keeps connections when it needs a larger process, and applies later changes to them", async () => {
     const pid = site.proxy.pid();
     const [kept, upgraded] = [await site.connectTls("a.test"), await site.connectTls("a.test")];
