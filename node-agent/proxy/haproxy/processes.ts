@@ -16,6 +16,9 @@ import { inFolder } from "./syntax.ts";
 export const CONFIG_FILE = "haproxy.cfg";
 const RECORDS = "processes.json";
 
+/** Lua frees the objects of many requests at once. glibc's fast cache of each thread would keep only 7 of a size. */
+const ALLOCATOR = "GLIBC_TUNABLES=glibc.malloc.tcache_count=512";
+
 export type ProxyProcess = ProcessId & {
   /** The name of the socket of its runtime API. */
   readonly socket: string;
@@ -76,7 +79,7 @@ export const startProcess = (
   const { pid, exit } = spawn(
     argv,
     ["null", "null", options.stderr, listener, directory, options.requestLog],
-    PROGRAM_ENV,
+    [...PROGRAM_ENV, ALLOCATOR],
   );
   const process = { ...processId(pid), socket, namespace: inode, version, variant, capacity };
   try {
