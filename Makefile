@@ -32,7 +32,7 @@ present=$$(dpkg-query -W -f '$${db:Status-Status} $${Package}, $${Provides},\n' 
 endef
 
 .PHONY: help install build deb packages host up down node-kill node-start node-cut node-heal node-run vm-up vm-down vm-packages vagrant-box images record-cases unit test \
-	test-packages test-clients docker-clients suite verify verify-changed vm-test install-test upgrade-test check bench sim nemesis nemesis-agents clean root
+	test-packages test-clients docker-clients suite verify verify-changed vm-test install-test upgrade-test check bench bench-against sim nemesis nemesis-agents clean root
 
 help: ## List all targets
 	@grep -hE '^[a-z-]+:.*##' Makefile | sed 's/:.*##/\t/' | expand -t 22
@@ -146,6 +146,10 @@ test-clients: root test-packages docker-clients ## Test with the newest docker, 
 bench: root build docker-clients vm-packages ## Run all benchmarks (needs micromamba)
 	@$(call apt_install,chromium iptables mmdebstrap wrk nghttp2-client)
 	@for b in bench/*.ts; do echo "== $$b"; $(NODEJS) $$b || exit 1; done
+
+bench-against: root build ## Compare the headline figures with those of COMMIT within 20 minutes; FIGURES selects some, and PERCENT (100) scales the time
+	@$(call apt_install,nghttp2-client python3)
+	@$(NODEJS) bench/against/main.ts --commit="$$COMMIT" --figures="$$FIGURES" --percent=$(PERCENT)
 
 sim: install ## Simulate raft clusters for SECONDS (60) each, with SEEDS (1000) seeds or for MINUTES, beginning with seed FIRST
 	@$(NODEJS) test-cluster/sim/main.ts --seconds $(or $(SECONDS),60) $(SEEDS:%=--seeds %) $(MINUTES:%=--minutes %) $(FIRST:%=--first %)

@@ -61,7 +61,7 @@ const RULES: readonly (readonly [pattern: string, home: Home])[] = [
   ["base/linux/**", "components"],
   ["test-cluster/{runner,planted}/**", "unit"],
   ["test-cluster/{compatibility,upgrade/values}/**", "unit"],
-  ["{base,proto,specs,client,diagnosis,control-plane,dashboard,engine-api,tsctl,scripts}/**", "unit"],
+  ["{base,proto,specs,client,diagnosis,control-plane,dashboard,engine-api,tsctl,scripts,bench}/**", "unit"],
   ["net/{model,ipam,plan,codec,flows}/**", "unit"],
   ["node-agent/{flows,logs,membership/state,runtime/oci,session,task}/**", "unit"],
   ["{net,node-agent,test-cluster/images}/**", "components"],

@@ -24,7 +24,9 @@ const resolveCommit = (commit: string): string => {
     const revision = `${commit}^{commit}`;
     return run("git", ["-C", ROOT, "rev-parse", "--short=8", "--verify", "--end-of-options", revision]).trim();
   } catch {
-    throw new Error(`invalid FROM=${commit}: this repository has no such commit. A shallow clone needs its history`);
+    throw new Error(
+      `invalid commit "${commit}": this repository has no such commit. A shallow clone needs its history`,
+    );
   }
 };
 

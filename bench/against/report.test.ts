@@ -1,0 +1,19 @@
+import assert from "node:assert/strict";
+import { formatFigure } from "./report.ts";
+
+describe("a figure in the comparison of two builds", () => {
+  const TIME = { title: "create", unit: "s" };
+  const RATE = { title: "send", unit: "/ms", isRate: true };
+  const cases = [
+    [TIME, [12, 12], "create 10 s 12 s 1.200 2.0 % WORSE"],
+    [TIME, [8, 8], "create 10 s 8 s 0.800 2.0 % better"],
+    [RATE, [12, 12], "send 10 /ms 12 /ms 1.200 2.0 % better"],
+    [RATE, [8, 8], "send 10 /ms 8 /ms 0.800 2.0 % WORSE"],
+    [TIME, [9, 16], "create 10 s 12.5 s 1.200 over 100 %"],
+  ] as const;
+  for (const [figure, values, line] of cases)
+    it(line, () => {
+      const pairs = values.map((value) => ({ base: [10], changed: [value] }));
+      assert.equal(formatFigure(figure, pairs, 1).trim().replace(/ +/g, " "), line);
+    });
+});
