@@ -2,7 +2,7 @@
 // to it, until its node is down, and until all replicas run elsewhere. The host is taken off the switch and keeps its carrier.
 // "No managers" pauses all managers first. For comparison, "heartbeats only" raises the heartbeat period by 1 ms, so that the
 // leader does not listen to witnesses.
-// Usage, as root: node bench/host-loss.ts [--rounds 1] [--against COMMIT]
+// Usage, as root: node bench/host-loss.ts [--rounds 1]
 import { spawn } from "node:child_process";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
@@ -12,7 +12,6 @@ import { createRouter } from "#test-cluster/hosts/outside.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import { addressesOf, liveContainers } from "#test-cluster/netns/containers.ts";
 import { joinCgroup, sleep } from "#test-cluster/netns/system.ts";
-import { type Build, buildCommit, WORKING_TREE } from "#test-cluster/upgrade/builds.ts";
 import { parseCount } from "./measure/arguments.ts";
 import { engineClient } from "./measure/engine-client.ts";
 import { findNode, listNodes, MANAGERS, roleOf, untilReady } from "./measure/engine-nodes.ts";
@@ -71,7 +70,7 @@ const startClients = async (cluster: TestCluster, victim: string) => {
   };
 };
 
-const measureLoss = async (cluster: TestCluster, kind: Kind, build: Build): Promise<void> => {
+const measureLoss = async (cluster: TestCluster, kind: Kind): Promise<void> => {
   const managers = cluster.layout.nodes.slice(0, MANAGERS);
   const leader = (await listNodes(engineClient(managers[0]!))).find(({ ManagerStatus }) => ManagerStatus?.Leader)!;
   const victim = cluster.node(kind === "leader" ? leader.Description!.Hostname! : WORKER);
@@ -86,7 +85,7 @@ const measureLoss = async (cluster: TestCluster, kind: Kind, build: Build): Prom
   setSwitched(cluster, victim.name, false);
   const lostAt = Date.now();
   const record = (what: string, at: number): void => {
-    const label = `${kind}: ${what}${build === WORKING_TREE ? "" : ` (${build.name})`}`;
+    const label = `${kind}: ${what}`;
     figures.set(label, [...(figures.get(label) ?? []), (at - lostAt) / 1_000]);
   };
   if (paused.length === 0) {
@@ -103,7 +102,7 @@ const measureLoss = async (cluster: TestCluster, kind: Kind, build: Build): Prom
   await untilReady(manager, victim, roleOf(cluster, victim));
 };
 
-const measureKinds = async (cluster: TestCluster, build: Build): Promise<void> => {
+const measureKinds = async (cluster: TestCluster): Promise<void> => {
   fixSwitchMac(cluster);
   await createRouter(cluster);
   for (const kind of KINDS) {
@@ -111,19 +110,16 @@ const measureKinds = async (cluster: TestCluster, build: Build): Promise<void> =
     createWeb(cluster);
     const hasVolume = kind === "worker with a volume";
     if (hasVolume) command(cluster, `run --detach --name db --node ${WORKER} --volume data:/data ${IMAGE}`);
-    await measureLoss(cluster, kind, build);
+    await measureLoss(cluster, kind);
     if (hasVolume) command(cluster, "rm --force db");
     command(cluster, "service rm web");
     await until("all containers have ended", async () => liveContainers(cluster).length === 0);
   }
 };
 
-const { values } = parseArgs({ options: { rounds: { type: "string", default: "1" }, against: { type: "string" } } });
+const { values } = parseArgs({ options: { rounds: { type: "string", default: "1" } } });
 const rounds = parseCount("rounds", values.rounds);
-const builds = values.against === undefined ? [WORKING_TREE] : [WORKING_TREE, buildCommit(values.against)];
 
 // Each round has a new cluster, because a node that returns before it is down is exempt from early verdicts for minutes.
-for (let round = 0; round < rounds; round++)
-  for (const build of builds)
-    await withSite({ name: "tswhostloss", number: 24 }, (cluster) => measureKinds(cluster, build), build.root);
+for (let round = 0; round < rounds; round++) await withSite({ name: "tswhostloss", number: 24 }, measureKinds);
 for (const label of [...figures.keys()].sort()) printFigures(label.padEnd(64), figures.get(label)!, "s");

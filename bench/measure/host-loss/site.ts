@@ -2,7 +2,7 @@
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { ensureImages } from "#test-cluster/images/images.ts";
-import { type ClusterOptions, ROOT, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+import { type ClusterOptions, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
 import { formCluster, loadImages } from "#test-cluster/netns/form.ts";
 import { cgroupRoots } from "#test-cluster/netns/system.ts";
 import { withHosts } from "../cluster.ts";
@@ -34,16 +34,14 @@ const weighAsProcesses = ({ layout }: TestCluster): void => {
     }
 };
 
-/** @param root the checkout whose agents and managers run */
 export const withSite = (
   identity: Pick<ClusterOptions, "name" | "number">,
   work: (cluster: TestCluster) => Promise<void>,
-  root = ROOT,
 ): Promise<void> => {
   const prepare = async (cluster: TestCluster): Promise<void> => {
     const { images } = await ensureImages();
     weighAsProcesses(cluster);
-    await formCluster({ ...cluster, startAgent: (name) => cluster.startAgentOf(root, name) }, MANAGERS);
+    await formCluster(cluster, MANAGERS);
     loadImages(cluster, [images.find(({ name }) => name === IMAGE)!.archive]);
     command(cluster, "network create --driver overlay app");
     await work(cluster);
