@@ -179,11 +179,25 @@ describe("a host with routes and rules of its own", () => {
       expect(await ask(router.path, address.includes(":") ? HOST6 : HOST, TARGET, address)).to.equal(`host ${address}`);
   });
 
-  it("passes a reverse path filter that regards marks, after a rule that sets the DSCP", async () => {
-    const rules = "ip dscp set 10; ip6 dscp set 10; meta l4proto tcp fib saddr . mark . iif oif missing drop";
-    host.netns.exec("nft", `table inet theirs { chain in { type filter hook prerouting priority -150; ${rules}; }; }`);
+  for (const [marking, filtering] of [
+    [-151, 10],
+    [-300, -150],
+  ])
+    it(`passes a reverse path filter at ${filtering} that regards marks, after rules that set the DSCP and the mark`, async () => {
+      const chain = (name: string, priority: number | undefined, rules: string): string =>
+        `chain ${name} { type filter hook prerouting priority ${priority}; ${rules}; };`;
+      const rules = "ip dscp set 10; ip6 dscp set 10; meta l4proto tcp fib saddr . mark . iif oif missing drop";
+      const chains = [chain("marks", marking, "meta mark set 0x40000"), chain("in", filtering, rules)];
+      host.netns.exec("nft", `table inet theirs { ${chains.join(" ")} }`);
+      await start();
+      await expectPortsServed();
+    });
+
+  it("masquerades a client in the ingress subnet before the host's own rules translate it", async () => {
     await start();
-    await expectPortsServed();
+    const hook = "type nat hook postrouting priority 100";
+    host.netns.exec("nft", `table ip theirs { chain out { ${hook}; ip saddr 10.0.0.0/8 snat to 10.1.0.77; }; }`);
+    expect(await ask(router.path, HOST, INGRESS_PORT, "10.1.0.9")).to.match(/^\S+ \d/);
   });
 
   it("keeps the DSCP of answers, or the one that the host's firewall sets", async () => {

@@ -13,13 +13,20 @@ import { isolateBackends } from "#net/plan/nat/isolated-backends.ts";
 import { addressSet, type NodeSet } from "#net/plan/nat/node-sets.ts";
 import { type ArrivingPort, publishRules } from "#net/plan/nat/publish.ts";
 import { AFTER_FIREWALLS, anyOf, type Chain, ipOf, makeRuleset, quoted, quotedLink } from "#net/plan/nat/ruleset.ts";
-import { earlyOutput, joinChains, sourceNat } from "#net/plan/nat/shared-chains.ts";
+import { earlyOutput, joinChains } from "#net/plan/nat/shared-chains.ts";
 import { stampChains, stampRules } from "#net/plan/nat/stamps.ts";
 import type { Ruleset, TargetNamespace } from "#net/plan/target.ts";
 
 const IS_SYN = "tcp flags & syn != 0";
 const FORWARD = "filter hook forward priority 0";
 const IPV4_TCP_HEADER_BYTES = 40;
+
+/** Only the first packet of a connection passes it. The first rule that translates the source is the last one. */
+const sourceNat = (rules: readonly string[]): Chain => ({
+  name: "postrouting",
+  hook: "nat hook postrouting priority 100",
+  rules,
+});
 
 /**
  * The ruleset of an overlay's namespace. Packets of containers leave it with the overlay's transit address as their

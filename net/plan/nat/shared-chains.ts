@@ -17,13 +17,6 @@ export const earlyOutput = (rules: readonly string[]): Chain => ({
   rules,
 });
 
-/** Only the first packet of a connection passes it. The first rule that translates the source is the last one. */
-export const sourceNat = (rules: readonly string[]): Chain => ({
-  name: "postrouting",
-  hook: "nat hook postrouting priority 100",
-  rules,
-});
-
 /** Makes one chain of those with the same name. */
 export const joinChains = (chains: readonly Chain[]): Chain[] =>
   [...Map.groupBy(chains, ({ name }) => name).values()].map((same) => ({

@@ -26,6 +26,6 @@ describe("routing mesh", () => {
     const { ruleset } = planHost(meshHost(2), emptyHost()).find(({ op, ns }) => op === "nft-set" && ns === "");
     const [inet] = ruleset.split("table bridge");
     const hooks = [...inet.matchAll(/type (?:filter|route) hook (\w+)/g)].map(([, hook]) => hook);
-    expect(hooks.sort()).to.eql(["forward", "input", "output", "prerouting", "prerouting"]);
+    expect(hooks.sort()).to.eql(["forward", "input", "output", ...Array(4).fill("prerouting")]);
   });
 });

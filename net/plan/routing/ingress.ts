@@ -10,7 +10,7 @@ import type { HostNetwork, PublishedPort } from "#net/model/host-networks.ts";
 import { type ForeignRules, INGRESS_ROUTES } from "#net/model/host-state.ts";
 import { egressName } from "#net/model/ifname.ts";
 import { anyOf, type Chain } from "#net/plan/nat/ruleset.ts";
-import { earlyOutput, sourceNat } from "#net/plan/nat/shared-chains.ts";
+import { earlyOutput } from "#net/plan/nat/shared-chains.ts";
 import type { Transit } from "#net/plan/overlay/transit.ts";
 import { byFamily, LOOSE_RP_FILTER, ownRulePriority } from "#net/plan/routing/common.ts";
 import { type TargetNamespace, wantRoute, wantRule } from "#net/plan/target.ts";
@@ -77,6 +77,7 @@ export const ingressChains = (
   });
   const translated = families.map(({ ip, set }) => `ct reply ${ip} saddr ${set} goto ingress_mark`);
   const isAnswer = `ct direction reply ct mark & ${MARK} != 0`;
+  const markAnswers = [`iifname ${link} ${isAnswer} ${MARK_PACKET}`];
   return [
     { name: "ingress_connection", rules: [`ct mark set ct mark | ${MARK} ${MARK_PACKET}`] },
     {
@@ -89,11 +90,15 @@ export const ingressChains = (
       ],
     },
     { name: "ingress_translated", rules: translated },
+    // For reverse path filters that regard marks: those in iptables' table mangle (-150), and later ones, because others overwrite
+    // the whole mark in that table.
+    { name: "ingress_early", hook: "filter hook prerouting priority -160", rules: markAnswers },
+    { name: "ingress_late", hook: "filter hook prerouting priority -90", rules: markAnswers },
     {
       name: "ingress_arrival",
       rules: [
         ...afterFilters,
-        // Most answers still have the mark from reverse-path.ts, and no other.
+        // Most answers still have that mark, and no other.
         ...families.map(({ ip, set }) => `meta mark ${MARK} ${ip} daddr != ${set} accept`),
         "ct status dnat jump ingress_translated",
         // The mark must not lead an answer back to the ingress network, nor hide it from rules that compare the whole mark.
@@ -109,7 +114,11 @@ export const ingressChains = (
     },
     // The translation routes the host's own packets again, and drops them if that fails. So they need the mark before it.
     earlyOutput(["ct status dnat jump ingress_translated", ...markOwnConnections(published)]),
-    // A backend would look for such a client on the ingress network.
-    sourceNat(families.map(({ ip, set }) => `${ip} saddr ${set} oifname ${link} ct status dnat masquerade`)),
+    {
+      // A backend would look for such a client on the ingress network.
+      name: "ingress_clients",
+      hook: "nat hook postrouting priority 99",
+      rules: families.map(({ ip, set }) => `${ip} saddr ${set} oifname ${link} ct status dnat masquerade`),
+    },
   ];
 };

@@ -3,7 +3,6 @@
 // Such a filter looks up the route to a packet's source, which is not in the main table (ingress.ts). It may ignore marks, but it
 // always regards the DSCP. So packets from the ingress network have a DSCP of ours while they pass the prerouting chains of others,
 // and a routing rule selects our table by it. Meanwhile their own DSCP is kept in the packet's priority, which a veth has cleared.
-// They also get our mark, for a filter that regards marks and comes after a rule that sets the DSCP.
 //
 // Packets of others with the same addresses come in by other links, and are looked up in the host's tables as before.
 
@@ -14,7 +13,6 @@ import { egressName } from "#net/model/ifname.ts";
 import type { Chain } from "#net/plan/nat/ruleset.ts";
 import { earlyPrerouting } from "#net/plan/nat/shared-chains.ts";
 import { byFamily, ownRulePriority } from "#net/plan/routing/common.ts";
-import { MARK_PACKET } from "#net/plan/routing/ingress.ts";
 import { type TargetNamespace, wantRule } from "#net/plan/target.ts";
 
 /** One for local use (RFC 2474, section 6). Rules for IPv4 can only compare the three lowest bits. */
@@ -52,7 +50,7 @@ export const wantReversePath = (
       name: "dscp_replace",
       rules: fromIngress.flatMap(({ ip, match }) => [
         `${ip} dscp != 0 ${match} jump dscp_save_${ip}`,
-        `${match} ${ip} dscp set ${OWN_DSCP} ${MARK_PACKET} return`,
+        `${match} ${ip} dscp set ${OWN_DSCP} return`,
       ]),
     },
     earlyPrerouting([`iifname "${egressName(vni)}" jump dscp_replace`]),
