@@ -50,9 +50,9 @@ const PROXIED = found("var(txn.hop)");
 const hop = (position: number, address: string): string =>
   `http-request set-var(txn.hop) ${address},set-var(txn.client),${TRUST},mul(${position + 1}) if { var(txn.hop) -m int ${position} }`;
 
-/** The first rule spares the usual request the expressions of `TO_ADDRESS`. */
+/** The first rule spares a plain IPv4 address the expressions of `TO_ADDRESS`. */
 const HOPS = [
-  `${hop(1, "req.hdr_ip(x-forwarded-for,-1)")} !{ req.hdr(x-forwarded-for,-1) -m beg : }`,
+  `${hop(1, "req.hdr_ip(x-forwarded-for,-1)")} !{ req.hdr(x-forwarded-for,-1) -m sub : }`,
   ...Array.from({ length: MOST_HOPS }, (_, i) => hop(i + 1, `req.hdr(x-forwarded-for,-${i + 1}),${TO_ADDRESS}`)),
 ].join("\n  ");
 
