@@ -17,7 +17,7 @@ type Options = { readonly crunPath: string; readonly limitMs: number; readonly l
 export class Crun {
   /** crun's --root, with a folder for each container. */
   readonly root: string;
-  /** The path of a sealed copy of crun. Any other crun makes such a copy for each container, and then loads its libraries again. */
+  /** The path of a sealed copy of crun. Any other crun protects its file by executing itself again, for each container. */
   readonly sealedPath: () => string;
   readonly #options: Options;
   /** The compiled BPF program of each seccomp profile. There is one profile per set of capabilities in use. */

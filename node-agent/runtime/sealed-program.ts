@@ -1,6 +1,6 @@
 // Copies of programs that nobody can change. A container that may trace processes can open, through /proc, the file of a program
 // that has entered it. It must not replace one that the agent runs as root (CVE-2019-5736).
-import { readFileSync, statSync, writeFileSync } from "node:fs";
+import { accessSync, constants, readFileSync, statSync, writeFileSync } from "node:fs";
 import { basename } from "node:path";
 import { closeFd, highFd } from "#base/linux/descriptors.ts";
 import { sealableFile, sealFile } from "#base/linux/files.ts";
@@ -10,19 +10,22 @@ const ELF_MAGIC = "\x7fELF";
 /** Returns the path of the copy, which exists until this process ends. */
 export const sealProgram = (name: string, bytes: Uint8Array): string => {
   const fd = highFd(sealableFile(name));
+  const path = `/proc/${process.pid}/fd/${fd}`;
   try {
     writeFileSync(fd, bytes);
     sealFile(fd);
+    // The sysctl vm.memfd_noexec may forbid it.
+    accessSync(path, constants.X_OK);
   } catch (error) {
     closeFd(fd);
     throw error;
   }
-  return `/proc/${process.pid}/fd/${fd}`;
+  return path;
 };
 
 /**
  * Returns a function that gives the path of a copy of the program at `path`, and makes a new copy after the program was updated.
- * It gives `path` itself for a script, which may need its own path, and if no copy can be made.
+ * It gives `path` itself for a script, which may need its own path, and if no copy can be run.
  */
 export const followProgram = (path: string, onError: (error: unknown) => void): (() => string) => {
   let copy = { version: "", path };
