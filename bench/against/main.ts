@@ -12,7 +12,7 @@ import type { Figure, Group, Side } from "./group.ts";
 import { LEADER } from "./leader.ts";
 import { NODES } from "./nodes.ts";
 import { PORTS } from "./ports.ts";
-import { formatFigure, formatHead } from "./report.ts";
+import { formatHead, reportFigure } from "./report.ts";
 import { ROUTES } from "./routes.ts";
 import { SERVICES } from "./services.ts";
 import { FALSE_ALARMS, type Pair } from "./statistics.ts";
@@ -105,7 +105,9 @@ for (const name of names) {
     console.log(`\n${formatHead(`${name}, ${results.length} pairs of clusters`, base.name)}`);
     for (const figure of group.figures) {
       const pairs = results.map((result) => result.get(figure)!);
-      console.log(formatFigure(figure, pairs, FIGURE_COUNT));
+      const { line, verdict } = reportFigure(figure, pairs, FIGURE_COUNT);
+      console.log(line);
+      if (verdict === "WORSE") process.exitCode = 1;
     }
   } catch (error) {
     // An old commit may lack what one group needs.

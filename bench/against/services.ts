@@ -53,8 +53,8 @@ export const SERVICES: Group = {
   measurePair: (sides) =>
     withBoth(sides, withRunner, async (runners) => {
       // This goes first, because it does not mind that the code is still being compiled.
-      await measureCpu(runners, 2);
-      await measureTime(runners, CREATE_20, 20, 4);
+      await measureCpu(runners, 5);
+      await measureTime(runners, CREATE_20, 20, 3);
       await measureTime(runners, CREATE_50, 50, 2);
     }),
 };

@@ -3,7 +3,7 @@
 # Usage: interleaved-traffic.py ROUNDS FIRST_PORT '[{"client": NETNS, "server": NETNS, "address": OF_SERVER}, …]'
 # Prints {"bits": …, "connections": …, "requests": …}, each with the rates per second by pair and round. Uses the ports up to FIRST_PORT + ROUNDS.
 # A pair whose address is translated has fixed ports instead: "port" for the client, and "target" for the server.
-import contextlib, ctypes, json, os, random, socket, sys, time
+import contextlib, ctypes, json, os, random, select, socket, sys, time
 
 ROUNDS, FIRST_PORT, PAIRS = int(sys.argv[1]), int(sys.argv[2]), json.loads(sys.argv[3])
 CONNECTIONS, REQUESTS, BYTES = 30, 50, 4 << 20
@@ -51,7 +51,12 @@ def connections(pair, round):
 def transfer(sender, receiver):
     total, began = 0, time.perf_counter()
     while total < BYTES:
-        left = sender.send(BLOCK, socket.MSG_DONTWAIT)
+        try:
+            left = sender.send(BLOCK, socket.MSG_DONTWAIT)
+        except BlockingIOError:
+            # All was received, but not acknowledged yet.
+            assert select.select([], [sender], [], 10)[1]
+            continue
         total += left
         while left > 0:
             left -= receiver.recv_into(BLOCK)
