@@ -8,6 +8,7 @@ import { fieldError, TswarmError } from "#base/errors.ts";
 import { forbidCoreDumps } from "#base/linux/dumpable.ts";
 import { lockFolder } from "#base/linux/files.ts";
 import type { Logger } from "#base/log.ts";
+import { optimizeLater } from "#base/node/optimize-later.ts";
 import { collectStartGarbage } from "#base/node/start-garbage.ts";
 import { claimFolders } from "#base/node/stored-format.ts";
 import { jsonLogger, realClock, systemRandom, writeTo } from "#base/node/system.ts";
@@ -291,6 +292,8 @@ const distributeViews = (
   followViews(
     kept,
     (view, applied) => {
+      // Not earlier, because joining a cluster starts threads.
+      if (view.tasks.size > 0) optimizeLater();
       // Networking would disconnect a container that was not adopted yet.
       tasks.recover(view);
       vpn.adopt(view);

@@ -14,6 +14,7 @@ import { loadIdentity, lockedSubject, type Membership } from "#base/node/identit
 import { watchLoopDelay } from "#base/node/loop-delay.ts";
 import { publishManagerAddress } from "#base/node/manager-address.ts";
 import { MANAGER_BUFFER_ACCOUNTING } from "#base/node/manager-heap.ts";
+import { optimizeLater } from "#base/node/optimize-later.ts";
 import { caNames } from "#base/node/pki.ts";
 import { postponedTagsFile } from "#base/node/postponed-tags-file.ts";
 import { collectStartGarbage } from "#base/node/start-garbage.ts";
@@ -342,6 +343,7 @@ const main = async (): Promise<void> => {
   });
   flushCompileCache();
   setFlagsFromString(MANAGER_BUFFER_ACCOUNTING);
+  optimizeLater();
   collectStartGarbage(realClock);
   logger.info("manager started", { listen: config.listen, node: identity.nodeId, raftId: log.status().raftId });
 

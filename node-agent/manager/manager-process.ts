@@ -10,6 +10,7 @@ import { TswarmError } from "#base/errors.ts";
 import { processStat } from "#base/linux/pidfd.ts";
 import type { Logger } from "#base/log.ts";
 import { MANAGER_BUFFER_ACCOUNTING, MANAGER_YOUNG_GENERATION } from "#base/node/manager-heap.ts";
+import { OPTIMIZE_LATER } from "#base/node/optimize-later.ts";
 import { mainThreadTimes } from "#base/node/thread-times.ts";
 import { type Condition, startWatchdog, type Watchdog } from "#base/watchdog.ts";
 
@@ -78,7 +79,7 @@ const serveKeys = (child: ChildProcess, lock: ManagerLock, logger: Logger, { sen
 };
 
 /** All flags of V8 with which a manager works. */
-export const MANAGER_HEAP = [MANAGER_YOUNG_GENERATION, MANAGER_BUFFER_ACCOUNTING];
+export const MANAGER_HEAP = [MANAGER_YOUNG_GENERATION, MANAGER_BUFFER_ACCOUNTING, ...OPTIMIZE_LATER];
 
 const end = (child: ChildProcess, clock: Clock): Promise<void> =>
   new Promise((resolve) => {
