@@ -1,5 +1,6 @@
 import { statSync } from "node:fs";
 import { expect } from "chai";
+import { createManualClock } from "#base/testing/manual-clock.ts";
 import type { AssignedView } from "#node-agent/reconcile/task-context.ts";
 import { taskPaths } from "#node-agent/reconcile/task-files.ts";
 import { createFakeHost, fakeTask, settle } from "#node-agent/reconcile/testing/fake-host.ts";
@@ -86,6 +87,23 @@ describe("runs of a standalone container on its node", () => {
     host.runtime.exit("box", 3);
     await settle();
     expect(last()).to.include({ state: TASK_FAILED, restarts: 2 });
+  });
+
+  it("is restarted if the timer fires early, and the delay ends between two readings of the clock", async () => {
+    const clock = createManualClock();
+    let earlyReadings = 0;
+    const monotonic = () => clock.monotonic() - (earlyReadings-- > 0 ? 1 : 0);
+    const { runner } = await host.agent({ clock: { ...clock, monotonic } });
+    runner.assign(view(container(1, restarting(RestartCondition.RESTART_ANY))));
+    await settle();
+    for (const restarts of [1, 2, 3, 4]) {
+      host.runtime.exit("box", 3);
+      await settle();
+      earlyReadings = restarts;
+      await clock.pass(20_000);
+      await settle();
+      expect(last()).to.include({ state: TASK_RUNNING, restarts });
+    }
   });
 
   it("is not restarted after a user has killed it, or stops it while it waits", async () => {

@@ -157,11 +157,13 @@ export const createTaskLoop = (options: TaskLoopOptions) => {
     while (!entry.changes.hasEnded()) {
       entry.changes.clear();
       try {
+        // Read first, because a delay that ends after the step was chosen must still wake the loop.
+        const delayMs = mustWait(entry) ? entry.waitUntil - clock.monotonic() : undefined;
         const todo = step(entry.status.state, allowedState(entry), observe(entry));
         if (todo === "nothing") {
           if (!entry.recorded) statuses.record(entry);
           entry.onIdle?.();
-          await entry.changes.wait(mustWait(entry) ? entry.waitUntil - clock.monotonic() : undefined);
+          await entry.changes.wait(delayMs);
         } else await perform(entry, todo);
         if (todo !== "nothing" && todo.action === "forget") return entry.onIdle?.();
         backoff.reset();
