@@ -2,6 +2,9 @@
 // tasks, in one process without network and disk. The last column is the result: the growth should stay near 1.
 // Usage: node bench/scale.ts [nodes = 1000] [tasks = 1000,10000,100000]
 import { spawnSync } from "node:child_process";
+import { setFlagsFromString } from "node:v8";
+import { LARGE_LEADER_HEAP_GROWTH } from "#base/node/manager-heap.ts";
+import { MIN_SESSIONS } from "#control-plane/manager/connection-memory.ts";
 import { createNetwork, createService, updateService } from "#control-plane/operations/index.ts";
 import { MANAGER_HEAP } from "#node-agent/manager/manager-process.ts";
 import { NetworkSpec, PortConfig, ServiceSpec, type Task, TaskState } from "#proto/gen/types.ts";
@@ -22,6 +25,7 @@ const [nodes = 1_000, sizes = [1_000, 10_000, 100_000]] = [
   process.argv[2] && Number(process.argv[2]),
   process.argv[3]?.split(",").map(Number),
 ].map((given) => given || undefined) as [number?, number[]?];
+if (nodes >= MIN_SESSIONS) setFlagsFromString(LARGE_LEADER_HEAP_GROWTH);
 
 const specOf = (name: string, network: string, replicas: number): ServiceSpec =>
   ServiceSpec.fromPartial({
