@@ -62,6 +62,8 @@ describe("100 changes of keys under load", function () {
   });
 
   it(`loses only what the link loses, with ${LATENCY_MS} ms latency and 5 % loss`, async () => {
+    // After a lost ARP request, the first packets would wait for longer than the former keys are accepted.
+    await run(0, `ping -n -c 1 ${ADDRESSES[1]}`).output;
     for (const side of SIDES) {
       const netem = `qdisc add dev p${side} root netem delay ${LATENCY_MS}ms loss 5%`;
       pair.segment.exec("tc", ...netem.split(" "));
