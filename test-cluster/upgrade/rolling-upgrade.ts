@@ -106,8 +106,11 @@ const switchNodes = async (context: Run, build: Build, enter: (phase: string) =>
     note(`switching ${node}${node === leader ? ", the leader," : ""} to ${build.name}`);
     enter(`while ${node} switched to ${build.name}`);
     if (build === WORKING_TREE && !handsOver(from)) await cluster.keepDnsSockets(node);
+    const began = performance.now();
     await cluster.stop(node);
     await cluster.start(build, node);
+    // Earlier agents keep the DNS sockets open only for HANDOVER_MS, so this time can explain failed requests by name.
+    note(`its agent was away for ${((performance.now() - began) / 1000).toFixed(1)} s`);
     await untilHealthy(context);
     enter(`after ${node} had switched to ${build.name}`);
     await sleep(DWELL_MS);
