@@ -111,16 +111,20 @@ export async function* streamLogs(
     // Tasks that start later have no old lines for which others would have to wait.
     if (hasBegun) source.caughtUp();
     let cancelSilence = clock.after(SILENCE_MS, source.caughtUp);
+    /** Once the old lines are read, `tail` would only cut off those that were written while the node was away. */
+    const newLines = { tail: -1, since: Math.max(since, clock.now()) };
+    let range = part;
     const toRequest = (): { $case: "logs"; value: AgentLogsRequest } => {
       cursor.restart();
       const positions = { ...seen, ...cursor.positions() };
       const known = Object.entries(positions).filter(([taskId]) => taskIds.includes(taskId));
-      const value = { ...part, until, taskIds: [...taskIds], follow, stdout, stderr, seen: Object.fromEntries(known) };
+      const value = { ...range, until, taskIds: [...taskIds], follow, stdout, stderr, seen: Object.fromEntries(known) };
       return { $case: "logs", value };
     };
     const onLost = ({ message }: TswarmError): void => {
       if (!reading.isWaiting) warn(`${message}. Its output is missing${follow ? " until the node is back" : ""}`);
       reading.isWaiting = true;
+      if (follow && part.tail === 0) range = newLines;
       source.caughtUp();
       giveUpIfLost(reading);
     };
@@ -131,7 +135,10 @@ export async function* streamLogs(
       for await (const { frame } of broker.follow(nodeId, toRequest, onLost, reading.controller.signal)) {
         reading.isWaiting = false;
         cancelSilence();
-        if (frame?.$case === "logsCurrent") source.caughtUp();
+        if (frame?.$case === "logsCurrent") {
+          source.caughtUp();
+          if (follow && part.tail >= 0) range = newLines;
+        }
         if (frame?.$case !== "logs") continue;
         const lines = frame.value.lines.filter((line) => isRequested(line) && cursor.isNew(line));
         if (lines.length > 0) await source.push(lines.map((line) => ({ ...line, nodeId })));

@@ -50,8 +50,10 @@ const setup = (frames: Readonly<Record<string, readonly AgentFrame["frame"][]>>)
     }
   });
   let ids = 0;
+  const requests = [];
   const broker = createBroker(
-    (nodeId, { streamId }) => {
+    (nodeId, { streamId, request }) => {
+      requests.push(request.value);
       const out = createQueue<AgentFrame>();
       for (const frame of [{ $case: "streamId", value: streamId } as const, ...frames[nodeId]!]) out.push({ frame });
       if (nodeId === "n1") out.end();
@@ -73,7 +75,7 @@ const setup = (frames: Readonly<Record<string, readonly AgentFrame["frame"][]>>)
     await clock.pass(60_000);
     return result;
   };
-  return { state, broker, clock, gather };
+  return { state, broker, clock, gather, requests };
 };
 
 describe("streams of several nodes", () => {
@@ -119,6 +121,25 @@ describe("streams of several nodes", () => {
         1, 2, 3, 4, 5, 6, 7,
       ]);
     });
+
+    for (const [tail, wasAway, wanted] of [
+      [0, false, -1],
+      [5, false, -1],
+      [0, true, -1],
+      [5, true, 5],
+    ])
+      it(`with the tail ${tail} ask for ${wanted} when a node returns that left ${wasAway ? "before" : "later"}`, async () => {
+        const { state, broker, clock, gather, requests } = setup({ n2: [current] });
+        await clock.pass(1_000);
+        const since = wanted < 0 ? clock.now() : 0;
+        if (wasAway) broker.abandon("n2");
+        const request = LogsRequest.fromPartial({ ref: "task-n2", follow: true, tail });
+        await gather(streamLogs(state, broker, clock, request, contextOf("")));
+        broker.abandon("n2");
+        broker.connected("n2");
+        await clock.pass(1_000);
+        expect(requests.at(-1)).to.include({ tail: wanted, since });
+      });
 
     it("don't wait long for a node that sends nothing", async () => {
       expect(await timesOf({ n1: [logs("n1", 1, 3)], n2: [logs("n2", 2)] })).to.deep.equal([1, 2, 3]);
