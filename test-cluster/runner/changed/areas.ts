@@ -256,7 +256,7 @@ const AGENT = [
   ),
   area(
     "node-agent/runtime/**",
-    "e2e/damaged-files.long upgrade:{latest,format-3} interruptions vm:node-agent/runtime vm:machines/containers",
+    "e2e/damaged-files.long upgrade:{latest,format-3} interruptions vm:node-agent/runtime vm:machines/{containers,host-memory}",
   ),
   area(
     "node-agent/{userns,apparmor}/** node-agent/runtime/oci/user-namespace.ts",
