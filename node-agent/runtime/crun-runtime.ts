@@ -41,7 +41,7 @@ import {
 import { createWithConmon, explainInitFailure, hasOpen, reopenLog } from "./conmon.ts";
 import { BOOT_ID, type ContainerRecord, readRecord, writeRecord } from "./container-record.ts";
 import { Crun } from "./crun.ts";
-import { entranceOf } from "./enter.ts";
+import { entranceOf, mayEnter } from "./enter.ts";
 import { type ExecTarget, startExec } from "./exec.ts";
 import { createExecProbe } from "./exec-probe.ts";
 import { openExitDir, removeExitDir } from "./exit-dir.ts";
@@ -304,7 +304,7 @@ export class CrunRuntime implements Runtime {
   }
 
   probe(id: string, args: readonly string[]) {
-    if (this.#entries.get(id)?.hasOwnSeccomp) return createExecProbe(() => this.exec(id, { args }));
+    if (this.#entries.get(id)?.hasOwnSeccomp || !mayEnter()) return createExecProbe(() => this.exec(id, { args }));
     const processes = () => cgroupProcesses(this.#cgroups, this.#cgroup(id));
     const entrance = () => {
       const entry = this.#running(id);

@@ -77,6 +77,16 @@ const sealedProgram = (): string => {
   return program;
 };
 
+/** False if the host forbids programs in memory (vm.memfd_noexec). `enterContainer` reports all other failures. */
+export const mayEnter = (): boolean => {
+  try {
+    sealedProgram();
+    return true;
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code !== "EACCES";
+  }
+};
+
 /**
  * Starts `enter` for a program in the container. For each byte from `socket`, it runs the program and returns its exit
  * code as a byte. The code is 127 if the program does not exist, and 126 if it can't be executed.

@@ -1,5 +1,5 @@
 // Runs the health check of a container with its own seccomp profile. `enter` (probe.ts) runs under the container's filter,
-// and such a profile may forbid what it needs, such as fork(2). So each check is an exec.
+// and such a profile may forbid what it needs, such as fork(2). So each check is an exec, as on a host that can't run `enter`.
 import { finished } from "node:stream/promises";
 import { MAX_PROBE_OUTPUT } from "./probe.ts";
 import { readLater } from "./program-output.ts";
