@@ -6,6 +6,7 @@ import {
   mkdtempSync,
   readdirSync,
   readFileSync,
+  renameSync,
   rmSync,
   symlinkSync,
   writeFileSync,
@@ -124,6 +125,27 @@ describe("tswarm from npm", () => {
   it("runs a service from a git URL, installed globally", () => expectService(install(gitUrl(), "--global")));
 
   it("runs a service from a git URL in a folder", () => expectService(install(gitUrl())));
+
+  describe("with npm 12", () => {
+    const link = (name) => join(dir, "bin", name);
+    before(() => {
+      run("npm", ["install", "--prefer-offline", "--prefix", join(dir, "npm-12"), "npm@12"]);
+      // It needs a newer Node.js than Debian has.
+      const programs = { node: process.execPath, npm: join(dir, "npm-12/node_modules/.bin/npm") };
+      for (const [name, path] of Object.entries(programs)) {
+        renameSync(link(name), link(`former-${name}`));
+        symlinkSync(path, link(name));
+      }
+      expect(run("npm", ["--version"], { env: laptopEnv() })).to.match(/^12\./);
+    });
+    after(() => {
+      for (const name of ["node", "npm"]) renameSync(link(`former-${name}`), link(name));
+    });
+
+    it("runs a service from the tarball", () => expectService(install(tarball, "--global")));
+
+    it("runs a service from a git URL", () => expectService(install(gitUrl(), "--global", "--allow-git=root")));
+  });
 
   it("names missing Debian packages in one line", () => {
     const agent = join(install(tarball), "tswarm-agent");
