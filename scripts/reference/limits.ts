@@ -227,7 +227,7 @@ ${HEAD}
 | [injected faults](faults.md#limits) | 32 at a time, each for up to 24 hours | |
 | range of [pinned addresses](ports.md#attachments) | ${count(MAX_ADDRESSES)} addresses | |
 | link-local addresses of a container on a network | ${count(MOST_LINK_LOCAL)} | |
-| removed containers whose addresses a new one of the same name gets | ${count(KEPT_NAMES)} | the latest |
+| removed containers whose addresses are remembered | the latest ${count(KEPT_NAMES)} | a new container with the same name gets these addresses |
 | quarantine of a released address | ${duration(ADDRESS_QUARANTINE_MS)} | |
 | ports that are chosen in mode \`ingress\` | ${FIRST_DYNAMIC} to ${LAST_DYNAMIC} | a port that you name can be outside of the range |
 | ports that are chosen in mode \`host\` | ${HOST_PORTS.first} to ${HOST_PORTS.last} | a port that you name can be outside of the range |
@@ -291,7 +291,7 @@ ${HEAD}
 
 ${HEAD}
 | request to the gRPC API | ${size(MAX_REQUEST_BYTES)} | |
-| response of the gRPC API | ${size(MAX_RESPONSE_BYTES)} | lists may be larger for tsctl and Docker's clients |
+| response of the gRPC API | ${size(MAX_RESPONSE_BYTES)} | tsctl and Docker's clients get a longer list in [several responses](compatibility.md#older-clients) |
 | a [datastore](etcd.md) | ${MAX_ENDPOINTS} addresses, a prefix of ${MAX_PREFIX_LENGTH} characters, ${size(MAX_TLS_FILE_BYTES)} in each file | |
 | releases that are kept for each stack | ${RELEASE_LIMITS.defaultCount} by default, at most ${RELEASE_LIMITS.count} | \`tsctl cluster update --release-history-limit\` changes it. The last release that has succeeded is always kept |
 | specs and configs in the history of a stack | ${size(RELEASE_LIMITS.bytes)} | the oldest releases are deleted |
@@ -313,8 +313,6 @@ ${HEAD}
   A receiver has up to ${ALERT_LIMITS.stacks} stacks, ${ALERT_LIMITS.queue} queued messages and ${ALERT_LIMITS.open} open alerts. Further findings share one alert.
 - A cluster with two managers needs both for every change. Use one, three or five.
 - Running tasks don't move to a new node until you [rebalance](node-states.md#rebalancing).
-- Lists have no pages. The list of all tasks of several services with many replicas and large settings can exceed the limit of
-  a [response](#requests). List one service at a time.
 - Volumes are not replicated, so a task [waits for the node](volumes.md) that has its data. The file of \`tsctl cluster backup\`
   contains no volumes, unlike [backups with restic](backups.md).
 
