@@ -2,8 +2,9 @@
 
 import { TswarmError } from "#base/errors.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
+import { watchOpenings } from "#control-plane/operations/openings/watch.ts";
 import { watchResets } from "#control-plane/operations/policy/resets.ts";
-import { openingWarnings, watchOpenings } from "#control-plane/orchestrator/rollout/openings.ts";
+import { openingWarnings } from "#control-plane/orchestrator/rollout/openings.ts";
 import { routeConflicts, withSharedCertificates } from "#control-plane/orchestrator/rollout/route-conflicts.ts";
 import { isIrreversible, rollbackTarget } from "#control-plane/orchestrator/rollout/stable-revision.ts";
 import { amendStatus } from "#control-plane/orchestrator/rollout/status.ts";

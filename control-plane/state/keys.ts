@@ -55,6 +55,8 @@ export const groupKey = {
   servicesByHostPort: (protocol: PortProtocol, port: number): string =>
     `services//host-port/${portKey(protocol, port)}`,
   servicesAvoiding: (name: string): string => `services//avoiding/${nameKey(name)}`,
+  servicesWithPeer: (peer: string): string => `services//peer/${peer}`,
+  containersWithPeer: (peer: string): string => `peer/${peer}`,
   stackServices: (stack: string): string => `services//stack/${stack}`,
   stackReleases: (stack: string): string => `releases/stack/${stack}`,
   configReleases: (id: string): string => `releases/config/${id}`,
@@ -226,6 +228,9 @@ export const claimsOf = <T extends TableName>(table: T, object: Tables[T]): Clai
   }
 };
 
+const peersOf = (spec: Task["spec"]): string[] =>
+  [spec?.policy?.allowFrom, spec?.policy?.allowTo].flatMap((list) => list?.rules.map(({ peer }) => peer) ?? []);
+
 const taskGroups = (task: Task): string[] => {
   // Standalone containers form the group of the service id "".
   const keys = [groupKey.serviceTasks(task.serviceId)];
@@ -239,6 +244,7 @@ const taskGroups = (task: Task): string[] => {
   if (isUnplaced(task)) keys.push(groupKey.unplacedTasks);
   if (needsDrain(task)) keys.push(groupKey.drainingTasks);
   if (isStandalone(task) && task.name !== "") keys.push(groupKey.containersByName(task.name));
+  if (isStandalone(task) && !task.runsAs) keys.push(...peersOf(task.spec).map(groupKey.containersWithPeer));
   if (!hasEnded(task))
     for (const { protocol, published } of task.ports) keys.push(groupKey.tasksByPort(protocol, published));
   return keys;
@@ -252,6 +258,7 @@ const serviceGroups = (service: Service): string[] => {
   }
   for (const vip of service.vips) keys.push(groupKey.networkServices(vip.networkId));
   keys.push(...avoidedBy(service.spec?.task).map(groupKey.servicesAvoiding));
+  keys.push(...peersOf(service.spec?.task).map(groupKey.servicesWithPeer));
   if (service.spec?.backups.length && !service.pendingDelete) keys.push(groupKey.servicesWithBackups);
   if (meshPorts(service).length > 0) keys.push(groupKey.publishedServices);
   for (const { protocol, published } of portsOnAddresses(service))

@@ -64,6 +64,14 @@ export class TableReader implements ReadTx {
     return this.group<Service>(groupKey.servicesAvoiding(name));
   }
 
+  servicesWithPeer(peer: string): readonly Service[] {
+    return this.group<Service>(groupKey.servicesWithPeer(peer));
+  }
+
+  containersWithPeer(peer: string): readonly Task[] {
+    return this.group<Task>(groupKey.containersWithPeer(peer));
+  }
+
   servicesWithBackups(): readonly Service[] {
     return this.group<Service>(groupKey.servicesWithBackups);
   }

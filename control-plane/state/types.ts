@@ -84,6 +84,9 @@ export interface ReadTx {
   pinningServices(networkId: string): readonly Service[];
   /** The services whose present spec avoids the service with this name. */
   servicesAvoiding(name: string): readonly Service[];
+  /** Those whose policy has a rule with exactly this peer. */
+  servicesWithPeer(peer: string): readonly Service[];
+  containersWithPeer(peer: string): readonly Task[];
   /** Without those that are being removed. */
   servicesWithBackups(): readonly Service[];
   /** The backups for which tasks must wait. */

@@ -55,6 +55,7 @@ const WORDS: Readonly<Record<string, string>> = {
 const COMMON_WORDS: Readonly<Record<string, string>> = {
   create: "was created",
   update: "was changed",
+  open: "became more open",
   remove: "was removed",
   destroy: "was removed",
 };

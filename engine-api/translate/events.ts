@@ -154,7 +154,16 @@ export const changesOf = (before: Task | undefined, task: Task, at: number, netw
 export const CLUSTER_TYPES: readonly string[] = ["config", "network", "node", "secret", "service"];
 
 /** Docker has no such events. `changesOf` has the connections to networks on this node. */
-const OMITTED_ACTIONS = new Set(["connect", "disconnect", "pending", "degraded", "recovered", "skip", "data_lost"]);
+const OMITTED_ACTIONS = new Set([
+  "connect",
+  "disconnect",
+  "pending",
+  "degraded",
+  "recovered",
+  "skip",
+  "data_lost",
+  "open",
+]);
 
 /** What Docker reports as an update with these attributes. */
 const UPDATES: Readonly<Record<string, Readonly<Record<string, string>>>> = {

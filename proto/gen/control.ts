@@ -388,6 +388,7 @@ export interface DisconnectNetworkRequest {
 
 export interface DisconnectNetworkResponse {
   task: Task | undefined;
+  warnings: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5231,13 +5232,16 @@ export const DisconnectNetworkRequest: MessageFns<DisconnectNetworkRequest> = {
 };
 
 function createBaseDisconnectNetworkResponse(): DisconnectNetworkResponse {
-  return { task: undefined };
+  return { task: undefined, warnings: [] };
 }
 
 export const DisconnectNetworkResponse: MessageFns<DisconnectNetworkResponse> = {
   encode(message: DisconnectNetworkResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.task !== undefined) {
       Task.encode(message.task, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.warnings) {
+      writer.uint32(18).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -5271,6 +5275,14 @@ export const DisconnectNetworkResponse: MessageFns<DisconnectNetworkResponse> = 
             message.task = Task.decode(reader, reader.uint32());
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.warnings.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5301,6 +5313,7 @@ export const DisconnectNetworkResponse: MessageFns<DisconnectNetworkResponse> = 
   fromPartial(object: DeepPartial<DisconnectNetworkResponse>): DisconnectNetworkResponse {
     const message = createBaseDisconnectNetworkResponse();
     message.task = (object.task !== undefined && object.task !== null) ? Task.fromPartial(object.task) : undefined;
+    message.warnings = object.warnings?.map((e) => e) || [];
     return message;
   },
 };

@@ -1432,6 +1432,8 @@ export interface Release {
   rollbackTo: number;
   /** a rollback has left it, so no other one returns to it by default */
   isAbandoned: boolean;
+  /** what it has made more open, for people. Earlier managers may drop it */
+  openings: string[];
   /** Clients don't get the following. */
   services: ReleasedService[];
   /** those of the stack that its services use */
@@ -13367,6 +13369,7 @@ function createBaseRelease(): Release {
     changes: [],
     rollbackTo: 0,
     isAbandoned: false,
+    openings: [],
     services: [],
     networks: [],
     configs: {},
@@ -13407,6 +13410,9 @@ export const Release: MessageFns<Release> = {
     }
     if (message.isAbandoned !== false) {
       writer.uint32(112).bool(message.isAbandoned);
+    }
+    for (const v of message.openings) {
+      writer.uint32(122).string(v!);
     }
     for (const v of message.services) {
       ReleasedService.encode(v!, writer.uint32(90).fork()).join();
@@ -13529,6 +13535,14 @@ export const Release: MessageFns<Release> = {
             message.isAbandoned = reader.bool();
             continue;
           }
+          case 15: {
+            if (tag !== 122) {
+              break;
+            }
+
+            message.openings.push(reader.string());
+            continue;
+          }
           case 11: {
             if (tag !== 90) {
               break;
@@ -13596,6 +13610,7 @@ export const Release: MessageFns<Release> = {
     message.changes = object.changes?.map((e) => e) || [];
     message.rollbackTo = object.rollbackTo ?? 0;
     message.isAbandoned = object.isAbandoned ?? false;
+    message.openings = object.openings?.map((e) => e) || [];
     message.services = object.services?.map((e) => ReleasedService.fromPartial(e)) || [];
     message.networks = object.networks?.map((e) => NetworkSpec.fromPartial(e)) || [];
     message.configs = (globalThis.Object.entries(object.configs ?? {}) as [string, string][]).reduce(

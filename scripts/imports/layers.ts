@@ -34,7 +34,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   "control-plane/nodes": [OWN_FILES, "dispatcher", "identity", "faults", "view"],
   "control-plane/store": [OWN_FILES, "events", "backup-file", "log"],
   "control-plane/store/log": ["etcd", "raft", "raft-algorithm", OWN_FILES],
-  "control-plane/operations": ["releases", "container", "policy", "routes", "tags"],
+  "control-plane/operations": ["releases", "container", "openings", "policy", "routes", "tags"],
   "control-plane/orchestrator": ["reasons", "balance", "jobs", "rollout"],
   "control-plane/state": ["reports", OWN_FILES],
 };

@@ -1,4 +1,5 @@
 import type { Verb } from "#tsctl/cli.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 
 export const networkDisconnect: Verb = (noun, cli) =>
   noun
@@ -8,5 +9,7 @@ export const networkDisconnect: Verb = (noun, cli) =>
     .argument("<container>", 'name such as "web.1", id or unique prefix of an id')
     .option("-f, --force", "disconnect even if the node is down")
     .action(async (network: string, task: string, options: { force?: true }) => {
-      await (await cli.control()).disconnectNetwork({ network, task, force: options.force ?? false });
+      const control = await cli.control();
+      const { warnings } = await control.disconnectNetwork({ network, task, force: options.force ?? false });
+      warn(cli, ...warnings);
     });

@@ -45,6 +45,7 @@ const limitsFor = (state: State, clock: Clock, scope: Scope): Limits => ({
     ownsLogin: (secret) => scope.hasStack(stackOf(secret)),
     refusal: (image) => needsGrant(scope, `use ${image} of the nodes`, "image", image.split("@", 1)[0]!),
   },
+  hasStack: (stack) => scope.hasStack(stack),
   ownsVolume: (name) => scope.ownsVolume(name),
   ownsImage: (name) => scope.ownsImage(name),
 });

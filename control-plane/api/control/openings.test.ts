@@ -12,35 +12,34 @@ const policy = (text: string): string => `x-policy: { ${text} }`;
 const from = (...rules: string[]): string => policy(`allow_from: [${rules.map((rule) => `{ from: ${rule} }`)}]`);
 const routes = (...list: string[]): string => `x-ports: [${list.map((more) => `{ host: a.org, port: 80, ${more} }`)}]`;
 const ADMIN = "path: /admin, allow_from: [10.0.0.0/24]";
-const CHANGES = ["update", "deployment", "rollback"];
 
-/** A service before and after, the first of `CHANGES` that warns, and the warning. */
+/** A service before and after, the changes that warn, and the warning. */
 const OPENINGS: readonly (readonly [string, string, string, string])[] = [
-  [from("nodes"), "", "deployment", "removes allow_from of s_web"],
-  [policy("allow_to: []"), "", "deployment", "removes allow_to of s_web"],
-  ["labels: [org.tswarm.policy.allow-from=none]", "", "update", "removes allow_from of s_web"],
-  [from("nodes"), from("nodes", "outside"), "deployment", 'adds "outside" to allow_from of s_web'],
-  [from("nodes, ports: [80]"), from("nodes"), "deployment", 'adds "nodes" to allow_from'],
-  [from("nodes, ports: [80]"), from("nodes, ports: [80-81]"), "deployment", 'adds "nodes,port=80-81"'],
-  [from("nodes, ports: [80]"), from("nodes, ports: [80/udp]"), "deployment", 'adds "nodes,port=80/udp"'],
-  [from("10.0.0.0/24"), from("10.0.0.0/8"), "deployment", 'adds "10.0.0.0/8"'],
-  [policy("allow_to: []"), policy("allow_to: [], mode: audit"), "deployment", "adds `mode: audit` to s_web"],
-  ["networks: [default, shut]", "", "update", "removes `default: deny` for s_web"],
-  ["networks: [inner]", "networks: [inner, default]", "deployment", "adds a way outside to s_web"],
+  [from("nodes"), "", "all", "removes allow_from of s_web"],
+  [policy("allow_to: []"), "", "all", "removes allow_to of s_web"],
+  ["labels: [org.tswarm.policy.allow-from=none]", "", "all", "removes allow_from of s_web"],
+  [from("nodes"), from("nodes", "outside"), "all", 'adds "outside" to allow_from of s_web'],
+  [from("nodes, ports: [80]"), from("nodes"), "all", 'adds "nodes" to allow_from'],
+  [from("nodes, ports: [80]"), from("nodes, ports: [80-81]"), "all", 'adds "nodes,port=80-81"'],
+  [from("nodes, ports: [80]"), from("nodes, ports: [80/udp]"), "all", 'adds "nodes,port=80/udp"'],
+  [from("10.0.0.0/24"), from("10.0.0.0/8"), "all", 'adds "10.0.0.0/8"'],
+  [policy("allow_to: []"), policy("allow_to: [], mode: audit"), "all", "adds `mode: audit` to s_web"],
+  ["networks: [default, shut]", "", "all", "removes `default: deny` for s_web"],
+  ["networks: [inner]", "networks: [inner, default]", "all", "adds a way outside to s_web"],
   ["", "networks: [inner, default]", "rollback", "adds network s_inner to s_web"],
-  [routes(ADMIN), routes("path: /admin"), "update", "removes allow_from of route a.org/admin"],
-  [routes("", ADMIN), routes(""), "update", "removes allow_from of route a.org/admin"],
-  [routes(ADMIN), routes(ADMIN, "path: /admin/x"), "update", "removes allow_from of route a.org/admin/x"],
-  [routes(ADMIN), routes(ADMIN.replace("24", "16")), "deployment", "adds 10.0.0.0/16 to allow_from of route"],
-  [routes(""), routes("protocol: http"), "deployment", "removes HTTPS of route a.org"],
+  [routes(ADMIN), routes("path: /admin"), "all", "removes allow_from of route a.org/admin"],
+  [routes("", ADMIN), routes(""), "all", "removes allow_from of route a.org/admin"],
+  [routes(ADMIN), routes(ADMIN, "path: /admin/x"), "all", "removes allow_from of route a.org/admin/x"],
+  [routes(ADMIN), routes(ADMIN.replace("24", "16")), "all", "adds 10.0.0.0/16 to allow_from of route"],
+  [routes(""), routes("protocol: http"), "all", "removes HTTPS of route a.org"],
   ["", routes(""), "rollback", "adds route a.org"],
-  ['ports: ["127.0.0.1:81:80"]', 'ports: ["81:80"]', "update", "removes host_ip 127.0.0.1 of port 80 of s_web"],
+  ['ports: ["127.0.0.1:81:80"]', 'ports: ["81:80"]', "all", "removes host_ip 127.0.0.1 of port 80 of s_web"],
   ["", 'ports: ["81:80"]', "rollback", "adds a published port for 80 to s_web"],
-  ["userns_mode: auto", "", "deployment", "removes the user namespace of s_web"],
-  ["read_only: true, user: app", "user: '0:0'", "deployment", "removes read_only of s_web, the user other than root"],
-  ["cap_drop: [ALL]", "cap_drop: [NET_RAW]", "deployment", "removes cap_drop ALL of s_web"],
-  ["security_opt: [no-new-privileges]", "", "deployment", "removes no-new-privileges of s_web"],
-  ["volumes: ['/a:/b:ro']", "volumes: ['/a:/b']", "deployment", "removes read_only of mount /b of s_web"],
+  ["userns_mode: auto", "", "all", "removes the user namespace of s_web"],
+  ["read_only: true, user: app", "user: '0:0'", "all", "removes read_only of s_web, the user other than root"],
+  ["cap_drop: [ALL]", "cap_drop: [NET_RAW]", "all", "removes cap_drop ALL of s_web"],
+  ["security_opt: [no-new-privileges]", "", "all", "removes no-new-privileges of s_web"],
+  ["volumes: ['/a:/b:ro']", "volumes: ['/a:/b']", "all", "removes read_only of mount /b of s_web"],
   ["", "cap_add: [SYS_ADMIN], volumes: ['/a:/b']", "rollback", "adds cap_add SYS_ADMIN to s_web, a bind mount of /a"],
 ];
 
@@ -110,10 +109,10 @@ describe("warnings about what becomes more open", () => {
     ];
   };
 
-  for (const [before, after, first, text] of OPENINGS)
+  for (const [before, after, warning, text] of OPENINGS)
     it(`${text}: { ${before} } to { ${after} }`, async () => {
       for (const [change, warnings] of await everyWay(before, after))
-        if (CHANGES.indexOf(change) < CHANGES.indexOf(first)) expect(warnings, change).to.equal("");
+        if (warning !== "all" && change !== warning) expect(warnings, change).to.equal("");
         else expect(warnings).to.contain(`this ${change} ${text}`);
     });
 

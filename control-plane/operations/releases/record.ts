@@ -16,7 +16,7 @@ import { type Content, contentOf } from "./content.ts";
 import { trimHistory } from "./history.ts";
 import { changedSince, resultOf } from "./result.ts";
 
-type Deployment = Pick<Release, "stack" | "user" | "message" | "rollbackTo"> & {
+type Deployment = Pick<Release, "stack" | "user" | "message" | "rollbackTo" | "openings"> & {
   readonly actions: readonly StackAction[];
   /** The state without the deployment. */
   readonly before: ReadTx;
@@ -25,6 +25,7 @@ type Deployment = Pick<Release, "stack" | "user" | "message" | "rollbackTo"> & {
 };
 
 const MOST_CHANGES = 20;
+const REPEATED_MS = 86_400_000;
 
 /** What an entry of the log needs for an object besides its content, also to delete one. */
 const BYTES_PER_CHANGE = 160;
@@ -81,16 +82,23 @@ const write = (tx: Tx, { release, revisions }: Draft): void => {
   tx.put("release", release);
 };
 
+/** A deployment without changes may repeat one whose answer was lost. One that runs on a schedule should not warn forever. */
+const repeatedOpenings = (latest: Release | undefined, now: number): string[] => {
+  if (latest === undefined || now > latest.deployedAt + REPEATED_MS) return [];
+  return latest.openings.map((text) => `release ${latest.number}, which is deployed already, ${text}`);
+};
+
 /** `release` is undefined if the deployment has made none. It is never refused because of its release. */
 export const recordRelease = function* (
   tx: Tx,
   ctx: WriteContext,
   deployment: Deployment,
 ): Steps<{ readonly release?: Release; readonly warnings: string[] }> {
-  const { stack, user, message, rollbackTo, actions, before, mostBytes } = deployment;
+  const { stack, user, message, rollbackTo, openings, actions, before, mostBytes } = deployment;
   const changes = changesOf(deployment);
-  if (changes.length === 0 || !hasTable(tx, "release")) return { warnings: [] };
   const [latest] = before.releasesOf(stack);
+  if (changes.length === 0) return { warnings: repeatedOpenings(latest, ctx.now) };
+  if (!hasTable(tx, "release")) return { warnings: [] };
   const final = latest && closed(deployment, latest, ctx.now);
   if (final !== undefined && !sameData(final, latest)) tx.put("release", final);
 
@@ -99,7 +107,7 @@ export const recordRelease = function* (
     room -= Change.encode(change).finish().length;
   });
   const deployed = new Set(actions.map(({ id }) => id));
-  const fields = { id: ctx.newId(), stack, user, message, rollbackTo, changes, deployedAt: ctx.now };
+  const fields = { id: ctx.newId(), stack, user, message, rollbackTo, changes, openings, deployedAt: ctx.now };
   const draft = draftOf(fields, yield* contentOf(tx, stack, deployed));
   room -= bytesOf(tx, draft);
   const former = latest === undefined ? yield* draftOfFormer(ctx, deployment) : undefined;

@@ -13,29 +13,26 @@ import { routeKey } from "#proto/model/route.ts";
 import { plainCapability } from "#specs/container/container.ts";
 import { seccompSetting } from "#specs/container/seccomp-profile.ts";
 import { isEncrypted } from "#specs/network/encrypted-network.ts";
-import { isSetByLabels } from "#specs/policy/labels.ts";
 import { DIRECTION_NAMES, DIRECTIONS, ruleText } from "#specs/policy/rule-text.ts";
 import { widerRules } from "#specs/policy/wider-rules.ts";
-import { deniesByDefault, workloadOfService } from "#specs/policy/workload.ts";
+import { deniesByDefault, type NetworkOf, workloadOfService } from "#specs/policy/workload.ts";
 
-/**
- * How a spec was replaced. Each of these reports its own openings and those of the ones before it:
- * - An update reports only side effects, since its flags name the rest.
- * - A deployment also reports what its files lack, and wider policies. It is silent on the ports and rights that they list.
- * - A rollback reports everything, since nobody has written down what it changes.
- */
-const CHANGES = ["update", "deployment", "rollback"] as const;
-export type Change = (typeof CHANGES)[number];
+/** What a warning calls its cause. */
+export type Change = "command" | "update" | "deployment" | "rollback";
 
 export type Opening = {
   readonly verb: "removes" | "adds";
+  /** Whoever sees the changed object may read it. */
   readonly what: string;
-  /** The first of `CHANGES` that reports it. */
-  readonly from: Change;
+  /** A better text, for those who may see this stack too. */
+  readonly inFull?: { readonly stack: string; readonly what: string };
+  /** A port or right that a user has to write down. Only a rollback reports it, since nobody has written down what that changes. */
+  readonly isExplicit?: true;
 };
 
-const removes = (what: string, from: Change): Opening => ({ verb: "removes", what, from });
-const adds = (what: string, from: Change): Opening => ({ verb: "adds", what, from });
+const removes = (what: string): Opening => ({ verb: "removes", what });
+const adds = (what: string): Opening => ({ verb: "adds", what });
+const grants = (what: string): Opening => ({ verb: "adds", what, isExplicit: true });
 
 /** A spec with what protects it from outside. Read it before a transaction changes the networks. */
 export type Protection = {
@@ -46,11 +43,15 @@ export type Protection = {
   readonly isInternal: boolean;
 };
 
-export const protectionOf = (tx: ReadTx, spec: ServiceSpec): Protection => {
-  const networks = (spec.task?.networks ?? []).map(({ target }) => tx.get("network", target)?.spec);
+export const protectionOf = (
+  tx: ReadTx,
+  spec: ServiceSpec,
+  networkOf: NetworkOf = (id) => tx.get("network", id),
+): Protection => {
+  const networks = (spec.task?.networks ?? []).map(({ target }) => networkOf(target)?.spec);
   return {
     spec,
-    workload: workloadOfService({ id: "", spec }, (id) => tx.get("network", id)),
+    workload: workloadOfService({ id: "", spec }, networkOf),
     hasUserNamespace: getsUserNamespace(tx, spec.task),
     isInternal: networks.length > 0 && networks.every((network) => network?.internal || network?.driver === "none"),
   };
@@ -69,19 +70,17 @@ const policyOpenings = (before: Protection, after: Protection): Opening[] => {
   const { name, policy } = after.workload;
   const former = before.workload.policy;
   if (former === undefined || former.mode === PolicyMode.POLICY_AUDIT) return [];
-  // `docker stack deploy` sends updates, so no flag may have named a change of labels.
-  const from = isSetByLabels(before.spec) ? "update" : "deployment";
   const ofLists = DIRECTIONS.flatMap((direction): Opening[] => {
     const [old, next] = [former[direction], policy?.[direction]];
     const list = `${DIRECTION_NAMES[direction].key} of ${name}`;
     if (old === undefined) return [];
     if (next !== undefined)
-      return widerRules(old.rules, next.rules).map((rule) => adds(`"${ruleText(rule)}" to ${list}`, from));
+      return widerRules(old.rules, next.rules).map((rule) => adds(`"${ruleText(rule)}" to ${list}`));
     const wasOwn = before.spec.task?.policy?.[direction] !== undefined;
-    return [wasOwn ? removes(list, from) : removes(`\`default: deny\` for ${name}`, "update")];
+    return [wasOwn ? removes(list) : removes(`\`default: deny\` for ${name}`)];
   });
   const isAudited = policy?.mode === PolicyMode.POLICY_AUDIT;
-  return isAudited ? [...ofLists, adds(`\`mode: audit\` to ${name}`, from)] : ofLists;
+  return isAudited ? [...ofLists, adds(`\`mode: audit\` to ${name}`)] : ofLists;
 };
 
 /** Finds the route that gets the requests for a host and path. A wildcard only serves hosts without routes. */
@@ -105,19 +104,19 @@ const routeOpenings = ({ spec: before }: Protection, { spec: after }: Protection
     const [old, next] = [findOld(place), findNext(place)];
     const route = `route ${routeKey(place)}`;
     if (next === undefined || next.redirect) return [];
-    if (old === undefined || old.redirect) return [adds(`${route} to ${specName(after)}`, "rollback")];
+    if (old === undefined || old.redirect) return [grants(`${route} to ${specName(after)}`)];
     const ofOptions = [
-      old.scheme !== "http" && next.scheme === "http" && removes(`HTTPS of ${route}`, "deployment"),
-      Boolean(old.basicAuth) && !next.basicAuth && removes(`basic_auth of ${route}`, "update"),
+      old.scheme !== "http" && next.scheme === "http" && removes(`HTTPS of ${route}`),
+      Boolean(old.basicAuth) && !next.basicAuth && removes(`basic_auth of ${route}`),
       Boolean(old.basicAuth && next.basicAuth) &&
         old.basicAuth !== next.basicAuth &&
-        adds(`the users of secret ${next.basicAuth} to ${route}`, "rollback"),
-      !old.stripPath && Boolean(next.stripPath) && adds(`strip_path to ${route}`, "rollback"),
+        grants(`the users of secret ${next.basicAuth} to ${route}`),
+      !old.stripPath && Boolean(next.stripPath) && grants(`strip_path to ${route}`),
     ].filter((opening) => opening !== false);
     if (old.allowFrom.length === 0) return ofOptions;
-    if (next.allowFrom.length === 0) return [...ofOptions, removes(`allow_from of ${route}`, "update")];
+    if (next.allowFrom.length === 0) return [...ofOptions, removes(`allow_from of ${route}`)];
     const wider = widerRules(sourcesOf(old), sourcesOf(next));
-    return [...ofOptions, ...wider.map(({ peer }) => adds(`${peer} to allow_from of ${route}`, "deployment"))];
+    return [...ofOptions, ...wider.map(({ peer }) => adds(`${peer} to allow_from of ${route}`))];
   });
 };
 
@@ -130,8 +129,8 @@ const portOpenings = ({ spec: before }: Protection, { spec: after }: Protection)
     const asOpen = former.filter(({ hostIp }) => hostIp === "" || hostIp === port.hostIp);
     if (asOpen.some(({ published, mode }) => published === port.published && mode === port.mode)) return [];
     if (port.hostIp === "" && former.length > 0 && asOpen.length === 0)
-      return [removes(`host_ip ${former[0]!.hostIp} of port ${port.target} of ${name}`, "update")];
-    return [adds(`a published port for ${port.target} to ${name}`, "rollback")];
+      return [removes(`host_ip ${former[0]!.hostIp} of port ${port.target} of ${name}`)];
+    return [grants(`a published port for ${port.target} to ${name}`)];
   });
 };
 
@@ -174,15 +173,15 @@ const containerOpenings = (before: Protection, after: Protection): Opening[] => 
     ...writable.map(({ target }) => `read_only of mount ${target}`),
   ];
   return [
-    ...lost.map((what) => removes(`${what} of ${name}`, "deployment")),
-    ...missingIn(rightsOf(old), rightsOf(next)).map((what) => adds(`${what} to ${name}`, "rollback")),
+    ...lost.map((what) => removes(`${what} of ${name}`)),
+    ...missingIn(rightsOf(old), rightsOf(next)).map((what) => grants(`${what} to ${name}`)),
   ];
 };
 
 const attachmentOpenings = (before: Protection, { workload, isInternal }: Protection): Opening[] => [
-  ...(before.isInternal && !isInternal ? [adds(`a way outside to ${workload.name}`, "deployment")] : []),
+  ...(before.isInternal && !isInternal ? [adds(`a way outside to ${workload.name}`)] : []),
   ...missingIn(before.workload.networks, workload.networks).map((network) =>
-    adds(`network ${network} to ${workload.name}`, "rollback"),
+    grants(`network ${network} to ${workload.name}`),
   ),
 ];
 
@@ -199,38 +198,27 @@ const networkRestrictionsOf = (network: Network): string[] =>
     "`enable_icc: false`": !bridgeOptions(network.spec?.options ?? {}).icc,
   });
 
-const networkOpenings = (before: Network, after: Network): Opening[] =>
+export const networkOpenings = (before: Network, after: Network): Opening[] =>
   missingIn(networkRestrictionsOf(after), networkRestrictionsOf(before)).map((what) =>
-    removes(`${what} of network ${specName(after.spec)}`, "deployment"),
+    removes(`${what} of network ${specName(after.spec)}`),
   );
 
-/**
- * Remembers the services and networks with these names. The returned function compares them with what has their names
- * then, so it also covers those that were recreated.
- */
-export const watchOpenings = (
-  tx: ReadTx,
-  names: { readonly networks: readonly string[]; readonly services: readonly string[] },
-): (() => Opening[]) => {
-  const isPresent = ({ pendingDelete }: { readonly pendingDelete: boolean }): boolean => !pendingDelete;
-  const networks = names.networks.flatMap((name) => tx.networkByName(name) ?? []).filter(isPresent);
-  const services = names.services.flatMap((name) => tx.serviceByName(name) ?? []).filter(isPresent);
-  const protections = services.map(({ spec }) => protectionOf(tx, spec!));
-  return () => [
-    ...networks.flatMap((before) => networkOpenings(before, tx.networkByName(specName(before.spec))!)),
-    ...protections.flatMap((before) =>
-      serviceOpenings(before, protectionOf(tx, tx.serviceByName(before.workload.name)!.spec!)),
-    ),
-  ];
-};
-
-/** One sentence for each verb, such as "this rollback removes allow_from of db". */
-export const openingWarnings = (change: Change, openings: readonly Opening[]): string[] => {
-  const reported = openings.filter(({ from }) => CHANGES.indexOf(from) <= CHANGES.indexOf(change));
+/** One text for each verb, such as "removes allow_from of db". */
+const textsByVerb = (change: Change, openings: readonly Opening[]): { verb: Opening["verb"]; text: string }[] => {
+  const reported = openings.filter(({ isExplicit }) => !isExplicit || change === "rollback");
   return [...Map.groupBy(reported, ({ verb }) => verb)].map(([verb, same]) => {
     const list = firstOf([...new Set(same.map(({ what }) => what))], "more").join(", ");
-    // Policies are often in a second file, which is easy to forget.
-    const mayLackFile = change === "deployment" && verb === "removes";
-    return `this ${change} ${verb} ${list}${mayLackFile ? ". If that is in another file, deploy with -c for each file" : ""}`;
+    return { verb, text: `${verb} ${list}` };
   });
 };
+
+export const openingTexts = (change: Change, openings: readonly Opening[]): string[] =>
+  textsByVerb(change, openings).map(({ text }) => text);
+
+/** Sentences such as "this rollback removes allow_from of db". */
+export const openingWarnings = (change: Change, openings: readonly Opening[]): string[] =>
+  textsByVerb(change, openings).map(({ verb, text }) => {
+    // Policies are often in a second file, which is easy to forget.
+    const mayLackFile = change === "deployment" && verb === "removes";
+    return `this ${change} ${text}${mayLackFile ? ". If that is in another file, deploy with -c for each file" : ""}`;
+  });

@@ -1,13 +1,15 @@
 // What the event kinds see of a command: the changes of its objects, and the state after it.
 
 import { kindOfFile } from "#control-plane/state/keys.ts";
-import type { ReadTx, StateBatch, TableName, Tables } from "#control-plane/state/types.ts";
+import type { ReadTx, StateBatch, StateEvent, TableName, Tables } from "#control-plane/state/types.ts";
 import type { SharedFile } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 
 export type AppliedCommand = {
   /** The state right after the command. */
   readonly state: ReadTx;
+  /** An object as it was before the command. */
+  former<T extends TableName>(table: T, id: string): Tables[T] | undefined;
   /** Whether the command created a task for this slot. */
   createsTask(serviceId: string, slot: number): boolean;
   /** Whether the command gave the name of one secret or config to another one, which is its new version. */
@@ -28,6 +30,7 @@ export const appliedCommand = (state: ReadTx, { events }: Pick<StateBatch, "even
   // Most commands contain no event that needs these sets.
   let slots: ReadonlySet<string> | undefined;
   let files: ReadonlySet<string> | undefined;
+  let changed: ReadonlyMap<string, StateEvent> | undefined;
   const newSlots = (): Set<string> => {
     const found = new Set<string>();
     for (const { table, action, object } of events)
@@ -44,6 +47,11 @@ export const appliedCommand = (state: ReadTx, { events }: Pick<StateBatch, "even
   };
   return {
     state,
+    former<T extends TableName>(table: T, id: string) {
+      changed ??= new Map(events.map((event) => [`${event.table}/${event.object.id}`, event]));
+      const event = changed.get(`${table}/${id}`);
+      return event ? (event.previous as Tables[T] | undefined) : state.get(table, id);
+    },
     createsTask: (serviceId, slot) => (slots ??= newSlots()).has(`${serviceId}/${slot}`),
     replacesFile: (file) => (files ??= newVersions()).has(fileKey(file)),
   };

@@ -18,6 +18,7 @@ import { checkText, failedCheck } from "#proto/model/task-progress.ts";
 import type { Change } from "./command.ts";
 import { faultsOnlyIn } from "./fault-changes.ts";
 import { heldOnlyIn } from "./floating-changes.ts";
+import { containerOpened, networkOpened, serviceOpened } from "./openings.ts";
 import { evictionReason, networkUpdateText, nodeUpdateText, serviceUpdateText, stopReason } from "./reasons.ts";
 import { rightsChangeText, rightsText } from "./user-events.ts";
 
@@ -167,6 +168,11 @@ const SERVICE = kindsOf("service", [
     action: "rollback_completed",
     text: "All tasks have the previous settings again.",
     find: updateBecomes(UpdateState.UPDATE_ROLLBACK_COMPLETED),
+  },
+  {
+    action: "open",
+    text: "A change has made a service more open.",
+    find: (change) => serviceOpened(change, isRollback(change)),
   },
   {
     action: "pending",
@@ -331,6 +337,11 @@ const TASK = kindsOf("task", [
       if (after === undefined || !isStopped(change) || replacedBecause(change) !== undefined) return undefined;
       return stopReason(command.state, after);
     },
+  },
+  {
+    action: "open",
+    text: "A change has made a standalone container more open.",
+    find: containerOpened,
   },
   {
     action: "orphan",
@@ -499,6 +510,11 @@ const NETWORK = kindsOf("network", [
       before?.spec === undefined || after?.spec === undefined || sameData(before.spec, after.spec)
         ? undefined
         : networkUpdateText(before.spec, after.spec),
+  },
+  {
+    action: "open",
+    text: "A change has made a network more open.",
+    find: networkOpened,
   },
   {
     action: "remove",

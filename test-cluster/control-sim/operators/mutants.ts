@@ -77,8 +77,8 @@ export const MUTANTS: readonly OperatorMutant[] = [
   {
     name: "G5: a rollback lifts a policy without a warning",
     file: "control-plane/orchestrator/rollout/openings.ts",
-    from: "CHANGES.indexOf(from) <= CHANGES.indexOf(change));",
-    to: 'CHANGES.indexOf(from) <= CHANGES.indexOf(change) && change !== "rollback");',
+    from: '!isExplicit || change === "rollback");',
+    to: '!isExplicit && change !== "rollback");',
     seed: 13,
   },
   {

@@ -7,6 +7,7 @@ import type { Dispatcher } from "#control-plane/nodes/dispatcher/dispatcher.ts";
 import { recordRefusedStart } from "#control-plane/operations/container/container-runs.ts";
 import { runInService, versionWarnings } from "#control-plane/operations/container/run-in-service.ts";
 import * as ops from "#control-plane/operations/index.ts";
+import { taskOpenings } from "#control-plane/operations/openings/containers.ts";
 import { enforcementWarnings, networksOf } from "#control-plane/operations/policy/enforceable.ts";
 import { containerResetWarnings } from "#control-plane/operations/policy/resets.ts";
 import { policyWarnings } from "#control-plane/operations/policy/warnings.ts";
@@ -20,6 +21,7 @@ import type { RpcContext } from "#proto/rpc/server.ts";
 import { rawSocketWarnings } from "#specs/policy/enforceable.ts";
 import { withLiveSettings } from "#specs/policy/live-settings.ts";
 import { workloadIdOf } from "#specs/policy/workload.ts";
+import { warningsFor } from "./opening-warnings.ts";
 import type { ControlHandlers, StateAccess } from "./state-access.ts";
 
 /** Maximum time that connecting or disconnecting a network waits for the node to change the interfaces. */
@@ -67,11 +69,17 @@ export const containerHandlers = (
   const { state, read, write, current } = access;
   const changeNetworks =
     <R extends { readonly task: string }>(change: Change<R>) =>
-    async (given: R, call: RpcContext): Promise<{ task: Task }> => {
+    async (given: R, call: RpcContext): Promise<{ task: Task; warnings: string[] }> => {
       const request = { ...given, task: idOnOwnNode(state, given.task, call) };
-      const task = await write(call, (tx, ctx) => change(tx, ctx, request));
+      const { opened = [], ...task } = await write(call, (tx, ctx) => {
+        const after = change(tx, ctx, request);
+        return {
+          ...after,
+          opened: warningsFor(call, "command", taskOpenings(tx, state.get("task", after.id)!, after)),
+        };
+      });
       await caughtUp(task.nodeId, INTERFACE_TIMEOUT_MS);
-      return { task: current("task", task) };
+      return { task: current("task", task), warnings: opened };
     };
   return {
     listTasks: ({ filters }) => read((tx) => ({ tasks: ops.selectTasks(tx, filters) })),
@@ -101,9 +109,10 @@ export const containerHandlers = (
     startContainer: beginRun(access, ops.startContainer),
     restartContainer: beginRun(access, ops.restartContainer),
     async connectNetwork(request, call) {
-      const { task } = await changeNetworks(ops.connectNetwork)(request, call);
+      const { task, warnings } = await changeNetworks(ops.connectNetwork)(request, call);
       const spec = withLiveSettings(task.spec!, state.get("service", workloadIdOf(task)));
-      return { task, warnings: isRunning(task) ? rawSocketWarnings(spec, networksOf(state, spec, [task])) : [] };
+      const ofSockets = isRunning(task) ? rawSocketWarnings(spec, networksOf(state, spec, [task])) : [];
+      return { task, warnings: [...warnings, ...ofSockets] };
     },
     disconnectNetwork: changeNetworks(ops.disconnectNetwork),
     async stopContainer(given, call) {
@@ -113,12 +122,17 @@ export const containerHandlers = (
     },
     async updateContainer(given, call) {
       const request = onOwnNode(state, given, call);
-      const { resets = [], ...task } = await write(call, (tx, ctx) => {
+      const {
+        opened = [],
+        resets = [],
+        ...task
+      } = await write(call, (tx, ctx) => {
         const before = ops.resolveTask(tx, request.ref);
         const updated = ops.updateContainer(tx, ctx, request);
-        return { ...updated, resets: containerResetWarnings(tx, before, updated) };
+        const opened = warningsFor(call, "update", taskOpenings(tx, before, updated));
+        return { ...updated, opened, resets: containerResetWarnings(tx, before, updated) };
       });
-      const warnings = [...resets, ...ops.discardWarnings(request, task.spec!.container!)];
+      const warnings = [...opened, ...resets, ...ops.discardWarnings(request, task.spec!.container!)];
       if (request.policy) warnings.push(...enforcementWarnings(state, task.spec));
       if (request.policy && call.peer?.role !== "worker") warnings.push(...policyWarnings(state, [], [task]));
       return { task: current("task", task), warnings };

@@ -7,6 +7,7 @@ export type Limits = {
   /** Throws to refuse the writes of an operation. */
   admit(tx: Tx): void;
   readonly images: ImageLimits;
+  hasStack(stack: string): boolean;
   ownsVolume(name: string): boolean;
   ownsImage(name: string): boolean;
 };

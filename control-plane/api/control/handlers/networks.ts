@@ -2,6 +2,7 @@
 
 import { keepSettings } from "#control-plane/api/control/lost-settings.ts";
 import * as ops from "#control-plane/operations/index.ts";
+import { networkOpenings, openingWarnings } from "#control-plane/orchestrator/rollout/openings.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { Network } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
@@ -33,12 +34,13 @@ export const networkHandlers = ({ state, read, write, writeAlone, current }: Sta
     },
 
     async updateNetwork(request, call) {
-      const updated = await writeAlone(call, (tx, ctx) => {
+      const { opened = [], ...updated } = await writeAlone(call, (tx, ctx) => {
         const network = ops.resolveNetwork(tx, request.id);
         keepSettings(call, "NetworkSpec", `network ${objectName(network)}`, network.spec, request.spec);
-        return ops.updateNetwork(tx, ctx, request);
+        const after = ops.updateNetwork(tx, ctx, request);
+        return { ...after, opened: openingWarnings("update", networkOpenings(network, after)) };
       });
-      return { network: current("network", updated), warnings: routeWarnings(state, updated) };
+      return { network: current("network", updated), warnings: [...opened, ...routeWarnings(state, updated)] };
     },
     pruneNetworks: async (request, call) => ({
       removed: await writeAlone(call, (tx, ctx) => ops.pruneNetworks(tx, ctx, request)),

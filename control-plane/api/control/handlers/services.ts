@@ -9,23 +9,24 @@ import { followSpecVersions } from "#control-plane/api/control/spec-versions.ts"
 import type { Broker } from "#control-plane/nodes/dispatcher/broker.ts";
 import { allowMissingImages } from "#control-plane/operations/images.ts";
 import * as ops from "#control-plane/operations/index.ts";
+import { automaticRollbackWarnings, watchOpenings } from "#control-plane/operations/openings/watch.ts";
 import { watchResets } from "#control-plane/operations/policy/resets.ts";
 import { repeatedNameWarnings, withRestoredImage } from "#control-plane/operations/releases/repeated-name.ts";
 import { rollbackWarnings } from "#control-plane/operations/rollback.ts";
 import { lostOptionWarnings } from "#control-plane/operations/routes/checks.ts";
 import { promoteService } from "#control-plane/operations/traffic.ts";
-import { openingWarnings, watchOpenings } from "#control-plane/orchestrator/rollout/openings.ts";
 import { rolloutOf } from "#control-plane/orchestrator/rollout/progress.ts";
 import { isSuspended } from "#control-plane/orchestrator/slot.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { CreateServiceRequest, ServiceView } from "#proto/gen/control.ts";
 import { type ContainerSpec, type Service, type ServiceSpec, type Task, TaskState } from "#proto/gen/types.ts";
 import { isUnanswered } from "#proto/model/node.ts";
-import { objectName, STACK_LABEL } from "#proto/model/object-names.ts";
+import { objectName, STACK_LABEL, specName } from "#proto/model/object-names.ts";
 import { isRecovering } from "#proto/model/task.ts";
 import { withDigests } from "#proto/model/used-images.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 import { limitsOf } from "./limits.ts";
+import { warningsFor } from "./opening-warnings.ts";
 import type { ControlHandlers, StateAccess } from "./state-access.ts";
 
 const isRunning = (task: Task): boolean =>
@@ -82,16 +83,16 @@ export const serviceHandlers = (
       const unpinned = container && withDigests(container, () => "");
       const { answers, warnings } = await findServiceImages(call, unpinned, request);
       await refreshListeners(state, broker, clock, [spec]);
-      const written = await write(
-        call,
-        (tx, ctx) =>
-          ops.createService(tx, ctx, {
-            spec: ops.withRegistryAuth(tx, ctx, spec, auths, loginStack(call, spec)),
-            answers,
-          }),
-        { alone: hasPortOnAddress(spec) || hasNewRoutes(spec) },
-      );
-      warnings.push(...ops.serviceWarnings(state, written, answers));
+      const create = (tx: Tx, ctx: WriteContext) => {
+        const stack = spec?.annotations?.labels[STACK_LABEL];
+        const openings = watchOpenings(tx, { networks: [], services: [specName(spec)], stack });
+        const withAuth = ops.withRegistryAuth(tx, ctx, spec, auths, loginStack(call, spec));
+        const created = ops.createService(tx, ctx, { spec: withAuth, answers });
+        return { ...created, opened: warningsFor(call, "command", openings(created)) };
+      };
+      const alone = hasPortOnAddress(spec) || hasNewRoutes(spec);
+      const { opened = [], ...written } = await write(call, create, { alone });
+      warnings.push(...opened, ...ops.serviceWarnings(state, written, answers));
       return { service: withVersion(written), warnings };
     },
     getService: ({ ref }) => read((tx) => ({ service: ops.resolveService(tx, ref) })),
@@ -123,7 +124,12 @@ export const serviceHandlers = (
         // Part of the result, so that a repeated request gets them too.
         return {
           ...updated,
-          opened: [...ofSecrets, ...openingWarnings(request.rollback ? "rollback" : "update", openings()), ...resets()],
+          opened: [
+            ...ofSecrets,
+            ...warningsFor(call, request.rollback ? "rollback" : "update", openings()),
+            ...automaticRollbackWarnings(tx, [updated]),
+            ...resets(),
+          ],
         };
       };
       const stored = state.get("service", request.id)?.spec;

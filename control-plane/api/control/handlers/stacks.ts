@@ -14,6 +14,7 @@ import { checkRestoredImages } from "#control-plane/operations/given-digest.ts";
 import { openPortWarnings } from "#control-plane/operations/host-binding.ts";
 import { imageWarnings, type RegistryAnswers } from "#control-plane/operations/images.ts";
 import * as ops from "#control-plane/operations/index.ts";
+import { automaticRollbackWarnings, watchOpenings } from "#control-plane/operations/openings/watch.ts";
 import { enforcementWarnings } from "#control-plane/operations/policy/enforceable.ts";
 import { watchResets } from "#control-plane/operations/policy/resets.ts";
 import { policyWarnings } from "#control-plane/operations/policy/warnings.ts";
@@ -30,7 +31,7 @@ import { declareVolumes } from "#control-plane/operations/stack-volumes.ts";
 import { recordDeployment } from "#control-plane/operations/tags/record.ts";
 import { canaryWarnings } from "#control-plane/operations/traffic.ts";
 import { volumeWarnings } from "#control-plane/operations/volume-warnings.ts";
-import { openingWarnings, watchOpenings } from "#control-plane/orchestrator/rollout/openings.ts";
+import { openingTexts } from "#control-plane/orchestrator/rollout/openings.ts";
 import { createRoom } from "#control-plane/scheduler/replacement.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { MAX_PROPOSAL_BYTES } from "#control-plane/store/log/limits.ts";
@@ -43,6 +44,7 @@ import { ROOT } from "#proto/model/user.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 import { limitsOf } from "./limits.ts";
 import { newSubnetWarnings } from "./networks.ts";
+import { warningsFor } from "./opening-warnings.ts";
 import type { ControlHandlers, StateAccess } from "./state-access.ts";
 
 /** What a command needs besides the deployment and its release. */
@@ -72,16 +74,25 @@ export const stackHandlers = (
   ): Steps<DeployStackResponse> {
     const { name: stack, message = "" } = request;
     checkReleaseMessage(message);
-    const openings = watchOpenings(tx, {
+    const findOpenings = watchOpenings(tx, {
       networks: request.networks.map(specName),
       services: services.map(specName),
+      stack,
+      isWhole: true,
     });
     const resets = watchResets(tx, services.map(specName));
     const plan = planOf(request, yield* ops.deployStack(tx, ctx, { ...request, services, answers, restored }));
     checkPlan(request, plan);
     const written = services.map((spec) => tx.serviceByName(specName(spec))!);
     const specs = written.map(({ spec }) => spec!);
-    const warnings = [...openingWarnings("deployment", openings()), ...resets(), ...newSubnetWarnings(tx)];
+    const openings = findOpenings();
+    const change = restored ? "rollback" : "deployment";
+    const warnings = [
+      ...warningsFor(call, change, openings),
+      ...automaticRollbackWarnings(tx, written),
+      ...resets(),
+      ...newSubnetWarnings(tx),
+    ];
     warnings.push(...checkRenamedServices(state, tx, stack, specs));
     const room = createRoom(tx);
     yield* forEachInSteps(specs, (spec, i) => {
@@ -117,6 +128,7 @@ export const stackHandlers = (
       user: call.account ?? (call.user || ROOT),
       rollbackTo: restored?.number ?? 0,
       actions: plan.actions,
+      openings: openingTexts(change, openings),
       before: state,
       mostBytes: MAX_PROPOSAL_BYTES - SPARE_BYTES,
     });
