@@ -23,6 +23,7 @@ const FILES = {
   "/build/tswarm_1.2.3_arm64.deb": `tswarm ${NEW} arm64`,
   "/next-amd64.deb": "tswarm 2.0.0 amd64",
   "/next-arm64.deb": "tswarm 2.0.0 arm64",
+  "/0.3.0.deb": "tswarm 0.3.0+20270101004425.88d3740b amd64",
   "/older.deb": "tswarm 0.0.9 amd64",
   "/deploy/install.sh": "the installer",
 };
@@ -105,6 +106,7 @@ class World {
   readonly log: string[] = [];
   readonly saved = new Map<string, Uint8Array>();
   leader = "m1";
+  requiredVersion = 0;
   backup = BACKUP;
   /** The number of calls that fail from now on. */
   outage = 0;
@@ -138,6 +140,7 @@ class World {
     const reachableVoters = members.filter(({ own }) => own).length;
     return QuorumStatusResponse.fromPartial({
       leaderNodeId: this.leader,
+      cluster: { requiredVersion: this.requiredVersion },
       members,
       voters: 3,
       needed: 2,
@@ -274,6 +277,16 @@ describe("tsctl cluster upgrade", () => {
     expect((await world.upgrade("--package", "/older.deb", "--allow-downgrade")).out).to.contain(
       "All nodes have version 0.0.9",
     );
+  });
+
+  it("refuses a release that the cluster would not accept", async () => {
+    await world.upgrade();
+    world.log.length = 0;
+    const flags = ["--package", "/0.3.0.deb", "--allow-downgrade"];
+    world.requiredVersion = 19;
+    expect(await refusal(...flags)).to.contain("the cluster needs cluster version 19");
+    world.requiredVersion = 18;
+    expect((await world.upgrade(...flags)).out).to.contain("All nodes have version 0.3.0");
   });
 
   it("refuses while another upgrade runs, with a damaged backup, and with wrong flags", async () => {

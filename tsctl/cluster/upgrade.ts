@@ -21,6 +21,7 @@ import {
   lossIssues,
   pendingNodes,
   quorumIssues,
+  refusedVersionIssues,
   restartPausesApi,
   roleOf,
   type SshChoices,
@@ -172,6 +173,7 @@ const checkAll = async (upgrade: Upgrade, target: Target): Promise<ClusterState>
   const wait = { timeoutMs: Math.min(upgrade.timeoutMs, FIRST_WAIT_MS), monitorMs: 0, failure: REFUSED };
   const state = await awaitHealth(cli, wait, (now) => healthIssues(now, skipped));
   const pending = pendingNodes(state, skipped, target.version);
+  stopFor(refusedVersionIssues(state, target.version), REFUSED);
   if (pending.length > 0) stopFor(brokenNodeIssues(state, skipped, target.version), REFUSED);
   stopFor(
     pending.flatMap((node) => restartIssues(upgrade, state, node, target.version)),
