@@ -11,6 +11,7 @@ import { isLive, isLocalVolume, writtenVolumes } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { SAME_NODE_LABEL, sharedVolumes } from "#specs/same-node.ts";
 import { listSome } from "./list-some.ts";
+import { outdatedVolumeWarnings } from "./outdated-volumes.ts";
 import { leftoverWarnings } from "./stack-volumes.ts";
 import { lossWarnings } from "./volume-losses.ts";
 
@@ -102,4 +103,5 @@ export const volumeWarnings = (tx: ReadTx, spec: ServiceSpec): string[] => [
   ...leavesBindsBehind(tx, spec),
   ...leftoverWarnings(tx, spec),
   ...lossWarnings(tx, spec),
+  ...outdatedVolumeWarnings(tx, spec),
 ];
