@@ -64,7 +64,7 @@ export const createGrantor = (
       if (surging.size >= limitOf(view.service)) return behind(wish, [...surging]);
       surging.add(slot);
     }
-    const refusal = disrupts(wish, own) ? budget.refusal([slot], reason.code, terms) : undefined;
+    const refusal = wish.needsBudget || disrupts(wish, own) ? budget.refusal([slot], reason.code, terms) : undefined;
     if (refusal === undefined) return undefined;
     view.wake(refusal.retryAt);
     return isRoutine(wish, refusal.slots) ? {} : refusal;

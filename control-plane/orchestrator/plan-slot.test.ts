@@ -79,7 +79,7 @@ const TABLE = `
                         | working rebalanced                       | starting           | wait for web.2 (rebalance)
                         | working rebalanced                       | broken             | stop a (rebalance), create (rebalance)
   updating              | working rebalanced                       | starting           | cancel the move of a
-                        | working respread                         | working            | stop a (respread), create (respread)
+                        | working respread                         | working            | create (respread)
                         | working respread                         | starting           | wait for web.2 (respread)
   two-at-once           | working respread                         | starting           | wait for web.2 (respread)
                         | working respread                         | broken             | cancel the move of a

@@ -588,8 +588,28 @@ describe("tasks of nodes that do not report", () => {
           fewest = Math.min(fewest, running().length);
         });
         passTime(1);
-        expect([counts(), fewest]).to.deep.equal([[2, 2, 2, 2], order === UpdateOrder.STOP_FIRST ? 7 : 8]);
+        expect([counts(), fewest]).to.deep.equal([[2, 2, 2, 2], 8]);
         expect([...cluster.state.all("node")].filter(({ status }) => status!.absentSince)).to.deep.equal([]);
+      });
+
+    for (const [why, task, fate] of [
+      ["their replacements are rejected", {}, "reject"],
+      [
+        "each has an identity and must stop first",
+        { container: { image: "localhost/web:1", env: { ID: "{{.Task.Slot}}" } } },
+        "run",
+      ],
+    ])
+      it(`stay if ${why}`, () => {
+        start(2, 4, task);
+        fail(["n2"]);
+        cluster.settle(60_000);
+        const crowded = ids();
+        reboot("n2");
+        cluster.fate = ({ nodeId }) => (nodeId === "n2" ? fate : "run");
+        passTime(SETTLE_MS);
+        passTime(60_000);
+        expect(unended()).to.deep.equal(crowded);
       });
 
     it("don't move if they were created after the return", () => {

@@ -149,7 +149,8 @@ export class StateRules {
       const lost = this.#isOutOfReach(other) || this.#isNew(node);
       if (isLeaving(other) && !lost)
         this.#violate("a task stops before its replacement starts", `${task.id} started before ${other.id} had ended`);
-      if (lost || (overlap && isLive(other))) beside.add(other.id);
+      const movesBack = other.moveReason?.code === "respread" || task.createReason?.code === "respread";
+      if (lost || ((overlap || movesBack) && isLive(other))) beside.add(other.id);
     }
     this.allowedOverlaps.set(task.id, beside);
   }

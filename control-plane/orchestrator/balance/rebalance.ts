@@ -20,6 +20,7 @@ import { createdAt, isLive, isLocalVolume, isRebalanced, isRecovering, isRunning
 import { hostPorts } from "#specs/network/ports.ts";
 import { isStartFirst, isUpdating } from "../rollout/status.ts";
 import { add, countMove, IMBALANCE, type Spread, spreadChange, spreadOf } from "./evenness.ts";
+import { hasSlotIdentity } from "./slot-identity.ts";
 
 export type Move = { readonly task: Task; readonly from: Node; readonly to: Node };
 
@@ -122,7 +123,7 @@ export const planEvacuation = (tx: ReadTx, nodeId: string, now: number): Move[] 
 
 /**
  * Plans to move tasks that were created while these nodes were absent to them, if their service gets more even by it. Only a
- * service with the order start-first also moves to relieve a full node, because its only task would otherwise stop first.
+ * service with the order start-first also moves to relieve a full node, because others may not bear a second task beside their only one.
  */
 export const planRespread = (tx: ReadTx, returned: readonly Node[], now: number): Move[] => {
   const since = Math.min(...returned.map(({ status }) => status!.absentSince!));
@@ -147,7 +148,9 @@ export const planRespread = (tx: ReadTx, returned: readonly Node[], now: number)
   };
   for (const id of serviceIds) {
     const service = tx.get("service", id);
-    const group = service && !isUpdating(service) ? groupOf(tx, service, now, mayMove) : undefined;
+    if (service === undefined || isUpdating(service)) continue;
+    const mayOverlap = (task: Task): boolean => isStartFirst(service) || !hasSlotIdentity(tx, task);
+    const group = groupOf(tx, service, now, (task) => mayMove(task) && mayOverlap(task));
     // The nodes take turns, the emptiest first.
     let open = targets.toSorted((a, b) => a.tasks - b.tasks);
     while (group !== undefined && open.length > 0) open = open.filter((to) => moveOne(group, to));

@@ -2,10 +2,10 @@
 // Nothing forces these moves, so a task stays if the other node can't take it any more, or if its replacement fails there.
 
 import { canMove } from "#control-plane/scheduler/replacement.ts";
-import type { Task } from "#proto/gen/types.ts";
+import type { Service, Task } from "#proto/gen/types.ts";
 import { isDrained } from "#proto/model/node.ts";
 import { changedAt, isRebalanced, isRunning, isWorking } from "#proto/model/task.ts";
-import { REBALANCE, RESPREAD, SHUTDOWN_CODE } from "../balance/move-reasons.ts";
+import { isRespread, REBALANCE, RESPREAD, SHUTDOWN_CODE } from "../balance/move-reasons.ts";
 import { limitOf, type Terms } from "../budget.ts";
 import { type ClassifiedSlot, findsNoNode } from "../classify.ts";
 import type { View } from "../pass.ts";
@@ -50,6 +50,8 @@ const cancelMove = (slot: ClassifiedSlot, task: Task): TaskChange[] => [
   ...slot.tasks.filter(isFinal).map((failed) => stop(failed, task.moveReason ?? REBALANCE)),
 ];
 
+const startsFirst = (service: Service, task: Task): boolean => isStartFirst(service) || isRespread(task);
+
 const wishFor = ({ service }: View, slot: ClassifiedSlot, task: Task): Wish => {
   const successor = successorElsewhere(slot, [task]);
   return {
@@ -59,7 +61,8 @@ const wishFor = ({ service }: View, slot: ClassifiedSlot, task: Task): Wish => {
     reason: task.moveReason ?? REBALANCE,
     terms: termsOf(task),
     successor: successor && { ...successor, moveTo: task.moveTo },
-    startsFirst: isStartFirst(service) && isRunning(task) && successor !== undefined,
+    startsFirst: startsFirst(service, task) && isRunning(task) && successor !== undefined,
+    needsBudget: isRespread(task) && !isStartFirst(service) && slot.live.length === 1,
     cancel: termsOf(task) === UNASKED ? cancelMove(slot, task) : undefined,
   };
 };
@@ -82,7 +85,7 @@ export function* rebalance(view: View): Iterable<Wish | TaskChange> {
     if (isPointless(view, slot, task)) yield* cancelMove(slot, task);
     else if (!needsTurn) yield wish;
     else if (turns <= 0) yield { ...wish, after: underWay };
-    else if (!canMove(tx, service, task, isStartFirst(service))) yield* cancelMove(slot, task);
+    else if (!canMove(tx, service, task, startsFirst(service, task))) yield* cancelMove(slot, task);
     else {
       turns--;
       yield imageWaits?.has(task.id) ? { ...wish, after: [] } : wish;

@@ -7,6 +7,8 @@ import { isDrained } from "#proto/model/node.ts";
 import { countedAttempts, mayRestart, withAnotherAttempt } from "#proto/model/restart-attempts.ts";
 import { isJob } from "#proto/model/service.ts";
 import { byAge, createdAt, hasEnded, isRebalanced, observed } from "#proto/model/task.ts";
+import { errorInfoOf, taskErrorArgs } from "#proto/model/task-error.ts";
+import { isRespread } from "../balance/move-reasons.ts";
 import type { ClassifiedSlot } from "../classify.ts";
 import type { View } from "../pass.ts";
 import { isStartFirst, updateStateOf } from "../rollout/status.ts";
@@ -17,13 +19,19 @@ import { successorElsewhere } from "./wish.ts";
 /** The restart delay grows up to this time while a task is rejected again and again. */
 export const MAX_BACKOFF_MS = 5 * 60_000;
 
-const ENDED: TaskReason = { code: "ended", text: "it ended by itself" };
-const RESTART: TaskReason = { code: "restart", text: "the former task ended by itself" };
+/** The reasons for the end of a task, and for its replacement. */
+const reasonsOf = ({ status }: Task): Record<"ended" | "restarted", TaskReason> => {
+  const what = taskErrorArgs(errorInfoOf(status), "unhealthy") ? "was unhealthy" : "ended by itself";
+  return {
+    ended: { code: "ended", text: `it ${what}` },
+    restarted: { code: "restart", text: `the former task ${what}` },
+  };
+};
 
 /** `old` only runs until a replacement of `task` does. After a paused update the old task stays. */
 const yieldsTo = ({ tx, service }: View, slot: ClassifiedSlot, old: Task, task: Task): boolean => {
   if (slot.held.includes(old)) return true;
-  if (!isStartFirst(service) || slot.stuck.includes(old)) return false;
+  if (!(isStartFirst(service) || isRespread(old)) || slot.stuck.includes(old)) return false;
   if (isRebalanced(old) || isDrained(tx.get("node", old.nodeId))) return true;
   const isUpdated = updateStateOf(service) === UpdateState.UPDATE_UPDATING;
   return isUpdated && slot.current.includes(task) && !slot.current.includes(old);
@@ -50,11 +58,12 @@ const afterEnd = (view: View, slot: ClassifiedSlot, task: Task): Step[] => {
   const attempts = countedAttempts(task, now);
   // Nobody knows how often nodes will be restarted, so that uses up no attempts.
   const isBlameless = task.status?.nodeRestarted === true;
+  const { ended, restarted } = reasonsOf(task);
   const because = (usual: TaskReason): TaskReason =>
     isBlameless ? nodeReason(view.tx, task.nodeId, usual.code, "was restarted") : usual;
-  if (!isNeeded(view, slot, task)) return [stop(task, because(ENDED))];
+  if (!isNeeded(view, slot, task)) return [stop(task, because(ended))];
   if (!mayRestart(task, observed(task) === TaskState.TASK_COMPLETE, isBlameless ? 0 : attempts.count))
-    return [stop(task, because(ENDED), TaskState.TASK_COMPLETE)];
+    return [stop(task, because(ended), TaskState.TASK_COMPLETE)];
   const delayMs = task.spec?.restart?.delayMs ?? 0;
   const growing = backoffMs(rejectionsBefore(task, slot.tasks), { firstMs: delayMs, longestMs: MAX_BACKOFF_MS });
   // After a failed preparation the next one must wait for the delay too.
@@ -63,8 +72,8 @@ const afterEnd = (view: View, slot: ClassifiedSlot, task: Task): Step[] => {
   const from = { ...task, attempts: counted.count, attemptsSince: counted.since };
   const downSince = isJob(view.service.spec) ? undefined : (task.downSince ?? now);
   return [
-    stop(task, because(ENDED)),
-    create(because(RESTART), { from, wait, downSince, fixedNodeId: task.fixedNodeId }),
+    stop(task, because(ended)),
+    create(because(restarted), { from, wait, downSince, fixedNodeId: task.fixedNodeId }),
   ];
 };
 

@@ -19,6 +19,8 @@ export type Wish = {
   readonly successor?: NewTask;
   /** The best of the tasks stays until another one works. */
   readonly startsFirst?: boolean;
+  /** It waits for missing replicas although it starts first, because its successor may only fail after it has taken over. */
+  readonly needsBudget?: boolean;
   /** The reason itself limits how many successors start at the same time. */
   readonly hasOwnPace?: boolean;
   /** Present if the reason does not want to begin yet: the slots that come first, if it waits for any. */

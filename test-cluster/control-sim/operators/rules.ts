@@ -276,6 +276,10 @@ export class OperatorRules {
     const wasServing = isServing({ ...task, desiredState: previous.desiredState });
     if (!wasServing || task.desiredState !== TaskState.TASK_SHUTDOWN) return;
     if (!this.#takesTasks(task.nodeId)) return;
+    const hasTakenOver = ({ id, slot, status, desiredState }: Task): boolean =>
+      id !== task.id && slot === task.slot && desiredState === TaskState.TASK_RUNNING && status!.state >= desiredState;
+    if (task.stopReason?.code === "respread" && !this.#state.tasksOfService(task.serviceId).some(hasTakenOver))
+      this.#violate("working", `${task.name} was stopped in order to move back`);
     const { time } = this.#world;
     const stoppedAt = time.now;
     const check = (): void => {
