@@ -90,4 +90,57 @@ describe("tasks that run again", () => {
       c.settle();
       expect(c.service("backup").runs).to.include({ startedAt }).and.not.include({ endedAt });
     });
+
+  describe("as the migration of a deployment", () => {
+    const setup = () => {
+      const c = operatedCluster(1);
+      const task = (version, more) => ({ container: { env: { version } }, ...more });
+      const once = { restart: { condition: RestartCondition.RESTART_NONE } };
+      c.cluster.fate = ({ serviceName, spec }) => {
+        if (serviceName === "db") return "run";
+        const lacksDatabase = serviceName === "migrate" && !c.service("db");
+        return spec.container.env.version === "bad" || lacksDatabase ? "fail" : "complete";
+      };
+      const migration = (version) => ({ task: task(version, once), dependsOn: [{ service: "db" }] });
+      const deploy = (version, { init = version, constraints = [] } = {}) => {
+        const services = [
+          c.specOf("init", { task: task(init, once) }),
+          c.specOf("db", {
+            task: task(version, { placement: { constraints } }),
+            dependsOn: [{ service: "init", completed: true }],
+          }),
+          c.specOf("migrate", migration(version)),
+        ];
+        c.run((tx) => finish(ops.deployStack(tx, c.ctx, { name: "s", networks: [], services, prune: false })));
+        c.settle();
+        return c.tasks("migrate").filter(({ status }) => status.state === TaskState.TASK_COMPLETE).length;
+      };
+      deploy("1");
+      return { c, deploy, migration };
+    };
+
+    for (const [why, obstacle] of [
+      ["is paused", { constraints: ["node.hostname==none"] }],
+      ["waits for a job", { init: "bad" }],
+    ])
+      it(`wait for a database whose update ${why}, while scheduled jobs and servers start`, () => {
+        const { c, deploy } = setup();
+        expect([deploy("2", obstacle), c.service("migrate").blocked]).to.eql([1, true]);
+        const dependsOn = [{ service: "db" }];
+        c.create("backup", { serviceMode: ServiceMode.REPLICATED_JOB, schedule: { cron: "* * * * *" }, dependsOn });
+        c.create("web", { task: { restart: { condition: RestartCondition.RESTART_ON_FAILURE } }, dependsOn });
+        c.settle();
+        expect([c.tasks("backup").length, c.tasks("web").length]).to.eql([1, 1]);
+        expect(deploy("2")).to.equal(2);
+      });
+
+    it("succeed with the next deployment if their database was gone", () => {
+      const { c, deploy, migration } = setup();
+      c.run((tx) => ops.removeService(tx, c.ctx, { ref: "db" }));
+      c.settle();
+      c.update("migrate", { ...migration("2"), annotations: c.service("migrate").spec.annotations });
+      c.settle();
+      expect(deploy("2")).to.equal(2);
+    });
+  });
 });

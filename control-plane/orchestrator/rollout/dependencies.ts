@@ -7,10 +7,18 @@ import type { TaskPass } from "#control-plane/orchestrator/pass.ts";
 import { hasSucceeded } from "#control-plane/orchestrator/rollout/completed-before.ts";
 import { isOutdated, runsOnce, type Slot, slotsOf } from "#control-plane/orchestrator/slot.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { type Dependency, type Service, type Task, UpdateState } from "#proto/gen/types.ts";
+import {
+  type Dependency,
+  RestartCondition,
+  type Service,
+  type Task,
+  TaskState,
+  UpdateState,
+} from "#proto/gen/types.ts";
 import { hasCanary } from "#proto/model/canary.ts";
-import { isPaused } from "#proto/model/service.ts";
-import { isLive, isRunning } from "#proto/model/task.ts";
+import { objectName, stackOf } from "#proto/model/object-names.ts";
+import { isJob, isPaused } from "#proto/model/service.ts";
+import { isLive, isRunning, observed } from "#proto/model/task.ts";
 import { updateStateOf } from "./status.ts";
 
 /** As in Compose, it does not matter whether the container is healthy, or has ended since. */
@@ -28,6 +36,16 @@ const hasHadMigration = (tx: ReadTx, dependent: Service, migration: Service): bo
   return migration.completedBefore === true && !dependent.completedBefore && !dependent.awaitsMigration;
 };
 
+/** A server may be restarted on failure too, so such a service must have completed before, or be expected to. */
+const runsOncePerRelease = (tx: ReadTx, service: Service): boolean => {
+  const { id, spec } = service;
+  if (isJob(spec)) return spec!.schedule === undefined;
+  if (spec?.task?.restart?.condition !== RestartCondition.RESTART_ON_FAILURE) return runsOnce(spec?.task);
+  if (tx.tasksOfService(id).some((task) => observed(task) === TaskState.TASK_COMPLETE)) return true;
+  const dependencies = tx.servicesOfStack(stackOf(service)).flatMap((other) => other.spec!.dependsOn);
+  return dependencies.some(({ service: name, completed }) => completed && name === objectName(service));
+};
+
 type Obstacle = { readonly text: string; readonly isFinal: boolean };
 
 /** Why the tasks can't start yet, such as "db to run". Undefined if there is no need to wait. */
@@ -43,7 +61,10 @@ const obstacleOf = (
   const slots = [...slotsOf({ tx, service }, tx.tasksOfService(service.id)).values()];
   // An outdated task is about to be stopped, unless its update does not proceed.
   const paused = isPaused(updateStateOf(service));
-  const keepsOutdated = service.waitsFor !== "" || paused || hasCanary(service);
+  const isStalled = service.waitsFor !== "" || paused;
+  // A migration may need the new version of its database, and would not run again for it.
+  const needsUpdate = isStalled && runsOncePerRelease(tx, dependent);
+  const keepsOutdated = (isStalled && !needsUpdate) || hasCanary(service);
   // A database with the former password would refuse the new tasks.
   const secrets = dependent.spec?.task?.container?.secrets ?? [];
   const hasOtherSecret = ({ spec }: Task): boolean =>
@@ -60,6 +81,7 @@ const obstacleOf = (
   if (slots.some(hasFailed)) return failure(`${name}, which has failed`);
   if (paused && slots.some(({ live }) => live.some(hasOtherSecret)))
     return failure(`${name}, whose update to a new secret is paused`);
+  if (paused && needsUpdate) return failure(`${name}, whose update is paused`);
   if (service.blocked) return failure(`${name}, which can't start`);
   return { text: `${name} to ${completed ? "complete" : "run"}`, isFinal: false };
 };
