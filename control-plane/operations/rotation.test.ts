@@ -1,6 +1,13 @@
 import { expect } from "chai";
 import { finish } from "#base/steps.ts";
-import { FailureAction, RestartCondition, SharedFileSpec, TaskState, UpdateState } from "#proto/gen/types.ts";
+import {
+  FailureAction,
+  RestartCondition,
+  ServiceMode,
+  SharedFileSpec,
+  TaskState,
+  UpdateState,
+} from "#proto/gen/types.ts";
 import { deleteRetiredFiles } from "./files.ts";
 import * as ops from "./index.ts";
 import { secretWarnings } from "./secret-warnings.ts";
@@ -121,6 +128,20 @@ describe("a secret that was rotated or removed", () => {
     ).to.deep.equal(["two", "two"]);
   });
 
+  it("reaches no task that was still pulling its image, although the update waits", () => {
+    const dependsOn = [{ service: "migrate", completed: true }];
+    c.cluster.fate = ({ serviceName }) => (serviceName === "migrate" ? "complete" : "run");
+    c.create("migrate", release("1", ["key"], { serviceMode: ServiceMode.REPLICATED_JOB }));
+    c.settle();
+    c.create("web", release("1", ["key"], { dependsOn }));
+    c.cluster.control();
+    while (c.live("web")[0].status.state < TaskState.TASK_PREPARING) c.cluster.agentStep();
+    c.cluster.fate = () => "run";
+    c.rotate("key", "two");
+    c.settle();
+    expect(seen()).to.deep.equal(["1 two"]);
+  });
+
   it("prevents a rollback, until a secret of its name exists again", () => {
     c.create("web", release("1"));
     c.settle();
@@ -179,6 +200,18 @@ describe("a secret that was rotated or removed", () => {
       expect(ops.withoutData(c.state.get("file", id)).rotatedDigests).to.deep.equal([]);
       c.rotate("s_key", "one");
       expect(deploy("one", "2")).to.equal("");
+    });
+
+    it("is not removed with its stack while another service uses it, so it can still be rotated", () => {
+      const remove = () => c.run((tx) => finish(ops.removeStack(tx, c.ctx, { name: "s" }))).at(-1).action;
+      deploy("one");
+      c.create("other", release("1", ["s_key"]));
+      expect(remove()).to.equal("keep");
+      c.rotate("s_key", "two");
+      c.settle();
+      expect(seen("other")).to.deep.equal(["1 two"]);
+      c.run((tx) => ops.removeService(tx, c.ctx, { ref: "other" }));
+      expect([remove(), c.state.fileByName("secret", "s_key")]).to.eql(["remove", undefined]);
     });
 
     it("takes the stack to no earlier release when its deployment is undone", () => {
