@@ -100,6 +100,17 @@ describe("the releases of a stack", () => {
     expect([seen(), statuses()[2]]).to.eql(["a", "2 rolled back"]);
   });
 
+  it("have failed if a rollback leaves a secret with two values, until it is rotated", async () => {
+    const others = [service("db", "a", withFiles("a").web)];
+    await deploy("a", { ...withFiles("a", "old"), others });
+    await deploy("bad", { ...withFiles("a", "new"), others });
+    rollBack();
+    expect(statuses()[0]).to.equal("3 failed");
+    c.rotate("key", "new");
+    settle();
+    expect(statuses()[0]).to.equal("3 succeeded");
+  });
+
   it("come back with their digest and config, but with today's replicas and secret", async () => {
     await deploy("a", withFiles("first", "old"));
     describeNode({

@@ -8,7 +8,9 @@ import { RolloutPhase } from "#proto/gen/control.ts";
 import type { Release, ReleasedService, Service, ServiceSpec } from "#proto/gen/types.ts";
 import type { ReleaseStatus } from "#proto/model/release.ts";
 import { hasCandidate, stableRevisionOf } from "#proto/model/revision.ts";
+import { secretVersionsOf } from "#proto/model/secret-versions.ts";
 import { isInProgress, isRollback } from "#proto/model/service.ts";
+import { splitSecrets } from "#proto/model/split-secrets.ts";
 import { withoutSecretVersions } from "#specs/spec-changes.ts";
 import { portableSpec } from "./content.ts";
 
@@ -59,6 +61,13 @@ const resultOfService = (tx: ReadTx, released: ReleasedService, now: number): Re
   return stableInMs > 0 ? { status: "deploying", againInMs: stableInMs } : { status: "succeeded" };
 };
 
+/** A rollback brings no secret back that a service has left behind, so its services may refuse each other. */
+const hasSplitSecret = (tx: ReadTx, released: readonly ReleasedService[]): boolean => {
+  const services = released.flatMap(({ serviceId }) => tx.get("service", serviceId) ?? []);
+  const users = services.map((service) => ({ name: service.id, secretVersions: secretVersionsOf(service) }));
+  return splitSecrets(users).length > 0;
+};
+
 /** Whether the status of a stack's latest release can still change. A paused update may be continued. */
 export const isOpen = ({ status }: Release): boolean => status === "deploying" || status === "failed";
 
@@ -66,8 +75,10 @@ export const isOpen = ({ status }: Release): boolean => status === "deploying" |
 export const resultOf = (tx: ReadTx, release: Release, now: number): Result => {
   const known = release.status as ReleaseStatus;
   if (!isOpen(release)) return { status: known };
-  const results = release.services.filter(({ isDeployed }) => isDeployed).map((one) => resultOfService(tx, one, now));
+  const deployed = release.services.filter(({ isDeployed }) => isDeployed);
+  const results = deployed.map((one) => resultOfService(tx, one, now));
   const status = WORST_FIRST.find((worst) => results.some((result) => result.status === worst)) ?? "succeeded";
+  if (status === "succeeded" && release.rollbackTo !== 0 && hasSplitSecret(tx, deployed)) return { status: "failed" };
   const againInMs = results.reduce((latest, result) => Math.max(latest, result.againInMs ?? 0), 0);
   // A crash loop would otherwise change the status with each restart.
   const staysFailed = known === "failed" && (status === "superseded" || (status === "deploying" && againInMs > 0));
