@@ -1,5 +1,7 @@
 // `tsctl status` prints what the head of the dashboard shows. The exit code is 1 if something is wrong.
+
 import type { Finding } from "#diagnosis/findings/findings.ts";
+import { nodesConnecting } from "#diagnosis/findings/kinds/nodes.ts";
 import { count } from "#diagnosis/records/text.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
@@ -26,7 +28,9 @@ export const status: Verb = (program, cli) =>
       const wrong = sections.get("wrong") ?? [];
       if (format === "json") for (const finding of findings) cli.out.write(`${JSON.stringify(finding)}\n`);
       else {
-        const summary = wrong.length === 0 ? "Nothing is wrong" : count(wrong.length, "problem");
+        const isInDoubt = findings.some(({ code }) => code === nodesConnecting.code);
+        const verdict = isInDoubt ? "Not all nodes have reported yet" : "Nothing is wrong";
+        const summary = wrong.length === 0 ? verdict : count(wrong.length, "problem");
         const containers = tasks.filter(({ task }) => !task.isVpnClient);
         const sizes = [
           count(nodes.length, "node"),

@@ -259,6 +259,7 @@ const main = async (): Promise<void> => {
     datastore,
     logBytes,
     eventBus: eventBus.status,
+    awaitedNodes: dispatcher.awaitedNodes,
     loopDelayMs: loopDelay.longestMs,
     metrics: createManagerMetrics({
       log,

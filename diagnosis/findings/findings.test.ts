@@ -185,6 +185,9 @@ const FAULTS: Readonly<Record<string, Changes>> = {
     cluster: { cluster: sampleAbout({ volumeWaits: [{ subject: "volume data", wait: budgetWait }] }) },
   },
   run_skipped: service({ skipped: { count: 1, since: 1, reason: "x", code: "run_active" } }),
+  run_replaced: service({ replaced: { count: 1, since: 1 } }),
+  task_slow: task({ error: "", wait: { text: "x", since: NOW, isBounded: true, busySince: NOW - 60_000 } }),
+  nodes_connecting: { cluster: { cluster: sampleAbout({ awaitedNodes: ["node-3"] }) } },
   secret_split: {
     service: {
       "service-1": sampleService({ name: "service-1", secretVersions: { key: "a" } }),
@@ -239,6 +242,13 @@ const clusterWith = (...faults: readonly Changes[]): Cluster => {
 
 const codesWith = (...faults: readonly Changes[]): string[] =>
   findingsOf(clusterWith(...faults)).map(({ code }) => code);
+
+describe("the finding of a task that work on its volume holds back", () => {
+  it("does not blame the nodes", () => {
+    const [{ title }] = findingsOf(clusterWith(task({ state: "waiting", node: "", isFenced: true, createdAt: 1 })));
+    expect(title).to.equal("service-2.1 waits for its volume");
+  });
+});
 
 describe("findings of routes", () => {
   it("are none for redirects without tasks", () => {

@@ -183,6 +183,8 @@ const runsOf = ({ spec, runs, waitsFor }: Service) => {
     ...(waitsFor !== "" && { waits: { completions } }),
     /** Set while its latest scheduled times had no run. `since` is in ms. See proto/model/event-info.ts for the code. */
     ...(count > 0 && { skipped: { count, since, reason, code: info?.code ?? "" } }),
+    /** Set while each run is stopped by the next one. `since` is in ms. */
+    ...(runs?.replaced && { replaced: runs.replaced }),
   };
 };
 
@@ -241,6 +243,8 @@ export const serviceRecord = (service: Service, view: ServiceView) => ({
   ...(separatesWriters(service.spec?.task) && { separatesWriters: true }),
   /** Its update is held back, and its stable revision needs this secret. */
   ...(view.rollout?.removedSecret && { removedSecret: view.rollout.removedSecret }),
+  /** Why its update can't be rolled back now, and what helps. */
+  ...(view.rollbackRefusal && { rollbackRefusal: view.rollbackRefusal }),
   /** Set if the node with these volumes was removed. `at` is in ms. */
   ...(service.lostData && {
     lostData: { node: service.lostData.node, volumes: service.lostData.volumes, at: service.lostData.at },
@@ -385,6 +389,12 @@ const missingSince = ({ members, voters, reachableVoters, needed }: QuorumStatus
 
 const busStatus = ({ members }: QuorumStatusResponse) => members.find(({ leader }) => leader)?.own?.eventBus;
 
+/** The ids of the nodes that have not connected to the present leader yet. */
+const awaitedOf = ({ members }: QuorumStatusResponse): { awaitedNodes?: string[] } => {
+  const awaitedNodes = members.find(({ leader }) => leader)?.own?.awaitedNodes ?? [];
+  return awaitedNodes.length > 0 ? { awaitedNodes } : {};
+};
+
 /** A backup that fails or is late. `node` is an id, and times are in ms. */
 const backupRecord = (series: BackupSeries) => ({
   volume: series.volume,
@@ -433,6 +443,7 @@ export const clusterRecord = (status: QuorumStatusResponse) => ({
   advice: status.advice,
   /** ms; when the quorum was lost, or else the first manager that is missing. 0: none is missing, or it is unknown */
   missingSince: missingSince(status),
+  ...awaitedOf(status),
   ...(status.strandedBackups.length > 0 && { stranded: status.strandedBackups.map(strandedRecord) }),
   /** `node`: the name of the holder, or "". */
   ...(status.volumeLosses.length > 0 && {

@@ -49,6 +49,8 @@ const waitOf = (task: Task) => {
     text: withoutTaskPrefix(task.status?.error) || (progressOf(task) ?? stepText(task)),
     since: Math.max(progressAt, task.startAfter),
     isBounded: isBounded(task),
+    ...(isUnpacking(task.status?.transfer) && { busySince: progressAt }),
+    ...(isChecked(task) && !isAtRest(task) && { busySince: task.status!.startedAt }),
   };
 };
 
@@ -71,7 +73,10 @@ export const waitsOf = (task: Task) => {
   const isStopping =
     desiredState >= TaskState.TASK_SHUTDOWN && isAssigned(task) && !hasEnded(task) && !isRevocable(task);
   return {
-    /** Set until it runs. `isBounded`: the wait ends by itself. `since` is the last progress, in ms. */
+    /**
+     * Set until it runs. `isBounded`: the wait ends by itself. `since` is the last progress, and `busySince` the beginning of
+     * the unpacking or of the start period, in ms.
+     */
     ...(observed(task) < TaskState.TASK_RUNNING && { wait: waitOf(task) }),
     /** Set while its container runs and its health checks fail. `since` is in ms. */
     ...(failed && { failingCheck: { output: checkText(failed), since: status!.health!.failingSince! } }),

@@ -605,7 +605,11 @@ export interface ServiceView {
   running: number;
   desired: number;
   /** without slots */
-  rollout: ServiceRollout | undefined;
+  rollout:
+    | ServiceRollout
+    | undefined;
+  /** its update is in trouble, and a rollback would be refused for this reason */
+  rollbackRefusal?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -666,7 +670,15 @@ export interface ServiceRollout {
     | string
     | undefined;
   /** the update is held back, and the stable revision needs this secret */
-  removedSecret?: string | undefined;
+  removedSecret?:
+    | string
+    | undefined;
+  /** replicas in which only a task of a former spec runs */
+  outdated?:
+    | number
+    | undefined;
+  /** former tasks that may still run, also on a silent node. Only from FollowService */
+  stopping?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1162,7 +1174,7 @@ export interface RestoreReleaseRequest {
 export interface StackAction {
   kind: string;
   name: string;
-  /** create, update, recreate, unchanged, resume (a paused update), remove */
+  /** create, update, recreate, unchanged, resume (a paused update), remove, keep (a secret that others use) */
   action: string;
   id: string;
   /** of created and removed services only the ports and networks */
@@ -7849,6 +7861,9 @@ export const ServiceView: MessageFns<ServiceView> = {
     if (message.rollout !== undefined) {
       ServiceRollout.encode(message.rollout, writer.uint32(34).fork()).join();
     }
+    if (message.rollbackRefusal !== undefined) {
+      writer.uint32(42).string(message.rollbackRefusal);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -7905,6 +7920,14 @@ export const ServiceView: MessageFns<ServiceView> = {
             message.rollout = ServiceRollout.decode(reader, reader.uint32());
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.rollbackRefusal = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7942,6 +7965,7 @@ export const ServiceView: MessageFns<ServiceView> = {
     message.rollout = (object.rollout !== undefined && object.rollout !== null)
       ? ServiceRollout.fromPartial(object.rollout)
       : undefined;
+    message.rollbackRefusal = object.rollbackRefusal ?? undefined;
     return message;
   },
 };
@@ -8328,6 +8352,12 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
     if (message.removedSecret !== undefined) {
       writer.uint32(258).string(message.removedSecret);
     }
+    if (message.outdated !== undefined) {
+      writer.uint32(264).uint64(message.outdated);
+    }
+    if (message.stopping !== undefined) {
+      writer.uint32(272).uint64(message.stopping);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -8480,6 +8510,22 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
             message.removedSecret = reader.string();
             continue;
           }
+          case 33: {
+            if (tag !== 264) {
+              break;
+            }
+
+            message.outdated = longToNumber(reader.uint64());
+            continue;
+          }
+          case 34: {
+            if (tag !== 272) {
+              break;
+            }
+
+            message.stopping = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8525,6 +8571,8 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
     message.isCanary = object.isCanary ?? undefined;
     message.suspectSecret = object.suspectSecret ?? undefined;
     message.removedSecret = object.removedSecret ?? undefined;
+    message.outdated = object.outdated ?? undefined;
+    message.stopping = object.stopping ?? undefined;
     return message;
   },
 };

@@ -60,6 +60,8 @@ export interface QuorumMember {
     | undefined;
   /** why it can't store changes; "" if it can */
   problem: string;
+  /** only on the leader: ids of the nodes that have not connected since its election */
+  awaitedNodes: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -326,6 +328,7 @@ function createBaseQuorumMember(): QuorumMember {
     loopDelayMs: 0,
     eventBus: undefined,
     problem: "",
+    awaitedNodes: [],
   };
 }
 
@@ -396,6 +399,9 @@ export const QuorumMember: MessageFns<QuorumMember> = {
     }
     if (message.problem !== "") {
       writer.uint32(178).string(message.problem);
+    }
+    for (const v of message.awaitedNodes) {
+      writer.uint32(186).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -597,6 +603,14 @@ export const QuorumMember: MessageFns<QuorumMember> = {
             message.problem = reader.string();
             continue;
           }
+          case 23: {
+            if (tag !== 186) {
+              break;
+            }
+
+            message.awaitedNodes.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -650,6 +664,7 @@ export const QuorumMember: MessageFns<QuorumMember> = {
       ? EventBusStatus.fromPartial(object.eventBus)
       : undefined;
     message.problem = object.problem ?? "";
+    message.awaitedNodes = object.awaitedNodes?.map((e) => e) || [];
     return message;
   },
 };

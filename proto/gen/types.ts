@@ -1501,7 +1501,19 @@ export interface JobRuns {
   /** tasks of the last run have this spec_version of the service, or a later one; 0: there was no run yet */
   specVersion: number;
   /** absent again when a run begins without one being skipped */
-  skipped?: SkippedRuns | undefined;
+  skipped?:
+    | SkippedRuns
+    | undefined;
+  /** absent again when a run begins without stopping another one */
+  replaced?: ReplacedRuns | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Successive runs that the next one has stopped, with OVERLAP_REPLACE. */
+export interface ReplacedRuns {
+  count: number;
+  /** when the first one was stopped */
+  since: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1650,7 +1662,11 @@ export interface Health {
   /** the last checks before the report, oldest first */
   results: CommandResult[];
   /** ms, clock of the agent: all checks since then have failed */
-  failingSince?: number | undefined;
+  failingSince?:
+    | number
+    | undefined;
+  /** while checks fail at the start: the period in effect, which the image may have set */
+  startPeriodMs?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -14120,6 +14136,9 @@ export const JobRuns: MessageFns<JobRuns> = {
     if (message.skipped !== undefined) {
       SkippedRuns.encode(message.skipped, writer.uint32(50).fork()).join();
     }
+    if (message.replaced !== undefined) {
+      ReplacedRuns.encode(message.replaced, writer.uint32(58).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -14192,6 +14211,14 @@ export const JobRuns: MessageFns<JobRuns> = {
             message.skipped = SkippedRuns.decode(reader, reader.uint32());
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.replaced = ReplacedRuns.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -14229,6 +14256,96 @@ export const JobRuns: MessageFns<JobRuns> = {
     message.skipped = (object.skipped !== undefined && object.skipped !== null)
       ? SkippedRuns.fromPartial(object.skipped)
       : undefined;
+    message.replaced = (object.replaced !== undefined && object.replaced !== null)
+      ? ReplacedRuns.fromPartial(object.replaced)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseReplacedRuns(): ReplacedRuns {
+  return { count: 0, since: 0 };
+}
+
+export const ReplacedRuns: MessageFns<ReplacedRuns> = {
+  encode(message: ReplacedRuns, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.count !== 0) {
+      writer.uint32(8).uint64(message.count);
+    }
+    if (message.since !== 0) {
+      writer.uint32(16).uint64(message.since);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReplacedRuns {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReplacedRuns();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.count = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.since = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ReplacedRuns>): ReplacedRuns {
+    return ReplacedRuns.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ReplacedRuns>): ReplacedRuns {
+    const message = createBaseReplacedRuns();
+    message.count = object.count ?? 0;
+    message.since = object.since ?? 0;
     return message;
   },
 };
@@ -15422,6 +15539,9 @@ export const Health: MessageFns<Health> = {
     if (message.failingSince !== undefined) {
       writer.uint32(24).uint64(message.failingSince);
     }
+    if (message.startPeriodMs !== undefined) {
+      writer.uint32(32).uint64(message.startPeriodMs);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -15470,6 +15590,14 @@ export const Health: MessageFns<Health> = {
             message.failingSince = longToNumber(reader.uint64());
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.startPeriodMs = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -15502,6 +15630,7 @@ export const Health: MessageFns<Health> = {
     message.state = object.state ?? 0;
     message.results = object.results?.map((e) => CommandResult.fromPartial(e)) || [];
     message.failingSince = object.failingSince ?? undefined;
+    message.startPeriodMs = object.startPeriodMs ?? undefined;
     return message;
   },
 };

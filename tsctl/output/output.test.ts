@@ -182,6 +182,7 @@ describe("objects as JSON", () => {
         health: {
           state: "unhealthy",
           failingSince: undefined,
+          startPeriodMs: undefined,
           results: [{ at: "2026-01-02T00:00:00.000Z", exitCode: 1, output: "no" }],
         },
       },

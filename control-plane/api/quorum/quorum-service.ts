@@ -47,6 +47,8 @@ export type QuorumOptions = {
   readonly metrics: () => Promise<string>;
   /** Undefined if this manager does not lead, or the cluster has no event bus. */
   readonly eventBus: () => EventBusStatus | undefined;
+  /** See `Dispatcher.awaitedNodes`. */
+  readonly awaitedNodes?: () => string[];
 };
 
 export const createQuorumService = (options: QuorumOptions): Handlers<QuorumDefinition> => {
@@ -78,6 +80,7 @@ export const createQuorumService = (options: QuorumOptions): Handlers<QuorumDefi
       loopDelayMs: loopDelayMs(),
       problem,
       eventBus: options.eventBus(),
+      awaitedNodes: options.awaitedNodes?.() ?? [],
       peers: members.map(({ leader: _, ...m }) => ({
         ...m,
         heardAt: m.raftId === raftId ? clock.now() : (heard.get(m.raftId) ?? 0),

@@ -159,6 +159,10 @@ export class Connections {
     return this.#heartbeats?.silenceOf(nodeId);
   }
 
+  awaitedNodes(): string[] {
+    return [...this.#awaited];
+  }
+
   isAwaited(nodeId: string): boolean {
     return this.#awaited.has(nodeId);
   }

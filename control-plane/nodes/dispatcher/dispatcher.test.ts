@@ -177,6 +177,14 @@ describe("sessions of nodes", () => {
     expect(down()).to.deep.equal(NODES);
   });
 
+  it("are awaited by a new leader until they connect", async () => {
+    const { clock, dispatcher, connect } = await setup();
+    dispatcher.start(undefined);
+    connect("w1");
+    await clock.pass(HEARTBEAT_MS);
+    expect(dispatcher.awaitedNodes()).to.have.members(NODES.filter((id) => id !== "w1"));
+  });
+
   for (const hanging of ["barrier", "write"] as const)
     it(`are not missed while they wait for a ${hanging} that hangs`, async () => {
       const { clock, dispatcher, down, replicated, connect } = await setup();

@@ -67,6 +67,8 @@ export type Dispatcher = {
   caughtUp(nodeId: string, limitMs: number): Promise<boolean>;
   /** The number of agents with a session. */
   readonly sessions: () => number;
+  /** The ids of the nodes that have not connected since this manager began to lead. */
+  readonly awaitedNodes: () => string[];
   /** For how long a node has not been heard while the leader could hear, in ms. Undefined if it is down. */
   silenceOf(nodeId: string): number | undefined;
   /** Sends every agent the managers' addresses. */
@@ -254,6 +256,7 @@ export const createDispatcher = (options: DispatcherOptions): Dispatcher => {
     },
     caughtUp: (nodeId, limitMs) => views.caughtUp(nodeId, limitMs),
     sessions: () => connections.sessions.size,
+    awaitedNodes: () => connections.awaitedNodes(),
     silenceOf: (nodeId) => connections.silenceOf(nodeId),
     announceManagers,
   };

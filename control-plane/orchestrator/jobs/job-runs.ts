@@ -35,6 +35,7 @@ const withRun = (runs: JobRuns, specVersion: number, now: number): JobRuns => ({
   startedAt: now,
   endedAt: 0,
   skipped: undefined,
+  replaced: undefined,
 });
 
 /**
@@ -48,7 +49,8 @@ export const rescheduled = (before: Service | undefined, after: Service, now: nu
   const needsTasks = after.specVersion !== before?.specVersion;
   if (spec?.schedule === undefined) {
     // Removing the schedule does not run the job. Like any job without schedule, it runs again after the next update.
-    const kept = runs === undefined || needsTasks ? undefined : { ...runs, nextAt: 0, skipped: undefined };
+    const kept =
+      runs === undefined || needsTasks ? undefined : { ...runs, nextAt: 0, skipped: undefined, replaced: undefined };
     return { ...after, runs: kept };
   }
   const old = before?.spec?.schedule;
@@ -109,13 +111,16 @@ export const startDueRun = (pass: Pass): Service => {
     return service;
   }
   const next = { ...runs, ...planned(spec, ctx.now) };
-  const mayStart =
-    spec?.schedule?.overlap === ScheduleOverlap.OVERLAP_REPLACE || isBetweenRuns(service) || isOver(pass);
-  const starts = isDue && mayStart;
+  const isActive = !isBetweenRuns(service) && !isOver(pass);
+  const starts = isDue && (!isActive || spec?.schedule?.overlap === ScheduleOverlap.OVERLAP_REPLACE);
   const specVersion = service.specVersion + (starts ? 1 : 0);
   const decided = starts ? withRun(next, specVersion, ctx.now) : next;
   const skipped = isDue ? skippedRuns(service, starts, ctx.now) : runs.skipped;
-  const written = { ...service, specVersion, runs: { ...decided, skipped } };
+  // A run that still waits for another service counts as skipped.
+  const replaces = starts && isActive && service.waitsFor === "";
+  const { count = 0, since = ctx.now } = runs.replaced ?? {};
+  const replaced = replaces ? { count: count + 1, since } : decided.replaced;
+  const written = { ...service, specVersion, runs: { ...decided, skipped, replaced } };
   tx.put("service", written);
   if (next.nextAt !== 0) wake(next.nextAt);
   return written;

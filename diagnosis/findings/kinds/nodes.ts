@@ -141,6 +141,23 @@ const nodeDegraded = declareKind({
     nodes.flatMap((node) => (node.isReady && node.problem ? onNode(node, 0, { errors: node.problem }) : [])),
 });
 
+/** A new leader gives the agents time to find it. Until then, their nodes count as ready. */
+export const nodesConnecting = declareKind({
+  code: "nodes_connecting",
+  severity: "change",
+  example: { nodes: ["node2"] },
+  title: ({ nodes }) => `The new leader waits for ${someOf(nodes, MAX_NAMES)}`,
+  text: () => "Until an agent connects or counts as down, its node and its tasks are shown as they last were",
+  remedy: () => "tsctl node ls",
+  find({ about, nodes }) {
+    const ids = new Set(about?.awaitedNodes);
+    const awaited = nodes.filter(({ id, isReady }) => isReady && ids.has(id));
+    if (awaited.length === 0) return [];
+    const args = { nodes: awaited.map(({ name }) => name) };
+    return [{ args, since: 0, about: ["nodes"], concerns: awaited.map(({ id }) => id) }];
+  },
+});
+
 const diskFilling = declareKind({
   code: "disk_filling",
   severity: "wrong",
@@ -203,4 +220,4 @@ const busFailing = declareKind({
 });
 
 export const MANAGER_KINDS: readonly Kind[] = [managersImpaired, busFailing];
-export const NODE_KINDS: readonly Kind[] = [nodeDown, nodeDegraded, diskFilling, drainStuck];
+export const NODE_KINDS: readonly Kind[] = [nodeDown, nodeDegraded, diskFilling, drainStuck, nodesConnecting];

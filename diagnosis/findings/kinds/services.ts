@@ -60,7 +60,10 @@ const canRollBack = (cluster: Cluster, service: Service): boolean =>
   !service.update?.isRotation &&
   !service.update?.hasSuspectSecret &&
   !service.waits &&
+  !service.rollbackRefusal &&
   !runsOnce(cluster, service);
+
+export const noRollbackText = (refusal: string): string => `A rollback would be refused: ${refusal}`;
 
 const runAgain = (service: string): string => commandLine`tsctl service update --force ${service}`;
 
@@ -88,20 +91,25 @@ const updatePaused = declareKind({
     isRotation: false as boolean,
     hasSuspectSecret: false as boolean,
     resumes: false as boolean,
+    rollbackRefusal: "",
   },
   title: ({ service, isRollback, others }) =>
     `The ${isRollback ? "rollback" : "update"} of ${service} is paused${othersText(others)}`,
-  text({ error, shouldRunAgain, resumes, hasSuspectSecret }) {
-    if (resumes) return `${error.replace(/\.$/, "")}. It continues by itself when that obstacle is gone`;
+  text({ error, shouldRunAgain, resumes, hasSuspectSecret, rollbackRefusal }) {
+    const cause = error.replace(/\.$/, "");
+    const noRollback = rollbackRefusal && `. ${noRollbackText(rollbackRefusal)}`;
+    if (resumes) return `${cause}. It continues by itself when that obstacle is gone${noRollback}`;
+    if (noRollback && !shouldRunAgain) return `${cause}${noRollback}`;
     if (hasSuspectSecret) return `${error}. Rotate the secret back, or if it is right, use \`tsctl service rollback\``;
     return withRunAgain(error, shouldRunAgain);
   },
-  remedy({ service, isRollback, shouldRunAgain, isRotation, hasSuspectSecret, resumes }) {
+  remedy({ service, isRollback, shouldRunAgain, isRotation, hasSuspectSecret, resumes, rollbackRefusal }) {
     // Nothing has failed, so neither another attempt nor another secret would help.
     if (resumes && (shouldRunAgain || isRollback || isRotation)) return commandLine`tsctl service ps ${service}`;
     if (shouldRunAgain) return runAgain(service);
     // A rollback would keep the secret, and bring back an earlier release.
     if (isRotation || hasSuspectSecret) return "tsctl secret rotate SECRET FILE";
+    if (rollbackRefusal) return commandLine`tsctl service ps --no-trunc ${service}`;
     return commandLine`tsctl service ${isRollback ? "update" : "rollback"} ${service}`;
   },
   find: (cluster) =>
@@ -114,6 +122,7 @@ const updatePaused = declareKind({
         isRotation,
         hasSuspectSecret,
         resumes: service.update.resumes ?? false,
+        rollbackRefusal: service.rollbackRefusal ?? "",
         error: message,
         others: 0,
         shouldRunAgain,
@@ -199,12 +208,14 @@ const taskPending = declareKind({
     error: "no suitable node (insufficient resources on 3 nodes)",
     failures: 0,
     retryMs: 0,
+    waitsForVolume: false as boolean,
   },
   explainedBy: [nodeDown, updatePaused],
-  title: (args) =>
-    args.filter === "secret"
-      ? tasksTitle(args, "lacks a secret", "lack a secret")
-      : tasksTitle(args, "finds no node", "find no node"),
+  title(args) {
+    if (args.waitsForVolume) return tasksTitle(args, "waits for its volume", "wait for their volumes");
+    if (args.filter === "secret") return tasksTitle(args, "lacks a secret", "lack a secret");
+    return tasksTitle(args, "finds no node", "find no node");
+  },
   text: (args) => `${failureText(args)}${args.canRollBack ? "" : placementCaution(args)}`,
   // The former version would not find a drained or lost node either, and it is the one that lacks the secret.
   remedy: (args) =>
@@ -214,6 +225,7 @@ const taskPending = declareKind({
   find: (cluster) =>
     failedTasks(cluster, isWithoutNode, (slot) => ({
       ...obstacleOf(cluster, slot),
+      waitsForVolume: slot.task.isFenced === true,
       // Work on a volume holds the tasks of any version back.
       ...(slot.task.isFenced && { canRollBack: false }),
     })),

@@ -62,6 +62,20 @@ const taskStuck = declareKind({
   join: byService,
 });
 
+const taskSlow = declareKind({
+  ...taskStuck,
+  code: "task_slow",
+  severity: "advice",
+  example: { ...TASKS, reason: "the health check fails: connection refused" },
+  title: (args) => `The start of ${subject(args)} takes long`,
+  find: (cluster) =>
+    working(cluster).flatMap(({ id, task }) => {
+      const { wait } = task;
+      if (!wait?.isBounded || !wait.busySince || cluster.now - wait.busySince < PATIENCE_MS) return [];
+      return ofTask(cluster, id, task, wait.busySince, { reason: wait.text });
+    }),
+});
+
 const taskNotStopping = declareKind({
   code: "task_not_stopping",
   severity: "wrong",
@@ -159,6 +173,21 @@ const runSkipped = declareKind({
     }),
 });
 
+const runReplaced = declareKind({
+  code: "run_replaced",
+  severity: "advice",
+  example: { service: "backup", runs: 2 },
+  title: ({ service, runs }) => `${service} has not finished ${count(runs, "scheduled run")}`,
+  text: () => "With --schedule-overlap replace, a run is stopped when the next one is due",
+  remedy: ({ service }) => commandLine`tsctl service logs --tail 50 ${service}`,
+  find: ({ services }) =>
+    services.flatMap(({ id, name, replaced }) => {
+      if (replaced === undefined) return [];
+      const args = { service: name, runs: replaced.count };
+      return { args, since: replaced.since, about: ["services", name], concerns: [id] };
+    }),
+});
+
 export const WAIT_KINDS: readonly Kind[] = [
   taskNotStopping,
   taskStuck,
@@ -167,4 +196,6 @@ export const WAIT_KINDS: readonly Kind[] = [
   runSkipped,
   processKilledEarlier,
   filesNotReplaced,
+  taskSlow,
+  runReplaced,
 ];
