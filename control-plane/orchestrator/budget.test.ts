@@ -93,6 +93,29 @@ describe("the disruption budget", () => {
       expect(replica(2).createReason.code).to.equal("drain");
     });
 
+  it("adds the start period of an image's own health check to that time", () => {
+    const { cluster, settle, replica, drain } = setup(3, { replicas: 2 });
+    const first = replica(1).id;
+    cluster.fate = ({ id, slot }) => (id === first ? "fail" : slot === 1 ? "hang" : "run");
+    const until = cluster.now + BROKEN_AFTER_MS + 600_000;
+    settle(10_000);
+    const health = { results: [], startPeriodMs: 600_000 };
+    cluster.commit((tx) => tx.put("task", { ...replica(1), status: { ...replica(1).status, health } }));
+    drain(2);
+    settle(0);
+    expect(replica(2).budgetWait.until).to.equal(until);
+  });
+
+  it("records that a replica was replaced because it was unhealthy", () => {
+    const { cluster, settle, replica } = setup(1, { replicas: 1 });
+    const task = replica(1);
+    const status = { ...task.status, state: TaskState.TASK_FAILED, errorInfo: { code: "unhealthy", args: {} } };
+    cluster.commit((tx) => tx.put("task", { ...task, status }));
+    settle(0);
+    expect(cluster.state.get("task", task.id).stopReason).to.eql({ code: "ended", text: "it was unhealthy" });
+    expect(replica(1).createReason).to.eql({ code: "restart", text: "the former task was unhealthy" });
+  });
+
   it("forgets a downtime when the replica serves again, and a wait when the drain is taken back", () => {
     const { cluster, settle, replica, drain, setNode } = setup(3, { replicas: 2 });
     const crash = (then) => {

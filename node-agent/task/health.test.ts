@@ -17,6 +17,15 @@ describe("health check of a container", () => {
       startIntervalMs: 5_000,
     }));
 
+  it("reports the image's start period with its failures", () => {
+    const reported = (image) =>
+      afterCheck(check({}, { test: ["CMD", "a"], ...image }), firstProgress(undefined), { exitCode: 1 }, 0).health;
+    expect([reported({ startPeriodMs: 600_000 }).startPeriodMs, reported({}).startPeriodMs]).to.eql([
+      600_000,
+      undefined,
+    ]);
+  });
+
   it("uses the image's fields where the user has set none", () => {
     const image = { test: ["CMD-SHELL", "test -e /ok"], intervalMs: 2_000, retries: 7 };
     expect(checkOf(undefined, HealthCheck.fromPartial(image))).to.deep.include({

@@ -66,7 +66,10 @@ export const afterCheck = (
   const counts = health.state !== HEALTH_STARTING || sinceStartMs >= check.startPeriodMs;
   const now = failures + Number(counts);
   const state = now >= check.retries ? HEALTH_UNHEALTHY : health.state;
-  return { health: { state, results, failingSince: health.failingSince ?? result.at }, failures: now };
+  // The managers don't know the image's health check.
+  const { startPeriodMs, intervalMs } = check;
+  const period = state === HEALTH_STARTING && startPeriodMs > intervalMs && { startPeriodMs: Math.ceil(startPeriodMs) };
+  return { health: { state, results, failingSince: health.failingSince ?? result.at, ...period }, failures: now };
 };
 
 /** The time from the end of a check, or the start of the container, to the next check. */

@@ -429,10 +429,14 @@ const acceptResults = (results: readonly CommandResult[], most: number): Command
     output: printable(output, RESULT_BYTES),
   }));
 
-const acceptHealth = ({ state, results, failingSince }: Health): Health => ({
+/** Changes of a service wait so much longer for its task. Specs may have no longer one either. */
+const LONGEST_START_PERIOD_MS = 24 * 3_600_000;
+
+const acceptHealth = ({ state, results, failingSince, startPeriodMs }: Health): Health => ({
   state: HEALTH_STATES.has(state) ? state : HealthState.HEALTH_NONE,
   results: acceptResults(results, MOST_RESULTS),
   ...(failingSince !== undefined && { failingSince: time(failingSince) }),
+  ...(startPeriodMs !== undefined && { startPeriodMs: Math.min(amount(startPeriodMs), LONGEST_START_PERIOD_MS) }),
 });
 
 const amount = (given: number): number => (Number.isSafeInteger(given) ? given : 0);
