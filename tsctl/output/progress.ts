@@ -29,9 +29,10 @@ const slotLine = (slot: SlotRollout | undefined, index: number, count: number): 
 };
 
 /** Such as "2 out of 4 tasks", or "1 out of 4 tasks, 3 run the old version" during an update. */
-const countText = ({ desired, running, updated, completed }: ServiceRollout): string => {
+const countText = ({ desired, running, updated, completed, outdated }: ServiceRollout): string => {
   const count = `${updated + completed} out of ${desired} tasks`;
-  const old = running - updated;
+  // Leaders of earlier versions don't count them.
+  const old = outdated ?? running - updated;
   if (old <= 0) return count;
   return `${count}, ${old} ${old === 1 ? "runs" : "run"} the old version`;
 };

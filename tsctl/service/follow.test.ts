@@ -58,6 +58,28 @@ describe("waiting for services", () => {
     expect([code, err]).to.eql([0, ""]);
   });
 
+  const waitThrough = async (flags, ...rollouts) => {
+    const cluster = new FakeCluster();
+    await tsctl(cluster, [...create, "-d", "i"]);
+    async function* followService(_, { signal }) {
+      for (const each of rollouts)
+        if (!signal.aborted) yield ServiceRollout.fromPartial({ phase: ROLLOUT_ARRIVED, ...each });
+    }
+    return tsctl(cluster, ["service", "wait", ...flags, "web"], { control: { followService } });
+  };
+
+  it("waits for former tasks only with --stopped, which an earlier leader refuses", async () => {
+    expect((await waitThrough([], { stopping: 1 })).code).to.equal(0);
+    const { out, code } = await waitThrough(["--stopped"], { stopping: 1 }, { stopping: 0 });
+    expect([code, /has not stopped.*converged/s.test(out)], out).to.eql([0, true]);
+    expect((await waitThrough(["--stopped"], {})).err).to.include("Upgrade");
+  });
+
+  it("does not call a task old whose container has just exited", async () => {
+    const crashed = { phase: RolloutPhase.ROLLOUT_WORKING, desired: 1, running: 1, outdated: 0 };
+    expect((await waitThrough([], crashed, {})).out).not.to.include("old version");
+  });
+
   it("advises no rollback of a migration", async () => {
     const cluster = new FakeCluster();
     await tsctl(cluster, [...create, "-d", "--restart-condition", "none", "i"]);

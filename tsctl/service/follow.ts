@@ -14,12 +14,15 @@ import { isVerifying, lineDisplay, progressLines, summaryLine } from "#tsctl/out
 import { createCrashLoops } from "#tsctl/service/crash-loops.ts";
 import { type Asked, overtakenIn } from "#tsctl/service/overtaken.ts";
 import { excusedOf } from "#tsctl/service/unplaced.ts";
+import { untilStopped } from "#tsctl/service/until-stopped.ts";
 import { startWaiting, type TimeoutOption } from "#tsctl/waiting.ts";
 
 export type FollowOptions = TimeoutOption & {
   readonly quiet?: boolean | undefined;
   /** Also wait for the runs of jobs with a schedule. Changes of these jobs need no waiting: they apply to the next run. */
   readonly includesRuns?: boolean;
+  /** Also wait until former tasks have stopped. */
+  readonly stopped?: boolean;
 };
 
 type Excuses = {
@@ -35,6 +38,7 @@ type Followed = {
   readonly id: string;
   readonly asked: Asked;
   readonly unplaced: number;
+  readonly awaitsStops: boolean;
   /** The settings in which it was no longer as asked when its rollout was over. */
   overtaken?: readonly string[];
   /** The version of its spec at that time. */
@@ -85,7 +89,8 @@ const followOne = async (cli: Cli, service: Followed, changed: () => void, signa
     }
     throw streamEnded("the rollout");
   });
-  for await (const rollout of rollouts) {
+  for await (const sent of rollouts) {
+    const rollout = service.awaitsStops ? untilStopped(sent) : sent;
     count.abort();
     count = new AbortController();
     service.rollout = rollout;
@@ -225,6 +230,7 @@ export const followChanged = async (
       name: objectName(asked.service),
       asked,
       unplaced: options.unplaced?.get(asked.service.id) ?? 0,
+      awaitsStops: options.stopped === true,
       leftMs: 0,
       over: false,
     }),

@@ -1,6 +1,7 @@
 import { expect } from "chai";
 import { createFakeCluster, makeSpec, setSpec } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { RolloutPhase, type ServiceRollout } from "#proto/gen/control.ts";
+import { NodeState } from "#proto/gen/types.ts";
 import { followService } from "./follow-service.ts";
 
 describe("following a service", () => {
@@ -38,6 +39,19 @@ describe("following a service", () => {
     expect((await rollouts.next()).value.phase).to.equal(RolloutPhase.ROLLOUT_WORKING);
     cluster.settle();
     expect((await rollouts.next()).value.phase).to.equal(RolloutPhase.ROLLOUT_ARRIVED);
+    await rollouts.return(undefined);
+  });
+
+  it("counts the former tasks that may still run, until their node is gone", async () => {
+    const cluster = createFakeCluster(1, 1);
+    cluster.commit((tx) => setSpec(tx, "web", makeSpec("web", 2)));
+    cluster.settle();
+    cluster.commit((tx) => tx.put("service", { ...tx.get("service", "web"), spec: makeSpec("web", 0) }));
+    cluster.control();
+    const rollouts = followService(cluster.state, { id: "web" }, new AbortController(), () => cluster.now);
+    expect((await rollouts.next()).value).to.include({ phase: RolloutPhase.ROLLOUT_ARRIVED, stopping: 2 });
+    cluster.commit((tx) => tx.put("node", { ...tx.get("node", "n1"), status: { state: NodeState.NODE_DOWN } }));
+    expect((await rollouts.next()).value.stopping).to.equal(0);
     await rollouts.return(undefined);
   });
 

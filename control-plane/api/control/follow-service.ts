@@ -1,12 +1,14 @@
 // Streams the progress of a service's rollout to clients that wait for it.
+
 import { createOutbox } from "#base/flow-control/outbox.ts";
 import { needsPatience } from "#control-plane/orchestrator/needs-patience.ts";
 import { rolloutOf } from "#control-plane/orchestrator/rollout/progress.ts";
 import type { State } from "#control-plane/state/types.ts";
 import { type FollowServiceRequest, RolloutPhase, ServiceRollout } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
-import { isGone, isSilent } from "#proto/model/node.ts";
+import { isGone, isLost, isSilent } from "#proto/model/node.ts";
 import { isGlobal } from "#proto/model/service.ts";
+import { isLeaving } from "#proto/model/task.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
 type Followed = Pick<
@@ -31,13 +33,12 @@ export async function* followService(
     if (service === undefined) return ServiceRollout.fromPartial({ phase: RolloutPhase.ROLLOUT_REMOVED });
     const tasks = state.tasksOfService(id);
     const rollout = rolloutOf({ tx: state, service }, tasks, now());
+    const stopping = tasks.filter((task) => isLeaving(task) && !isGone(state.get("node", task.nodeId)));
     // Users scale a database down in order to copy its files.
-    const isStopping = (task: Task): boolean =>
-      task.desiredState === TaskState.TASK_REMOVE &&
-      needsPatience(state, task) &&
-      !isGone(state.get("node", task.nodeId));
-    const isEarly = rollout.phase === RolloutPhase.ROLLOUT_ARRIVED && tasks.some(isStopping);
-    return isEarly ? { ...rollout, phase: RolloutPhase.ROLLOUT_WORKING } : rollout;
+    const isAwaited = (task: Task): boolean =>
+      task.desiredState === TaskState.TASK_REMOVE && needsPatience(state, task);
+    const isEarly = rollout.phase === RolloutPhase.ROLLOUT_ARRIVED && stopping.some(isAwaited);
+    return { ...rollout, phase: isEarly ? RolloutPhase.ROLLOUT_WORKING : rollout.phase, stopping: stopping.length };
   };
   const stop = state.watch(({ events, restored }) => {
     const concerned = events.some(
@@ -45,7 +46,7 @@ export async function* followService(
         (table === "service" && object.id === id) ||
         (table === "task" && object.serviceId === id) ||
         // The number of tasks depends on the nodes, and so does whether a task counts as running.
-        (table === "node" && (isSilent(object) || isSilent(previous) || isGlobal(state.get("service", id)?.spec))),
+        (table === "node" && (isLost(object) || isSilent(previous) || isGlobal(state.get("service", id)?.spec))),
     );
     if (restored || concerned) outbox.put("rollout", currentRollout);
   });

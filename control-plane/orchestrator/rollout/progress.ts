@@ -66,6 +66,7 @@ export const rolloutOf = (target: ServiceInState, tasks: readonly Task[], now: n
     isCanary: hasCanary(service) || undefined,
     desired,
     running: slots.filter((slot) => slot.live.some(isRunning)).length,
+    outdated: slots.filter(runsOnlyOutdated).length,
     updated: slots.filter(
       (slot) => slot.live.length > 0 && settledSince(slot) !== undefined && !slot.live.some(lacksFiles),
     ).length,
@@ -95,6 +96,9 @@ const asKnown = ({ tx }: ServiceInState, task: Task): Task => {
 };
 
 const lacksFiles = (task: Task): boolean => awaitsFiles(task) || filesErrorOf(task) !== undefined;
+
+const runsOnlyOutdated = ({ live, current }: Slot): boolean =>
+  live.some(isRunning) && !current.some((task) => isRunning(task) && !lacksFiles(task));
 
 const phaseOf = (service: Service, slots: readonly Slot[], state: UpdateState, desired: number): RolloutPhase => {
   if (service.blocked) return RolloutPhase.ROLLOUT_BLOCKED;
