@@ -10,7 +10,7 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import { CanaryStatus } from "#proto/gen/traffic.ts";
 import { type Service, type ServiceSpec, UpdateState, UpdateStatus } from "#proto/gen/types.ts";
 import { hasCanary, isCanaryDue } from "#proto/model/canary.ts";
-import { stackOf } from "#proto/model/object-names.ts";
+import { objectName, stackOf } from "#proto/model/object-names.ts";
 import { coded } from "#proto/model/reasons.ts";
 import { recreateSecretCommand } from "#proto/model/recreate-secret.ts";
 import {
@@ -95,8 +95,7 @@ export const specToRestore = (tx: ReadTx, service: Service): ServiceSpec => {
   return restored;
 };
 
-/** What a user may not expect of a rollback of this service. */
-export const rollbackWarnings = (tx: ReadTx, service: Service): string[] => {
+const keptSecretWarnings = (tx: ReadTx, service: Service): string[] => {
   const again = "To return to the former value: tsctl secret rotate SECRET FILE";
   const suspect = service.updateStatus?.suspectSecret;
   if (suspect)
@@ -106,6 +105,21 @@ export const rollbackWarnings = (tx: ReadTx, service: Service): string[] => {
   const effect = isSameRelease ? "changes nothing" : "reverts the release before that";
   return [`the last update has changed only secrets. The rollback ${effect}, and keeps the new secret. ${again}`];
 };
+
+const scaleWarnings = (tx: ReadTx, service: Service): string[] => {
+  const target = rollbackTarget(tx, service);
+  if (target === undefined || !isScaledToZero(target) || isScaledToZero(service.spec!)) return [];
+  const name = objectName(service);
+  return [
+    `the rollback returns ${name} to 0 replicas. To start it again: tsctl service scale ${name}=${service.spec!.replicas}`,
+  ];
+};
+
+/** What a user may not expect of a rollback of this service. */
+export const rollbackWarnings = (tx: ReadTx, service: Service): string[] => [
+  ...keptSecretWarnings(tx, service),
+  ...scaleWarnings(tx, service),
+];
 
 /** The status of an update or rollback that starts now. */
 export const begin = (state: UpdateState, now: number): UpdateStatus =>

@@ -176,14 +176,7 @@ class Operation implements Operated {
     this.#rules.checkFindings(status);
     const remedy = remedyIn(status);
     if (remedy === undefined) return;
-    let refusal = await this.#refusalOf(remedy);
-    const missingIn = (text = ""): string | undefined => /tsctl secret create ((?:--label \S+ )?\w+)/.exec(text)?.[1];
-    const created = new Set<string>();
-    for (let name = missingIn(refusal); name !== undefined && !created.has(name); name = missingIn(refusal)) {
-      created.add(name);
-      await this.#complete(createSecret(name, `new ${name}`));
-      refusal = await this.#refusalOf(remedy);
-    }
+    const refusal = await this.#refusalOf(remedy);
     if (refusal !== undefined) this.#violate("remedy", `${remedy.line}: ${refusal}`);
   }
 

@@ -12,12 +12,14 @@ import * as ops from "#control-plane/operations/index.ts";
 import { automaticRollbackWarnings, watchOpenings } from "#control-plane/operations/openings/watch.ts";
 import { watchResets } from "#control-plane/operations/policy/resets.ts";
 import { repeatedNameWarnings, withRestoredImage } from "#control-plane/operations/releases/repeated-name.ts";
+import { repeatFailedOfStack } from "#control-plane/operations/repeated-deployment.ts";
 import { rollbackWarnings } from "#control-plane/operations/rollback.ts";
+import { rollbackRefusal } from "#control-plane/operations/rollback-refusal.ts";
 import { lostOptionWarnings } from "#control-plane/operations/routes/checks.ts";
 import { promoteService } from "#control-plane/operations/traffic.ts";
 import { rolloutOf } from "#control-plane/orchestrator/rollout/progress.ts";
 import { isSuspended } from "#control-plane/orchestrator/slot.ts";
-import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
+import type { State, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { CreateServiceRequest, ServiceView } from "#proto/gen/control.ts";
 import { type ContainerSpec, type Service, type ServiceSpec, type Task, TaskState } from "#proto/gen/types.ts";
 import { isUnanswered } from "#proto/model/node.ts";
@@ -32,14 +34,20 @@ import type { ControlHandlers, StateAccess } from "./state-access.ts";
 const isRunning = (task: Task): boolean =>
   task.status?.state === TaskState.TASK_RUNNING && task.desiredState === TaskState.TASK_RUNNING;
 
-const serviceView = (tx: ReadTx, service: Service, now: number): ServiceView => {
+const serviceView = (tx: State, service: Service, now: number): ServiceView => {
   const tasks = tx.tasksOfService(service.id);
   const rollout = rolloutOf({ tx, service }, tasks, now);
   const desired = service.pendingDelete ? 0 : service.spec?.maxConcurrent || rollout.desired;
   const isInDoubt = (task: Task): boolean =>
     isSuspended(tx, task) || isUnanswered(tx.get("node", task.nodeId), task.id);
   const running = tasks.filter((task) => isRunning(task) && !isRecovering(task) && !isInDoubt(task)).length;
-  return { service, running, desired, rollout: { ...rollout, slots: [] } };
+  return {
+    service,
+    running,
+    desired,
+    rollout: { ...rollout, slots: [] },
+    rollbackRefusal: rollbackRefusal(tx, service, rollout, now),
+  };
 };
 
 const loginStack = (call: RpcContext, spec: ServiceSpec | undefined): string | undefined =>
@@ -97,7 +105,7 @@ export const serviceHandlers = (
     },
     getService: ({ ref }) => read((tx) => ({ service: ops.resolveService(tx, ref) })),
     listServices: ({ filters }) =>
-      read((tx) => ({ services: ops.selectServices(tx, filters).map((s) => serviceView(tx, s, clock.now())) })),
+      read((tx) => ({ services: ops.selectServices(tx, filters).map((s) => serviceView(state, s, clock.now())) })),
     async updateService(given, call) {
       // Only Docker's API allows missing images.
       const viaDocker = given.allowMissingImage && !given.rollback ? state.get("service", given.id) : undefined;
@@ -114,21 +122,23 @@ export const serviceHandlers = (
         if (!request.rollback) keepSettings(call, "ServiceSpec", `service ${objectName(service)}`, service.spec, spec);
         const openings = watchOpenings(tx, { networks: [], services: [objectName(service)] });
         const resets = watchResets(tx, [objectName(service)]);
-        const ofSecrets = request.rollback ? rollbackWarnings(tx, service) : [];
+        const ofRollback = request.rollback ? rollbackWarnings(tx, service) : [];
         const updated = ops.updateService(tx, ctx, {
           ...request,
           version: presentVersion(service.id, request.version),
           spec,
           answers,
         });
+        const repeated = viaDocker ? repeatFailedOfStack(tx, service, updated) : [];
         // Part of the result, so that a repeated request gets them too.
         return {
           ...updated,
           opened: [
-            ...ofSecrets,
+            ...ofRollback,
             ...warningsFor(call, request.rollback ? "rollback" : "update", openings()),
             ...automaticRollbackWarnings(tx, [updated]),
             ...resets(),
+            ...repeated,
           ],
         };
       };

@@ -1,0 +1,12 @@
+// `docker stack deploy` updates each service of its file, changed or not. The managers can't tell that from `docker service update`.
+
+import { retryFailed } from "#control-plane/orchestrator/jobs/retry-failed.ts";
+import type { Tx } from "#control-plane/state/types.ts";
+import type { Service } from "#proto/gen/types.ts";
+import { objectName, stackOf } from "#proto/model/object-names.ts";
+
+/** Repeats the failed tasks after an update through Docker's API, as any deployment does. Scaling is none. Returns warnings. */
+export const repeatFailedOfStack = (tx: Tx, before: Service, after: Service): string[] => {
+  const mayBeDeployment = stackOf(after) !== "" && before.spec!.replicas === after.spec!.replicas;
+  return mayBeDeployment && retryFailed(tx, after) ? [`the failed tasks of ${objectName(after)} run again`] : [];
+};
