@@ -60,11 +60,13 @@ describe("the return of a node, an update and a drain at once", function () {
   it("begins the update and the drain while a replica moves to the node that has returned", async () => {
     rmSync(gate);
     await cluster.startAgent("node4");
-    missing = await eventually("a replica moves", 40_000, () => tasks().find(({ Node }) => Node === "node4")?.Name);
+    await eventually("a replica moves", 40_000, () => tasks().some(({ Node }) => Node === "node4"));
+    expect(tasks(), "it stays until its replacement runs").to.have.length(4);
+    update = start("service update --image localhost/web:2 web");
+    const updated = () => tasks().find(({ Image }) => Image === "localhost/web:2")?.Name;
+    missing = await eventually("the update has begun", 10_000, updated);
     // The update comes to this replica last.
     drained = tasks().findLast(({ Name }) => Name !== missing)!.Node!;
-    update = start("service update --image localhost/web:2 web");
-    await eventually("the update has begun", 10_000, () => tasks().some(({ Image }) => Image === "localhost/web:2"));
     drain = start(`node update --availability drain --wait ${drained}`);
     await drain.printed(/leaves? node/);
   });
@@ -112,7 +114,8 @@ describe("the return of a node, an update and a drain at once", function () {
 
   it("says why each task was created and stopped", () => {
     const events = recordedEvents(cluster).filter(({ kind }) => kind!.startsWith("task"));
-    expect(events.map(({ stopReasonCode }) => stopReasonCode)).to.include.members(["respread", "update", "drain"]);
+    expect(events.map(({ stopReasonCode }) => stopReasonCode)).to.include.members(["update", "drain"]);
+    expect(events.map(({ createReasonCode }) => createReasonCode)).to.include("respread");
     expect(events.filter(({ createReason }) => !createReason)).to.eql([]);
     const { id, node } = events.findLast(({ stopReasonCode }) => stopReasonCode === "drain")!;
     expect(at(`describe task ${id}`)).to.match(new RegExp(`Stopped because: +${node} was drained`));
