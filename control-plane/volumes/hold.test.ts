@@ -315,6 +315,39 @@ describe("a restore", () => {
     expectPhase(RestorePhase.RESTORE_DONE);
   });
 
+  describe("that is interrupted after it has stopped the task", () => {
+    beforeEach(async () => {
+      setUp({ replicas: 1 });
+      leader.agents.exchange = () => new Promise(() => {});
+      restore();
+      await leader.pass(5);
+      expect(c.nodesOf("db")).to.deep.equal([]);
+      leader.agents.exchange = async () => {};
+    });
+
+    for (const [title, hasSwitched, nodes] of [
+      ["lets it run during the next download", false, ["n1"]],
+      ["keeps it stopped until a node that has switched confirms that", true, []],
+    ])
+      it(title, async () => {
+        const prepared = Promise.withResolvers();
+        Object.assign(leader.agents, { hasSwitched, prepare: () => prepared.promise });
+        leader.elect();
+        await leader.pass(5);
+        expect(c.nodesOf("db")).to.deep.equal(nodes);
+        prepared.resolve();
+        await leader.pass(10);
+        expectPhase(RestorePhase.RESTORE_DONE);
+        expect([c.nodesOf("db"), leader.agents.openStreams]).to.deep.equal([["n1"], 0]);
+      });
+
+    it("says that a lost node may have switched", async () => {
+      setState("n1", NodeState.NODE_DOWN);
+      await leader.pass(2);
+      expect(record("restore").message).to.include("may have switched");
+    });
+  });
+
   describe("that waits for an updated replica", () => {
     beforeEach(async () => {
       setUp();

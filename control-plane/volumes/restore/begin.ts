@@ -26,7 +26,7 @@ import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { isGlobal } from "#proto/model/service.ts";
 import { hasEnded } from "#proto/model/task.ts";
 import { isVolumeName } from "#specs/container/mount-text.ts";
-import { failed, refuseUsers } from "./phases.ts";
+import { abandoned, failed, refuseUsers } from "./phases.ts";
 import { requireNode } from "./placement.ts";
 import { refuseSuccessor } from "./successors.ts";
 
@@ -222,9 +222,7 @@ export const cancelRestores = (
       "To do that, add --force",
     );
   return (unsaved.length > 0 ? unsaved : all).map((restore) => {
-    const isLate = restore.phase === RestorePhase.RESTORE_SWITCHING;
-    const doubt = ", but its node may have switched to the restored files already. See tsctl volume ls";
-    const cancelled = failed(restore, `it was cancelled${isLate ? doubt : ""}`);
+    const cancelled = abandoned(restore, "it was cancelled");
     tx.put("restore", cancelled);
     noteLoss(tx, ctx, restore);
     return cancelled;

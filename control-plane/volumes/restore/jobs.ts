@@ -13,7 +13,16 @@ import { AgentRestoreRequest } from "#proto/gen/dispatcher.ts";
 import { RestorePhase, type VolumeRestore } from "#proto/gen/types.ts";
 import { isRestoreOver, isUnfinished } from "#proto/model/backup.ts";
 import { isLost, isReady } from "#proto/model/node.ts";
-import { afterFailure, restoreHold, stopUsers, switchToRestored, usersOfReplaced, withoutReplaced } from "./phases.ts";
+import {
+  afterFailure,
+  fetchingAgain,
+  isSwitching,
+  restoreHold,
+  stopUsers,
+  switchToRestored,
+  usersOfReplaced,
+  withoutReplaced,
+} from "./phases.ts";
 
 const STOP_MS = 600_000;
 
@@ -65,6 +74,8 @@ const fetchAndSwitch = async (context: JobContext, restore: VolumeRestore): Prom
   for await (const { frame } of stream.frames) {
     if (frame?.$case === "done") return write(context, (tx) => change(tx, restore, (now) => switchToRestored(tx, now)));
     if (frame?.$case === "volumeStep") {
+      // Only a download has steps, so the interrupted attempt has not switched. The next job downloads while the tasks run.
+      if (isSwitching(restore)) return write(context, (tx) => change(tx, restore, fetchingAgain));
       context.report(activityOf(frame.value));
       continue;
     }
@@ -107,7 +118,9 @@ export const restoreJobs = (state: ReadTx): Job[] =>
     if (isUnfinished(restore)) {
       const run = (context: JobContext): Promise<void> => fetchAndSwitch(context, restore);
       const queue = { name: `restore on ${nodeId}`, team: teamOf(servicesWith(state, restore)[0], restore.volume) };
-      return [{ ...common, key: keyOf(restore), subject: { table: "restore", id }, locks: [], queue, run }];
+      const job: Job = { ...common, key: keyOf(restore), subject: { table: "restore", id }, locks: [], run };
+      // Stopped tasks must not wait for the downloads of others.
+      return [isSwitching(restore) ? job : { ...job, queue }];
     }
     return restore.replacedNodeIds
       .filter((each) => isReady(state.get("node", each)))

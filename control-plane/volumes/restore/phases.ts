@@ -26,12 +26,25 @@ const MOST_ATTEMPTS = 3;
 /** Tasks wait for the restores that never give up. */
 const LONGEST_RETRY_MS = 60_000;
 
+const MAY_HAVE_SWITCHED = ". The node may have switched to the restored files already. See tsctl volume ls";
+
+export const isSwitching = ({ phase }: VolumeRestore): boolean => phase === RestorePhase.RESTORE_SWITCHING;
+
+export const fetchingAgain = (restore: VolumeRestore): VolumeRestore => ({
+  ...restore,
+  phase: RestorePhase.RESTORE_FETCHING,
+});
+
 export const failed = (restore: VolumeRestore, message: string): VolumeRestore => ({
   ...restore,
   phase: RestorePhase.RESTORE_FAILED,
   message,
   budgetWait: undefined,
 });
+
+/** Ends a restore without an answer from its node. */
+export const abandoned = (restore: VolumeRestore, reason: string): VolumeRestore =>
+  failed(restore, isSwitching(restore) ? reason + MAY_HAVE_SWITCHED : reason);
 
 /** The tasks and containers that may write to the copies which are replaced. */
 export const usersOfReplaced = (tx: ReadTx, { volume, replacedNodeIds }: VolumeRestore): Task[] =>
@@ -108,7 +121,7 @@ export const afterFailure = (
 ): VolumeRestore => {
   const failure = nextFailure(restore.failure, reason, now);
   const goesOn = restore.isRecovery || !isUnfinished(restore) || (isPassing && failure.attempts < MOST_ATTEMPTS);
-  if (!goesOn) return failed(restore, reason);
+  if (!goesOn) return isPassing ? abandoned(restore, reason) : failed(restore, reason);
   return {
     ...restore,
     message: reason,
@@ -156,8 +169,8 @@ const advanced = (tx: ReadTx, restore: VolumeRestore): VolumeRestore => {
   if (isUnfinished(restore)) {
     if (!isLost(node)) return restore;
     // A node that was told to switch may have the volume, and may return with it.
-    if (isRecovery) return node && phase === RestorePhase.RESTORE_SWITCHING ? restore : waitingAgain(restore);
-    return failed(restore, "its node was lost");
+    if (isRecovery) return node && isSwitching(restore) ? restore : waitingAgain(restore);
+    return abandoned(restore, "its node was lost");
   }
   // An old copy is better than none.
   const isRestored = ({ node, series }: Copy): boolean =>

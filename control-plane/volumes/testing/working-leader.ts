@@ -22,6 +22,10 @@ export const workingLeader = (c: ReturnType<typeof savedCluster>) => {
     requests: [] as string[],
     /** The first copy of a backup, or the download of a restore. */
     prepare: async (_volume: string): Promise<void> => {},
+    /** The last step of a restore, while its tasks are stopped. */
+    exchange: async (): Promise<void> => {},
+    /** An earlier attempt of the restore has taken that step. */
+    hasSwitched: false,
     /** The command `before`. */
     command: async (): Promise<void> => {},
     upload: async (_volume: string, _nodeId: string): Promise<void> => {},
@@ -46,10 +50,13 @@ export const workingLeader = (c: ReturnType<typeof savedCluster>) => {
       await Promise.race([agents.command(), closed]);
       yield { frame: { $case: "volumeStep", value: VolumeStep.VOLUME_TURN } };
     }
+    if ($case === "restore" && !agents.hasSwitched)
+      yield { frame: { $case: "volumeStep", value: VolumeStep.VOLUME_COPY } };
     if ($case === "restore" || ($case === "backup" && value.consistent === "stop")) {
       await Promise.race([agents.prepare($case === "restore" ? value.volume : value.snapshot!.volume), closed]);
       yield { frame: { $case: "backup", value: { frame: { $case: "ready" }, restartsTasks: agents.restartsTasks } } };
     }
+    if ($case === "restore") await Promise.race([agents.exchange(), closed]);
     if ($case === "backup") {
       yield framed("backup", "released");
       await Promise.race([agents.upload(value.snapshot!.volume, nodeId), closed]);
