@@ -5,6 +5,7 @@ import { sameData } from "#base/same-data.ts";
 import { sleepWith } from "#base/sleep.ts";
 import { ask, isPassing } from "#control-plane/nodes/dispatcher/ask-node.ts";
 import { hasImages } from "#control-plane/scheduler/filters.ts";
+import { hasAllVolumes } from "#control-plane/scheduler/moving-volumes.ts";
 import type { ReadTx, StateEvent, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { activityOf } from "#control-plane/volumes/activity.ts";
 import { awaitTurn } from "#control-plane/volumes/await-turn.ts";
@@ -22,6 +23,7 @@ import {
   afterFailure,
   afterLoss,
   afterRefusal,
+  COPY_IS_MISSING,
   delayed,
   moveDelay,
   stableAt,
@@ -59,14 +61,16 @@ const change = async (
   await replicated.write(write, { alone });
 };
 
-/** Resolves after `ms`, or after the next change of the move's nodes or of a task that concerns it. */
+/** Resolves after `ms`, or after the next change of the move's nodes or volumes, or of a task that concerns it. */
 const nextChange = async ({ replicated, clock, move, signal }: Worker, ms: number): Promise<void> => {
   const changed = new AbortController();
   const nodes = [move.fromNodeId, move.toNodeId];
-  const matters = ({ table, object }: StateEvent): boolean =>
-    table === "task"
-      ? nodes.includes(object.nodeId) || move.slots.some(({ serviceId }) => serviceId === object.serviceId)
-      : table === "node" && nodes.includes(object.id);
+  const matters = ({ table, object }: StateEvent): boolean => {
+    if (table === "node") return nodes.includes(object.id);
+    if (table === "volume") return move.volumes.includes(object.name);
+    if (table !== "task") return false;
+    return nodes.includes(object.nodeId) || move.slots.some(({ serviceId }) => serviceId === object.serviceId);
+  };
   const unwatch = replicated.state.watch(({ events }) => events.some(matters) && changed.abort());
   await sleepWith(clock)(ms, AbortSignal.any([signal, changed.signal])).finally(unwatch);
   signal.throwIfAborted();
@@ -181,6 +185,8 @@ const awaitStable = async (worker: Worker): Promise<void> => {
 /** The move ends when the managers know that the copy is gone, because it would count again afterwards. */
 const removeCopy = async (worker: Worker, isOriginal: boolean): Promise<void> => {
   const { replicated, broker, move, signal } = worker;
+  if (isOriginal && !hasAllVolumes(replicated.state, move.toNodeId, move))
+    throw new TswarmError("conflict", COPY_IS_MISSING);
   const nodeId = isOriginal ? move.fromNodeId : move.toNodeId;
   if (replicated.state.get("node", nodeId) !== undefined) {
     for (const volume of move.volumes) {

@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
 import { MoveVolumeRequest, Volume } from "#proto/gen/control.ts";
-import { MovePhase, NodeAvailability, ServiceMode } from "#proto/gen/types.ts";
+import { MovePhase, NodeAvailability, ServiceMode, VolumeRecord } from "#proto/gen/types.ts";
 import { moveVolume, refuseIfMoving } from "./begin.ts";
 import { afterFailure, afterLoss, stableAt, stopTasks, switchCopies } from "./phases.ts";
 
@@ -87,6 +87,37 @@ describe("the phases of a move", () => {
     report("n2", []);
     c.settle();
     expect([nodesOf("db"), afterLoss(c.state, move()).phase]).to.deep.equal([["n1"], MovePhase.MOVE_FAILED]);
+  });
+
+  describe("after the switch", () => {
+    const record = (nodeId, more) => {
+      c.changeNode(nodeId, (node) => ({ ...node, hasVolumeRecords: true }));
+      for (const name of ["data", "wal"]) {
+        const fields = { id: `${nodeId}/${name}`, nodeId, name, owners: [{ volume: name, service: "db", slot: 1 }] };
+        const meta = c.state.get("volume", fields.id)?.meta;
+        c.run((tx) => tx.put("volume", VolumeRecord.fromPartial({ ...fields, meta, createdAt: 1, ...more })));
+      }
+    };
+    beforeEach(() => {
+      begin({ to: "n2" });
+      stop();
+      record("n1");
+      record("n2");
+      step(switchCopies);
+    });
+
+    it("neither use nor give up the original while the files of the new copy are missing", () => {
+      record("n2", { isMissing: true });
+      c.update("db", using(["data", "wal"], { task: { forceUpdate: 1 } }));
+      c.settle();
+      expect([nodesOf("db"), afterLoss(c.state, move())]).to.deep.equal([["n2"], undefined]);
+      expect(stableAt(c.state, move()).reason).to.include("missing");
+    });
+
+    it("keep the original if a new volume has taken the place of the copy", () => {
+      record("n2", { createdAt: 2 });
+      expect(afterLoss(c.state, move())?.phase).to.equal(MovePhase.MOVE_FAILED);
+    });
   });
 
   it("bring back a task whose node is drained", () => {

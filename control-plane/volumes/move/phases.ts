@@ -1,12 +1,11 @@
 // The changes of a move's phase. Each reads the state anew, so it can be repeated by any leader.
 
 import { updateConfigOf } from "#control-plane/orchestrator/rollout/status.ts";
-import { hasAllVolumes } from "#control-plane/scheduler/moving-volumes.ts";
-import { hasVolume } from "#control-plane/state/node-volumes.ts";
+import { hasAllVolumes, keepsNewCopy, movedVolumesOn } from "#control-plane/scheduler/moving-volumes.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type Delay, delayOf, type Hold, holdTasks, withWait } from "#control-plane/volumes/hold.ts";
 import { followersOf, obstacleOf, usersOf } from "#control-plane/volumes/users.ts";
-import { MovePhase, TaskState, type VolumeMove } from "#proto/gen/types.ts";
+import { MovePhase, TaskState, type VolumeMove, type VolumeRecord } from "#proto/gen/types.ts";
 import { budgetWaitText } from "#proto/model/budget-wait.ts";
 import { isReady } from "#proto/model/node.ts";
 import { nodeNameOr } from "#proto/model/object-names.ts";
@@ -44,6 +43,18 @@ export const afterRefusal = (tx: ReadTx, move: VolumeMove, reason: string): Volu
   message: `${nodeNameOr(tx.get("node", move.toNodeId), move.toNodeId)}: ${reason}`,
 });
 
+/** A task may create an empty volume as soon as the copy is given up. Folders that no replica has used may have no lasting identity. */
+const isCopyReplaced = (tx: ReadTx, move: VolumeMove): boolean => {
+  const identifiedOn = (nodeId: string): VolumeRecord[] =>
+    movedVolumesOn(tx, nodeId, move).filter(({ createdAt, owners }) => createdAt > 0 && owners.length > 0);
+  const originals = identifiedOn(move.fromNodeId);
+  return identifiedOn(move.toNodeId).some((copy) =>
+    originals.some(({ name, createdAt }) => name === copy.name && createdAt !== copy.createdAt),
+  );
+};
+
+export const COPY_IS_MISSING = "the files of the new copy are missing, so the original is kept";
+
 /** What follows if one of the nodes was removed, or a copy that the move relies on. Undefined if nothing was. */
 export const afterLoss = (tx: ReadTx, move: VolumeMove): VolumeMove | undefined => {
   const { phase, fromNodeId, toNodeId } = move;
@@ -55,13 +66,15 @@ export const afterLoss = (tx: ReadTx, move: VolumeMove): VolumeMove | undefined 
   });
   if (tx.get("node", toNodeId) === undefined)
     return fail(phase === MovePhase.MOVE_CANCELLING ? move.message : "the destination was removed");
-  if (hasSwitched(move) && !hasAllVolumes(tx, toNodeId, move)) return fail("the new copy was removed");
+  if (hasSwitched(move) && !keepsNewCopy(tx, move)) return fail("the new copy was removed");
+  if (hasSwitched(move) && isCopyReplaced(tx, move))
+    return fail("another volume has replaced the new copy, so the original is kept");
   const hasSource = tx.get("node", fromNodeId) !== undefined;
   // An adopted copy is complete, and may be the only one that is left.
   if (!hasSwitched(move) && !hasSource && hasAllVolumes(tx, toNodeId, move))
     return fail("the source was removed, and the copy is kept");
   if (phase <= MovePhase.MOVE_STOPPING && !hasSource) return afterFailure(move, "the source was removed", false);
-  const hasOriginal = move.volumes.some((name) => hasVolume(tx, fromNodeId, name));
+  const hasOriginal = movedVolumesOn(tx, fromNodeId, move).length > 0;
   if (phase === MovePhase.MOVE_STARTING && hasSource && !hasOriginal)
     return fail("the original was removed before the tasks were stable");
   return undefined;
@@ -110,7 +123,9 @@ export const switchCopies = (tx: ReadTx, move: VolumeMove): VolumeMove => {
 };
 
 /** When the tasks on the destination will have run for their monitor time (ms), or which one does not run. */
-export const stableAt = (tx: ReadTx, { slots, toNodeId }: VolumeMove): number | { readonly reason: string } => {
+export const stableAt = (tx: ReadTx, move: VolumeMove): number | { readonly reason: string } => {
+  const { slots, toNodeId } = move;
+  if (movedVolumesOn(tx, toNodeId, move).some(({ isMissing }) => isMissing)) return { reason: COPY_IS_MISSING };
   let at = 0;
   for (const { serviceId, slot } of slots) {
     const service = tx.get("service", serviceId);
