@@ -81,12 +81,15 @@ const nodes = (refused: readonly Candidate[]): string =>
 /** The node is neither paused nor drained. */
 export const isActive = ({ spec }: Node): boolean => (spec?.availability ?? 0) <= NodeAvailability.ACTIVE;
 
+/** The former nodes of a restored cluster look ready until they have missed their heartbeats. */
+export const isPresent = (node: Node): boolean => isReady(node) && node.missingSince === undefined;
+
 export const available: Filter = {
   name: "available",
   accepts: ({ node }, { spec, home }) => {
-    if (node.spec?.availability !== NodeAvailability.PAUSE) return isReady(node) && isActive(node);
+    if (node.spec?.availability !== NodeAvailability.PAUSE) return isPresent(node) && isActive(node);
     // Operators pause a node in order to examine its tasks.
-    return isReady(node) && node.id === home && spec.container?.labels[DEBUG_LABEL] !== undefined;
+    return isPresent(node) && node.id === home && spec.container?.labels[DEBUG_LABEL] !== undefined;
   },
   explain: (refused) => `${nodes(refused)} not available for new tasks`,
 };

@@ -3,6 +3,7 @@
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { endLosses } from "#control-plane/operations/volume-losses.ts";
+import { isPresent } from "#control-plane/scheduler/filters.ts";
 import { hasVolume } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { allCopies, type Copy, hasLost, servicesWith, taskFor, tasksWith } from "#control-plane/volumes/copies.ts";
@@ -16,7 +17,7 @@ import { isLost, isReady, isSilent, isTakenForDead } from "#proto/model/node.ts"
 import { nodeName } from "#proto/model/object-names.ts";
 import { isJob } from "#proto/model/service.ts";
 import { isStandalone } from "#proto/model/task.ts";
-import { chooseNode, isPresent, priorityOf, requireNode } from "./placement.ts";
+import { chooseNode, priorityOf, requireNode } from "./placement.ts";
 import { noteUndoneMigrations } from "./undone-migrations.ts";
 
 /** So that a client that has lost its connection still learns the result. */

@@ -3,7 +3,7 @@
 import { fieldError, type Problem } from "#base/errors.ts";
 import { naturalOrder } from "#base/text/natural-order.ts";
 import { avoids } from "#control-plane/scheduler/anti-affinity.ts";
-import { isActive } from "#control-plane/scheduler/filters.ts";
+import { isActive, isPresent } from "#control-plane/scheduler/filters.ts";
 import { createRoom } from "#control-plane/scheduler/replacement.ts";
 import { restoresOf } from "#control-plane/scheduler/saved-volumes.ts";
 import { volumesFor } from "#control-plane/scheduler/volumes.ts";
@@ -12,16 +12,12 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import { copiesOn, currentCopies, type Owned, servicesWith, taskFor } from "#control-plane/volumes/copies.ts";
 import { type Node, RestorePhase, type Task, type VolumeRestore } from "#proto/gen/types.ts";
 import { isUnfinished, seriesOf } from "#proto/model/backup.ts";
-import { isReady } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { avoidedBy, isLive } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 
 /** A message names the obstacles of at most this many nodes. */
 const MOST_NAMED = 3;
-
-/** The former nodes of a restored cluster look ready until they have missed their heartbeats. */
-export const isPresent = (node: Node): boolean => isReady(node) && node.missingSince === undefined;
 
 export const tenantsOf = (tx: ReadTx, owned: Owned): Task[] =>
   servicesWith(tx, owned).map((service) => taskFor(service, owned));

@@ -3,6 +3,7 @@
 import { fieldError } from "#base/errors.ts";
 import { listSome } from "#control-plane/operations/list-some.ts";
 import { removeNode } from "#control-plane/operations/nodes.ts";
+import { isPresent } from "#control-plane/scheduler/filters.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { allCopies, currentCopies, servicesWith } from "#control-plane/volumes/copies.ts";
 import { type BackupSnapshot, RestorePhase, VolumeRestore } from "#proto/gen/types.ts";
@@ -12,7 +13,6 @@ import { isGlobal } from "#proto/model/service.ts";
 import { replacing, snapshotById, snapshotsUntil } from "./begin.ts";
 import { snapshotsOfData, volumeSnapshot } from "./choose-snapshot.ts";
 import { waitingAgain } from "./phases.ts";
-import { isPresent } from "./placement.ts";
 import { isOfOtherSuccessor } from "./successors.ts";
 
 const MOST_NAMED = 8;

@@ -338,6 +338,13 @@ describe("the volumes of a restored cluster", () => {
     expect(restoreOf("data/db.1").nodeId).to.equal("n4");
   });
 
+  it("leave new tasks to the nodes that have connected", () => {
+    recover([]);
+    c.create("web", { replicas: 2 });
+    c.settle();
+    expect(c.nodesOf("web")).to.deep.equal(["n4", "n4"]);
+  });
+
   it("belong to a state that the user has to choose if there are several clusters", () => {
     const states = ["a", "a", "b"].map((clusterId, i) =>
       BackupSnapshot.fromPartial({ id: `000${i}`, series: "cluster", clusterId }),
