@@ -6,8 +6,6 @@ import type { Job } from "./job.ts";
 
 /** Each job is a restic with the repository's index in its memory. */
 export const MOST_PER_QUEUE = 3;
-/** Backups don't queue up behind a cleanup that waits for a job which has worked for this time. */
-const LONG_JOB_MS = 60_000;
 
 const CLEANUP = "the removal of old snapshots";
 
@@ -41,7 +39,12 @@ export const awaitedBy = (job: Job, others: readonly Begun[]): string | undefine
 };
 
 /** What a backup waits for while an urgent job needs the whole repository. @param now on the clock of `workingSince` */
-export const awaitedForUrgent = (job: Job, others: readonly Begun[], now: number): string | undefined => {
-  const takesLong = (other: Begun): boolean => usesRepository(other) && now - other.workingSince! >= LONG_JOB_MS;
+export const awaitedForUrgent = (
+  job: Job,
+  others: readonly Begun[],
+  now: number,
+  patienceMs: number,
+): string | undefined => {
+  const takesLong = (other: Begun): boolean => usesRepository(other) && now - other.workingSince! >= patienceMs;
   return job.subject?.table === "backup" && !others.some(takesLong) ? CLEANUP : undefined;
 };

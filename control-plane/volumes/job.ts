@@ -49,8 +49,8 @@ export type Job = {
   isOutdated?(): boolean;
   /** It only waits for its turn. It begins when its locks are free, but does not take them. */
   readonly isIdle?: boolean;
-  /** Backups leave it a turn, unless it waits for a job that takes long. */
-  readonly isUrgent?: boolean;
+  /** It is urgent: backups leave it a turn, unless it waits for a job that has worked for this time. */
+  readonly patienceMs?: number | undefined;
   run(context: JobContext): Promise<void>;
   /** Records why `run` has failed. */
   fail(tx: Tx, now: number, error: TswarmError): void;

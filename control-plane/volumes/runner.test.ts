@@ -1,12 +1,16 @@
 import { expect } from "chai";
 import { RestoreVolumeRequest } from "#proto/gen/control.ts";
-import { BackupSnapshot, RestorePhase } from "#proto/gen/types.ts";
+import { BackupSeries, BackupSnapshot, RestorePhase } from "#proto/gen/types.ts";
 import { awaitedBy, awaitedForUrgent } from "./admission.ts";
+import { createCleanup } from "./backup/cleanup-job.ts";
+import { changeCheck } from "./backup/damage.ts";
 import { beginRestore } from "./restore/begin.ts";
 import { cancelBackups, requestBackups } from "./series.ts";
 import { savedCluster, using } from "./testing/saved-cluster.ts";
 import { workingLeader } from "./testing/working-leader.ts";
 import { volumeTroubles } from "./troubles.ts";
+
+const DAY_MS = 86_400_000;
 
 describe("the jobs of several teams on one node", () => {
   const TEAMS = ["a", "b", "c", "d"];
@@ -50,6 +54,18 @@ describe("the jobs of several teams on one node", () => {
     await backUp("a");
     await backUp("b");
     expect(saved()).to.deep.equal(["b"]);
+  });
+
+  it("clean up in the end, although long uploads always overlap", () => {
+    const cleanupJobs = createCleanup();
+    c.run((tx) => tx.put("backup", BackupSeries.fromPartial({ id: "cluster", needsCleanup: true })));
+    c.run((tx) => changeCheck(tx, { triedAt: 100 * DAY_MS }));
+    const upload = { locks: [], subject: { table: "backup" } };
+    const waitsOn = (day) => {
+      const [{ patienceMs = 0 }] = cleanupJobs(c.state, day * DAY_MS);
+      return awaitedForUrgent(upload, [{ job: upload, workingSince: 0 }], DAY_MS / 24, patienceMs) !== undefined;
+    };
+    expect([0, 1.1, 3].map(waitsOn)).to.deep.equal([false, false, true]);
   });
 
   it("restore while a download hangs", async () => {
@@ -120,7 +136,7 @@ describe("the admission of jobs", () => {
   });
 
   it("lets no backup wait for an overdue cleanup that waits for a long job", () => {
-    const waits = [1_000, 61_000].map((now) => awaitedForUrgent(save("b"), working(save("a")), now));
+    const waits = [1_000, 61_000].map((now) => awaitedForUrgent(save("b"), working(save("a")), now, 60_000));
     expect(waits).to.deep.equal(["the removal of old snapshots", undefined]);
   });
 });

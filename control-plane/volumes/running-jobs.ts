@@ -54,11 +54,11 @@ export class RunningJobs {
   follow(jobs: readonly Job[]): void {
     const keys = new Set(jobs.map(({ key }) => key));
     for (const [key, { controller }] of this.#runs) if (!keys.has(key)) controller.abort();
-    const hasUrgent = jobs.some(({ isUrgent }) => isUrgent);
+    const patienceMs = jobs.find((job) => job.patienceMs !== undefined)?.patienceMs;
     const waits = new Map<string, Activity>();
     for (const job of jobs) {
       const run = this.#runs.get(job.key);
-      const awaited = run ? this.#tryToResume(run) : this.#tryToBegin(job, hasUrgent);
+      const awaited = run ? this.#tryToResume(run) : this.#tryToBegin(job, patienceMs);
       if (awaited !== undefined && job.subject) waits.set(subjectKey(job.subject), waitingFor(awaited));
     }
     const isNew = ([key, { text }]: [string, Activity]): boolean => this.#waits.get(key)?.text !== text;
@@ -67,7 +67,7 @@ export class RunningJobs {
   }
 
   /** Returns what it waits for. */
-  #tryToBegin(job: Job, hasUrgent: boolean): string | undefined {
+  #tryToBegin(job: Job, patienceMs: number | undefined): string | undefined {
     const { clock } = this.#options;
     if (job.at > clock.now()) {
       this.#wake(job.at - clock.now());
@@ -75,7 +75,7 @@ export class RunningJobs {
     }
     const others = [...this.#runs.values()];
     let awaited = job.postponed ?? awaitedBy(job, others);
-    if (hasUrgent) awaited ??= awaitedForUrgent(job, others, clock.monotonic());
+    if (patienceMs !== undefined) awaited ??= awaitedForUrgent(job, others, clock.monotonic(), patienceMs);
     if (awaited === undefined) void this.#run(job);
     return awaited;
   }

@@ -122,7 +122,11 @@ describe("checks of backups", () => {
   it("keep the cleanup from holding up backups, and from a damaged repository", () => {
     c.run((tx) => changeSeries(tx, "cluster", (series) => ({ ...series, needsCleanup: true })));
     const cleanup = createCleanup();
-    expect([MONDAY, SUNDAY - 1, SUNDAY].map((now) => cleanup(c.state, now)[0].isUrgent)).to.eql([false, true, false]);
+    expect([MONDAY, SUNDAY - 1, SUNDAY].map((now) => cleanup(c.state, now)[0].patienceMs > 0)).to.eql([
+      false,
+      true,
+      false,
+    ]);
     c.run((tx) => noteChecked(tx, SUNDAY, "bad pack", false));
     expect(cleanup(c.state, SUNDAY)).to.deep.equal([]);
   });

@@ -18,6 +18,9 @@ const STATE_RETENTION = Retention.fromPartial({ last: 10, daily: 7, weekly: 4, m
 /** Pruning reads the whole index, and keeps backups waiting. */
 const DAY_MS = 86_400_000;
 
+/** A minute, and an hour more for each day. So it outgrows any upload that ends, but not one that hangs. */
+const patienceAfter = (urgentMs: number): number => 60_000 + urgentMs / 24;
+
 /** The arguments of restic. Undefined if all snapshots stay. */
 const forgetCommand = (tx: ReadTx, series: BackupSeries): string[] | undefined => {
   if (tx.cluster()?.spec?.backup?.keepsAll) return undefined;
@@ -81,6 +84,7 @@ export const createCleanup = (): ((state: ReadTx, now: number) => Job[]) => {
     const fail: Job["fail"] = (tx, _, error) => end(tx, error.message);
     // Backups that always overlap would never leave it a turn. But they must not wait for a check with it.
     const isUrgent = now - dueSince > DAY_MS && nextCheck(state) > now;
-    return [{ key: `clean up ${due[0]!.repository}`, at: 0, locks: "all", isUrgent, run, fail }];
+    const patienceMs = isUrgent ? patienceAfter(now - dueSince - DAY_MS) : undefined;
+    return [{ key: `clean up ${due[0]!.repository}`, at: 0, locks: "all", patienceMs, run, fail }];
   };
 };
