@@ -1,5 +1,6 @@
 // The removal of a node gives up its volumes. Their services then start without the data, which must not go unnoticed.
 
+import { sameData } from "#base/same-data.ts";
 import { naturalOrder } from "#base/text/natural-order.ts";
 import { restoresOf } from "#control-plane/scheduler/saved-volumes.ts";
 import { volumesOfService, volumesOn } from "#control-plane/scheduler/volumes.ts";
@@ -19,14 +20,20 @@ const MOST_NAMED = 20;
 
 const listed = (names: readonly string[]): string => listSome(names, MOST_NAMED);
 
-/** Whether the node's host has joined again as another node, and still has this very volume. Its first report has no `createdAt`. */
-const hasReturned = (tx: Tx, { description }: Node, { name, createdAt, usedAt }: VolumeRecord): boolean =>
-  Boolean(description?.linkMac && usedAt) &&
-  volumesBy(tx, volumeKey.name(name)).some(
+/** The first report of a node has no `createdAt`. The first owner of a volume never changes either. */
+const isSameVolume = (former: VolumeRecord, { createdAt, owners }: VolumeRecord): boolean => {
+  if (createdAt !== 0) return createdAt === former.createdAt;
+  return former.owners.length === 0 || sameData(former.owners[0], owners[0]);
+};
+
+/** Whether the node's host has joined again as another node, and still has this very volume. */
+const hasReturned = (tx: Tx, { description }: Node, former: VolumeRecord): boolean =>
+  Boolean(description?.linkMac && former.usedAt) &&
+  volumesBy(tx, volumeKey.name(former.name)).some(
     (other) =>
       tx.get("node", other.nodeId)?.description?.linkMac === description!.linkMac &&
-      [0, createdAt].includes(other.createdAt) &&
-      other.usedAt >= usedAt &&
+      isSameVolume(former, other) &&
+      other.usedAt >= former.usedAt &&
       !other.isMissing,
   );
 

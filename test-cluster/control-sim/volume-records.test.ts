@@ -159,6 +159,16 @@ describe("the records of volumes", () => {
     expect([filled().length, c.state.count("loss")]).to.eql([0, 0]);
   });
 
+  it("don't take the volume of another replica on a reinstalled host for the lost one", async () => {
+    for (const id of ["n2", "n3"])
+      c.changeNode(id, (node) => ({ ...node, description: { ...node.description, linkMac: "02:00:00:00:00:01" } }));
+    await agentOf("n3", [DATA]);
+    c.create("db", using(["data"]));
+    c.settle();
+    await agentOf("n2", [{ name: "data", usedAt: 2, owners: [{ ...owners[0], slot: 2 }] }]);
+    expect(remove("n3").join()).to.include("db starts without the data");
+  });
+
   it("are deleted with their node", async () => {
     await agentOf("n3", LEFTOVERS);
     await agentOf("n2", [DATA]);
