@@ -14,6 +14,7 @@ import {
   type ClientFrame,
   VolumeStep,
 } from "#proto/gen/dispatcher.ts";
+import { isWanted } from "#proto/model/task.ts";
 
 /** For the command `before`. */
 const COMMAND_LIMIT_MS = 6 * 3_600_000;
@@ -67,6 +68,9 @@ const runBefore = async (
   if (signal.aborted) kill();
   const [code] = await Promise.all([handle.exit.finally(() => signal.removeEventListener("abort", kill)), reading]);
   if (code === 0) return;
+  const after = tasks.get(taskId);
+  if (after === undefined || !isWanted(after.task))
+    throw new TswarmError("unavailable", `${task.task.name} was stopped during the command \`before\``);
   const end = signal.aborted ? "has taken too long" : `has ended with exit code ${code}`;
   throw new TswarmError("internal", [`the command \`before\` ${end}`, cleanMessage(output) || []].flat().join(": "));
 };
