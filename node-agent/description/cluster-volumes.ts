@@ -52,7 +52,7 @@ export const connectVolumes = (
   options: Omit<TaskVolumesOptions, "onChange">,
   membership: Membership,
   describe: () => Promise<void>,
-): { readonly volumes: Volumes; readonly volumeReports: VolumeReports } => {
+): { readonly volumes: Volumes & Pick<VolumeReports, "isUnreported">; readonly volumeReports: VolumeReports } => {
   const { tasks, logger } = options;
   const volumes: Volumes = withReports(
     (name) => volumeReports.changed(name),
@@ -63,6 +63,7 @@ export const connectVolumes = (
     volumes: () => inventory.records,
     used: () => localVolumesOf(tasks().filter((task) => !isStandalone(task))),
     expect: (name) => inventory.expect(name),
+    isExpected: (name) => inventory.isExpected(name),
     isConnected: membership.hasLeader,
     record: (request) => dispatcherOf(membership).recordVolumes(request, DEADLINE),
     describe,
@@ -70,5 +71,8 @@ export const connectVolumes = (
     logger,
   });
   followFolders(options.dir, volumes, volumeReports, logger);
-  return { volumes, volumeReports };
+  return {
+    volumes: { ...volumes, isUnreported: (name, wake) => volumeReports.isUnreported(name, wake) },
+    volumeReports,
+  };
 };

@@ -19,6 +19,8 @@ export type VolumeReportOptions = {
   readonly used: () => ReadonlySet<string>;
   /** Called for each volume of a service when the managers have recorded it. */
   readonly expect: (name: string) => void;
+  /** Whether `expect` was called for it, also by an earlier agent. */
+  readonly isExpected: (name: string) => boolean;
   readonly isConnected: () => boolean;
   readonly record: (request: RecordVolumesRequest) => Promise<RecordVolumesResponse>;
   /** Resolves when the managers have a new description, or can't be told in time. */
@@ -35,6 +37,9 @@ export class VolumeReports {
   #recorded: Map<string, VolumeRecord | undefined> | undefined;
   /** The volumes from before this agent, which may be those of an upgrade. */
   readonly #inherited: ReadonlySet<string>;
+  /** The names of which managers have heard. A lost connection does not change that. */
+  readonly #known = new Set<string>();
+  readonly #waiters = new Set<() => void>();
   /** Whether the managers keep records of this node. */
   #isWanted = false;
   #cancelRetry = (): void => {};
@@ -47,6 +52,7 @@ export class VolumeReports {
   /** Call it after each change of a volume. Resolves like `reported`. */
   changed(name: string): Promise<void> {
     this.#changed.add(name);
+    if (!this.#options.volumes().has(name)) this.#known.delete(name);
     return this.reported();
   }
 
@@ -89,6 +95,22 @@ export class VolumeReports {
     });
   }
 
+  /** Whether the managers may not know that this node has the volume's files. If so, the next report calls `wake`. */
+  isUnreported(name: string, wake: () => void): boolean {
+    const { volumes, isExpected } = this.#options;
+    const record = volumes().get(name);
+    if (record === undefined || record.hasOptions || this.#known.has(name) || isExpected(name)) return false;
+    this.#waiters.add(wake);
+    return true;
+  }
+
+  #noteKnown(names: readonly string[]): void {
+    for (const name of names) if (this.#options.volumes().has(name)) this.#known.add(name);
+    const waiters = [...this.#waiters];
+    this.#waiters.clear();
+    for (const wake of waiters) wake();
+  }
+
   #inTime(work: Promise<void>): Promise<void> {
     return new Promise((resolve) => {
       const cancel = this.#options.clock.after(LONGEST_WAIT_MS, resolve);
@@ -102,20 +124,24 @@ export class VolumeReports {
   }
 
   #sync(): Promise<void> {
-    const { isConnected, clock, logger } = this.#options;
+    const { volumes, isConnected, clock, logger } = this.#options;
     return this.#mutex.run(async () => {
       this.#cancelRetry();
-      const names = [...this.#changed];
+      const names = [...(this.#recorded === undefined ? volumes().keys() : this.#changed)];
       this.#changed.clear();
+      if (!isConnected()) {
+        this.#recorded = undefined;
+        return;
+      }
       try {
-        if (!isConnected()) this.#recorded = undefined;
-        else if (this.#recorded === undefined) await this.#sendAll();
+        if (this.#recorded === undefined) await this.#sendAll();
         else await this.#send(this.#recorded, names);
+        this.#noteKnown(names);
       } catch (error) {
         this.#recorded = undefined;
         const { code } = TswarmError.from(error);
-        // The leader has an earlier version.
-        if (code === "unsupported") return;
+        // The leader has an earlier version, which reads the description.
+        if (code === "unsupported") return this.#noteKnown(names);
         const isExpected = code === "unavailable" || code === "not_leader";
         logger[isExpected ? "debug" : "warn"]("failed to report volumes, retrying", { error });
         this.#cancelRetry = clock.after(RETRY_MS, () => void this.#sync());

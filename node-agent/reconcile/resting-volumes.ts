@@ -1,10 +1,12 @@
 // `consistent: stop` on the node. The leader says which tasks stop, and the node starts the same tasks again when the volume
-// no longer rests. A rest exists only in memory, so it also ends with the agent.
+// no longer rests. A rest exists only in memory, so it also ends with the agent. A new volume also rests, until the managers
+// know of it.
 
 import { TswarmError } from "#base/errors.ts";
+import type { VolumeReports } from "#node-agent/description/volume-reports.ts";
 import { type Entry, shouldRun } from "#node-agent/reconcile/entry.ts";
 import { isResumable } from "#node-agent/task/local-restart.ts";
-import type { TaskStatus } from "#proto/gen/types.ts";
+import { TaskState, type TaskStatus } from "#proto/gen/types.ts";
 import { isStandalone, isStoppedForBackup, isWithdrawn, writtenVolumes } from "#proto/model/task.ts";
 
 export type Rest = {
@@ -29,10 +31,19 @@ export const stopsForBackup = ({ status, exit }: Entry): boolean =>
 const writes = ({ task }: Entry, volume: string): boolean =>
   !isStandalone(task) && writtenVolumes(task.spec).includes(volume);
 
-export const createRestingVolumes = (entries: ReadonlyMap<string, Entry>): RestingVolumes => {
+type Reports = Pick<VolumeReports, "isUnreported">;
+
+/** The managers may replace such a task on another node, so it must not write data of which they don't know. */
+const awaitsReport = ({ task, status, changes }: Entry, reports: Reports): boolean => {
+  const hasStarted = status.state >= TaskState.TASK_STARTING || status.restarts > 0;
+  if (hasStarted || isStandalone(task) || task.fixedNodeId !== "") return false;
+  return writtenVolumes(task.spec).some((name) => reports.isUnreported(name, changes.notify));
+};
+
+export const createRestingVolumes = (entries: ReadonlyMap<string, Entry>, reports: Reports): RestingVolumes => {
   const volumes = new Map<Rest, string>();
   return {
-    keepsStopped: (entry) => volumes.values().some((volume) => writes(entry, volume)),
+    keepsStopped: (entry) => awaitsReport(entry, reports) || volumes.values().some((volume) => writes(entry, volume)),
     begin(volume, signal) {
       signal.throwIfAborted();
       const writers = (): Entry[] => [...entries.values()].filter((entry) => writes(entry, volume));

@@ -3,6 +3,7 @@
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import type { Supervisor } from "#base/supervisor.ts";
+import type { VolumeReports } from "#node-agent/description/volume-reports.ts";
 import type { Rootfs } from "#node-agent/images/rootfs.ts";
 import type { ImageStore, ResolvedImage } from "#node-agent/images/store.ts";
 import type { ImageSupply } from "#node-agent/images/supply.ts";
@@ -35,7 +36,8 @@ export type TaskContext = {
   readonly imageOf: (task: Task) => ResolvedImage | undefined;
   readonly supplyImage: ImageSupply;
   readonly networking: Networking;
-  readonly volumes: Pick<Volumes, "check" | "prepare" | "stopping" | "release" | "remove">;
+  readonly volumes: Pick<Volumes, "check" | "prepare" | "stopping" | "release" | "remove"> &
+    Pick<VolumeReports, "isUnreported">;
   readonly sharedFiles: SharedFiles;
   /** Without it, tasks that need a user namespace are rejected. */
   readonly userNamespaces?: UserNamespaces;

@@ -262,7 +262,7 @@ export const startTaskRunner = async (given: TaskRunnerOptions): Promise<TaskRun
     },
   });
   const update = createRunningChanges({ ...options, statuses });
-  const resting = createRestingVolumes(entries);
+  const resting = createRestingVolumes(entries, options.volumes);
   const follow = followView(options, statuses, resting, update, watchers.publish);
   const run = createTaskLoop({ ...options, statuses, actions, attachments, resting });
 

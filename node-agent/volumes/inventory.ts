@@ -70,6 +70,10 @@ export class Inventory {
     return names.filter(isVolumeName).filter(exists).sort();
   }
 
+  isExpected(name: string): boolean {
+    return this.#expected.has(name);
+  }
+
   /** From now on, the volume counts as missing while it has no files. */
   expect(name: string): void {
     if (this.#expected.has(name)) return;

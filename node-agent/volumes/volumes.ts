@@ -75,7 +75,7 @@ export type Filling = {
 };
 
 export type Volumes = TaskVolumes & {
-  readonly inventory: Pick<Inventory, "records" | "candidates" | "scan" | "expect">;
+  readonly inventory: Pick<Inventory, "records" | "candidates" | "scan" | "expect" | "isExpected">;
   /** Without the fields about this node. Of the filters, it applies only those for the name. */
   list(options: { readonly size: boolean; readonly filters?: readonly Filter[] }): Promise<Volume[]>;
   /** Gives up a volume whose files are missing. Throws `conflict` if they are back. */

@@ -285,6 +285,7 @@ export class SimHost {
           if (this.workload?.useVolumes(task)) onChange("");
           return { mounts: task.spec!.container!.mounts, close: () => {} };
         },
+        isUnreported: records.isUnreported,
         stopping: (task: Task) => {
           if (this.workload === undefined || task.spec!.container!.mounts.length === 0) return;
           this.workload.useVolumes(task);

@@ -5,13 +5,14 @@ import { recordsOf, type VolumeLists } from "#proto/model/volume-records.ts";
 
 export const simulatedVolumeReports = (
   lists: () => Partial<VolumeLists> | undefined,
-  options: Omit<VolumeReportOptions, "volumes" | "expect">,
-): Pick<VolumeReports, "sessionAccepted"> & { report(): Promise<void> } => {
+  options: Omit<VolumeReportOptions, "volumes" | "expect" | "isExpected">,
+): Pick<VolumeReports, "sessionAccepted" | "isUnreported"> & { report(): Promise<void> } => {
   const volumes = (): Map<string, VolumeRecord> =>
     new Map(recordsOf("", NodeDescription.fromPartial(lists() ?? {})).map((record) => [record.name, record]));
-  const reports = new VolumeReports({ ...options, volumes, expect: () => {} });
+  const reports = new VolumeReports({ ...options, volumes, expect: () => {}, isExpected: () => false });
   return {
     sessionAccepted: (hasRecords) => reports.sessionAccepted(hasRecords),
+    isUnreported: (name, wake) => reports.isUnreported(name, wake),
     report() {
       reports.scanned();
       return reports.reported();

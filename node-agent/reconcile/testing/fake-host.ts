@@ -127,6 +127,7 @@ const idle: Pick<TaskRunnerOptions, "logForwarder" | "onRemoved" | "sharedFiles"
     check: async () => {},
     remove: async () => {},
     prepare: async ({ spec }) => ({ mounts: spec!.container!.mounts, close: () => {} }),
+    isUnreported: () => false,
     stopping() {},
     release: async () => {},
   },
