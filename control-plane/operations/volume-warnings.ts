@@ -6,7 +6,7 @@ import { type Mount, ServiceMode, type ServiceSpec, type Task, UpdateOrder } fro
 import { dataBinds } from "#proto/model/data-binds.ts";
 import { isDrained, isLost } from "#proto/model/node.ts";
 import { specName } from "#proto/model/object-names.ts";
-import { isGlobal } from "#proto/model/service.ts";
+import { isGlobal, isJob } from "#proto/model/service.ts";
 import { isLive, isLocalVolume, writtenVolumes } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { SAME_NODE_LABEL, sharedVolumes } from "#specs/same-node.ts";
@@ -71,6 +71,17 @@ const leavesBindsBehind = (tx: ReadTx, spec: ServiceSpec): string[] => {
   ];
 };
 
+/** The tasks of a job end anyway, so they use such a volume as scratch space. */
+const losesAnonymousVolumes = (spec: ServiceSpec): string[] => {
+  const isAnonymous = ({ type, source, readOnly }: Mount): boolean => type === "volume" && source === "" && !readOnly;
+  const paths = (spec.task?.container?.mounts ?? []).filter(isAnonymous).map(({ target }) => target);
+  if (paths.length === 0 || isJob(spec)) return [];
+  return [
+    `whenever a task of ${specName(spec)} is replaced, it loses what it has written to ${listSome(paths)}. ` +
+      "To keep these files, give the volume a name",
+  ];
+};
+
 /** The label never takes a replica away from its data, and a node has only one volume of each name. */
 const sharingWarnings = (tx: ReadTx, spec: ServiceSpec): string[] => {
   if (isGlobal(spec) || (spec.replicas < 2 && spec.autoscale === undefined)) return [];
@@ -101,6 +112,7 @@ export const volumeWarnings = (tx: ReadTx, spec: ServiceSpec): string[] => [
     : [...tooManyReplicas(tx, spec), ...readsElsewhere(tx, spec)]),
   ...startsFirst(spec),
   ...leavesBindsBehind(tx, spec),
+  ...losesAnonymousVolumes(spec),
   ...leftoverWarnings(tx, spec),
   ...lossWarnings(tx, spec),
   ...outdatedVolumeWarnings(tx, spec),

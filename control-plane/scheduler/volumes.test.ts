@@ -9,6 +9,7 @@ import {
   type Node,
   NodeState,
   Service,
+  ServiceMode,
   ServiceSpec,
   Task,
   type TaskSpec,
@@ -88,6 +89,13 @@ describe("replicas of a service that is created again", () => {
     expect(warnings("data", { replicas: 4 })).to.include("some share volume data");
     expect(warnings("data", { update: { order: UpdateOrder.START_FIRST } })).to.include("at the same time");
   });
+});
+
+it("a service with an anonymous volume causes a warning, and a job does not", () => {
+  const warnings = (more) =>
+    volumeWarnings(clusterOf([]), ServiceSpec.fromPartial({ task: specWith(""), ...more })).join();
+  expect(warnings({})).to.include("what it has written to /data");
+  expect(warnings({ serviceMode: ServiceMode.REPLICATED_JOB })).to.equal("");
 });
 
 describe("a service with volumes and one replica", () => {
