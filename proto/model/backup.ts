@@ -131,3 +131,6 @@ export const keptName = (restoreId: string, volume: string): string =>
 
 /** The inverse of `keptName`. Other names stay as they are. */
 export const formerName = (volume: string): string => volume.replace(/^(replaced-[0-9a-z]{6}-)+/, "");
+
+/** If a recovery has found only snapshots after its `--at`, the restore has no `snapshot`, but the time of the oldest one. */
+export const hasNoBackup = ({ snapshot, snapshotAt }: VolumeRestore): boolean => snapshot === "" && !snapshotAt;

@@ -10,7 +10,7 @@ import {
   type Service,
   type VolumeRestore,
 } from "#proto/gen/types.ts";
-import { isUnfinished, seriesText } from "#proto/model/backup.ts";
+import { hasNoBackup, isUnfinished, seriesText } from "#proto/model/backup.ts";
 import { isLost, isReady } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { stableSpecOf } from "#proto/model/revision.ts";
@@ -59,7 +59,7 @@ const awaitNodes = async (cli: Cli, ids: readonly string[], signal: AbortSignal)
 };
 
 const hasFailed = ({ phase }: VolumeRestore): boolean => phase === RestorePhase.RESTORE_FAILED;
-const lacksSnapshot = (restore: VolumeRestore): boolean => restore.snapshot === "" && isUnfinished(restore);
+const lacksSnapshot = (restore: VolumeRestore): boolean => hasNoBackup(restore) && isUnfinished(restore);
 
 const awaitRestores = async (
   cli: Cli,

@@ -19,7 +19,7 @@ import {
 } from "#control-plane/volumes/copies.ts";
 import type { RestoreVolumeRequest } from "#proto/gen/control.ts";
 import { type BackupSnapshot, type Node, RestorePhase, type Task, VolumeRestore } from "#proto/gen/types.ts";
-import { BY_TIME, isUnfinished, keptName, seriesOf, seriesText } from "#proto/model/backup.ts";
+import { BY_TIME, hasNoBackup, isUnfinished, keptName, seriesOf, seriesText } from "#proto/model/backup.ts";
 import { withLoss } from "#proto/model/lost-data.ts";
 import { isReady } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
@@ -194,7 +194,7 @@ export const beginRestore = (
 
 /** The tasks of a cancelled recovery begin empty. Unless there was nothing to restore, that counts as a loss of data. */
 const noteLoss = (tx: Tx, { now }: WriteContext, restore: VolumeRestore): void => {
-  if (!restore.isRecovery || restore.snapshot === "") return;
+  if (!restore.isRecovery || hasNoBackup(restore)) return;
   for (const service of servicesWith(tx, restore)) {
     const copy = { volume: restore.volume, slot: taskFor(service, restore).slot };
     const bereft = { ...service, lostData: withLoss(service.lostData, { node: "a lost node", at: now }, [copy]) };
@@ -213,7 +213,7 @@ export const cancelRestores = (
     (restore) => isUnfinished(restore) && restore.snapshot.startsWith(snapshot.slice(0, 8)),
   );
   if (all.length === 0) throw fieldError("not_found", "volume", `${name} is not being restored`, "See `tsctl status`");
-  const unsaved = all.filter((restore) => restore.snapshot === "");
+  const unsaved = all.filter(hasNoBackup);
   if (unsaved.length === 0 && all.some(({ isRecovery }) => isRecovery) && !force)
     throw fieldError(
       "conflict",

@@ -10,7 +10,7 @@ import { allCopies, type Copy, hasLost, servicesWith, taskFor, tasksWith } from 
 import { type Hold, holdTasks } from "#control-plane/volumes/hold.ts";
 import { nextFailure } from "#control-plane/volumes/series.ts";
 import { RestorePhase, type Service, type Task, type VolumeRestore } from "#proto/gen/types.ts";
-import { isRestoreOver, isUnfinished } from "#proto/model/backup.ts";
+import { hasNoBackup, isRestoreOver, isUnfinished } from "#proto/model/backup.ts";
 import { keepersOf } from "#proto/model/container-volumes.ts";
 import { withoutLoss } from "#proto/model/lost-data.ts";
 import { isLost, isReady, isSilent, isTakenForDead } from "#proto/model/node.ts";
@@ -148,8 +148,12 @@ const afterWaiting = (tx: ReadTx, restore: VolumeRestore): VolumeRestore => {
     const remedy = `Let it join again, or remove it: tsctl node rm --force ${nodeName(former)}`;
     return waits(`the host of ${nodeName(former)} answers, so it may still have the volume. ${remedy}`, true);
   }
-  if (restore.snapshot === "")
+  if (hasNoBackup(restore))
     return waits(`it has no backup. To begin with an empty one: tsctl volume restore --cancel ${volume}`, true);
+  if (restore.snapshot === "") {
+    const remedy = `Choose one from tsctl backup ls: tsctl volume restore --snapshot ID ${volume}`;
+    return waits(`all its snapshots are later than --at. ${remedy}`, true);
+  }
   const chosen = chooseNode(tx, restore);
   if ("reason" in chosen) return waits(`${chosen.reason}. ${chosen.remedy}`, [...tx.all("node")].some(isPresent));
   return { ...waits("", false), phase: RestorePhase.RESTORE_FETCHING, nodeId: chosen.id };

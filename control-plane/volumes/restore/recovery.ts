@@ -63,15 +63,13 @@ export const planRecovery = (tx: Tx, ctx: WriteContext, snapshots: readonly Back
     const saved = snapshotsOfData(byVolume.get(each.volume) ?? [], series, createdAt, (other) => needed.has(other));
     const snapshot = volumeSnapshot(saved, at, tx.get("backup", series));
     if (snapshot === undefined && servicesWith(tx, each).every(({ spec }) => isGlobal(spec))) continue;
-    // Throws if there are only later ones. The volume must not pass for one without a backup.
-    if (at !== undefined) snapshotsUntil(saved, at);
     const id = ctx.newId();
     const currentId = "node" in each ? each.node.id : "";
     const old = allCopies(tx, [each.volume]).filter((copy) => copy.series === series && copy.node.id !== currentId);
     const restore = VolumeRestore.fromPartial({
       ...{ id, volume: each.volume, series, owners: [...each.owners], ...replacing(id, old) },
       ...{ snapshot: snapshot?.id ?? "", bytes: snapshot?.bytes ?? 0, holdsTasks: true, isRecovery: true },
-      snapshotAt: snapshot?.at,
+      snapshotAt: (snapshot ?? saved[0])?.at,
       phase: RestorePhase.RESTORE_WAITING,
     });
     tx.put("restore", restore);

@@ -208,9 +208,9 @@ describe("the restore of a volume", () => {
 
 describe("the volumes of a restored cluster", () => {
   /** The state has the nodes n1 to n3 with the volumes. n4 is the new host, and n5 joins later. */
-  const recover = (snapshots) => {
+  const recover = (snapshots, at?) => {
     c.settle();
-    c.run((tx) => planRecovery(tx, c.ctx, snapshots));
+    c.run((tx) => planRecovery(tx, c.ctx, snapshots, at));
     for (const id of ["n4", "n5"]) c.changeNode(id, (node) => ({ ...node, missingSince: undefined }));
     setStatus("n5", NodeState.NODE_DOWN);
     c.cluster.now += 30_000;
@@ -232,11 +232,18 @@ describe("the volumes of a restored cluster", () => {
     expect(restoreOf("data/@n1").snapshot).to.equal("n2");
   });
 
-  it("refuse a time before the oldest snapshot of a service's volume", () => {
+  it("wait for the user's choice if all their snapshots are later than the given time", () => {
     c.report("n1", { data: "db.1" });
     c.create("db", using(["data"]));
-    const later = [{ ...snapshot("1", "data", "db"), at: 9 }];
-    expect(() => c.run((tx) => planRecovery(tx, c.ctx, later, 5))).to.throw("the oldest snapshot of volume data");
+    const later = [{ ...snapshot("aaaa", "data", "db"), at: 9 }];
+    recover(later, 5);
+    lose("n1", "n2", "n3");
+    expect(c.live("db")[0].status.error).to.include("tsctl volume restore --snapshot ID data");
+    const request = RestoreVolumeRequest.fromPartial({ name: "data" });
+    expect(() => c.run((tx) => cancelRestores(tx, c.ctx, request))).to.throw("add --force");
+    c.run((tx) => beginRestore(tx, c.ctx, { ...request, snapshot: "aaaa" }, later));
+    finish("data/db.1", { data: "db.1" });
+    expect(c.nodesOf("db")).to.deep.equal(["n4"]);
   });
 
   it("go where their tasks can run, the primary first, and no task begins empty", () => {
