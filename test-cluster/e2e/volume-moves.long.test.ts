@@ -1,7 +1,7 @@
 // Kills the client, an agent or the leader in each phase of a move, while a task writes to the volume.
 
 import { randomBytes } from "node:crypto";
-import { readdirSync, writeFileSync } from "node:fs";
+import { readdirSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
 import { killBackground, startTsctl } from "#test-cluster/e2e/background-tsctl.ts";
@@ -103,6 +103,29 @@ describe("the move of a volume", function () {
     expect(await move.exit).to.equal(1);
     expect(move.text()).to.include("it was cancelled");
     await expectOneCompleteCopy(from);
+  });
+
+  it("does not fall back to the original while the files of the new copy are missing", async () => {
+    const { to } = route();
+    const files = join(volumesDir(to), "data/_data");
+    const tasks = () => list(cluster, "node1", "service", "ps", "db");
+    at("service update --detach --update-monitor 5m db");
+    at(`volume move --detach data --to ${to}`);
+    await eventually("it runs there", 60_000, () =>
+      tasks().some(({ Node, CurrentState }) => Node === to && CurrentState.startsWith("Running")),
+    );
+    at("service scale db=0");
+    renameSync(files, `${files}-away`);
+    at("service scale --detach db=1");
+    await eventually(
+      "it is rejected twice",
+      60_000,
+      () => tasks().filter((task) => task.Error.includes("are missing"))[1],
+    );
+    renameSync(`${files}-away`, files);
+    at("service update --detach --update-monitor 2s db");
+    at(`volume move data --to ${to}`);
+    await expectOneCompleteCopy(to);
   });
 
   it("leaves a volume of the same name alone that appears on the destination", async () => {
