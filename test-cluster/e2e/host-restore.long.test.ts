@@ -157,7 +157,7 @@ describe("tsctl host restore", function () {
 
   before("deploys two releases, saves each, and loses the cluster", async () => {
     await findCluster("hostrestore")?.down();
-    cluster = await createCluster({ name: "hostrestore", number: 174, nodes: 6 });
+    cluster = await createCluster({ name: "hostrestore", number: 174, nodes: 7 });
     await Promise.all(["node1", "node2"].map((node) => cluster.startAgent(node)));
     const [first, second] = cluster.layout.nodes;
     on("node1", `cluster init --advertise-addr ${first.ipv4}`);
@@ -203,6 +203,19 @@ describe("tsctl host restore", function () {
       expect(await expectExit(1, latest)).to.include("was restored with --at");
     } finally {
       await lose(SINGLE);
+    }
+  });
+
+  it("continues a `cluster restore --wait`, which fails while a volume is not back", async () => {
+    const command = await blankHosts(["node7"]);
+    const flags = command.slice(command.indexOf("--repository"), command.indexOf("--timeout"));
+    try {
+      const text = await expectExit(1, cluster.command("node7", TSCTL, "cluster", "restore", "--wait", ...flags));
+      expect(text).to.match(/shop_cache of shop_web.1 is not restored.*tsctl host restore/s);
+      await expectExit(0, cluster.command("node7", ...command, "--start-empty"));
+      expect(page("node7")).to.equal("two 2");
+    } finally {
+      await lose("node7");
     }
   });
 

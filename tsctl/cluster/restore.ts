@@ -22,6 +22,7 @@ import {
 } from "#tsctl/cluster/restore-repository.ts";
 import { awaitVolumes } from "#tsctl/cluster/restore-volumes.ts";
 import { readTextOf } from "#tsctl/flags/read-file.ts";
+import { awaitRecovery } from "#tsctl/host/await-recovery.ts";
 import { askSecret } from "#tsctl/output/ask-secret.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 
@@ -29,6 +30,7 @@ type Flags = DatastoreFlags &
   RepositoryFlags & {
     advertiseAddr?: string;
     listenAddr?: string;
+    wait?: true;
     inPlace?: true;
     forceNewCluster?: true;
   };
@@ -75,11 +77,34 @@ const awaitData = async (cli: Cli, repository: RestoreRepository): Promise<void>
   await awaitVolumes(cli);
 };
 
+const awaitServices = async (cli: Cli, repository: RestoreRepository, nodeId: string): Promise<void> => {
+  const recovery = await readRecovery(cli, repository);
+  if (recovery === undefined)
+    throw fieldError(
+      "unsupported",
+      "--wait",
+      "the agent has an earlier version",
+      "The restore goes on. See: tsctl status",
+    );
+  const missing = await completeImages([cli], repository, recovery);
+  await awaitRecovery(
+    cli,
+    { recovery, nodeIds: [nodeId], missing },
+    {},
+    "tsctl host restore for this host and repository",
+  );
+};
+
 const checkSource = (path: string | undefined, flags: Flags, command: Command): void => {
   if (flags.repository !== undefined) {
     if (path !== undefined) throw fieldError("invalid", "--repository", "a file is given too", "Leave out one of them");
-  } else if ((flags.secretFile ?? flags.snapshot ?? flags.at) !== undefined)
-    throw fieldError("invalid", "--repository", "--at, --secret-file and --snapshot need it", "Add --repository URL");
+  } else if ((flags.secretFile ?? flags.snapshot ?? flags.at ?? flags.wait) !== undefined)
+    throw fieldError(
+      "invalid",
+      "--repository",
+      "--at, --secret-file, --snapshot and --wait need it",
+      "Add --repository URL",
+    );
   else if (path === undefined && (flags.datastore === undefined || flags.inPlace))
     command.error("error: missing required argument 'file'", { code: "commander.missingArgument" });
 };
@@ -129,6 +154,10 @@ export const clusterRestore: Verb = (noun, cli) =>
       "--force-new-cluster",
       "with --in-place, confirm that the other managers or their data in etcd are permanently lost",
     )
+    .option(
+      "--wait",
+      "with --repository, succeed only when the services run with their data, for which they have 10 minutes",
+    )
     .addHelpText("after", HELP)
     .action(async (path: string | undefined, flags: Flags, command) => {
       const { advertiseAddr = "", listenAddr = "", inPlace, forceNewCluster } = flags;
@@ -154,5 +183,6 @@ This node (${answer.nodeId}) is now the only manager. Its advertised address is 
 ${nextSteps(answer.advertiseAddr, inPlace)}`);
       if (repository !== undefined) cli.out.write("\nFormer nodes whose hosts don't answer are removed in 30 s.\n");
       if (datastore && (path ?? repository) !== undefined) cli.out.write(`\n${datastoreHelp(datastore)}`);
-      if (repository !== undefined) await awaitData(cli, repository);
+      if (repository === undefined) return;
+      await (flags.wait ? awaitServices(cli, repository, answer.nodeId) : awaitData(cli, repository));
     });

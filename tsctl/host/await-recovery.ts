@@ -1,4 +1,4 @@
-// The second part of `host restore`: waits for the nodes, volumes and services, and says what has come back.
+// The second part of `host restore` and `cluster restore --wait`: waits for the nodes, volumes and services, and says what has come back.
 
 import { TswarmError } from "#base/errors.ts";
 import { followChanges } from "#client/watch.ts";
@@ -99,11 +99,15 @@ const lostClientWarnings = async (cli: Cli): Promise<string[]> => {
     .map(({ name }) => `the VPN client ${name} has lost its node. Run \`tsctl vpn rm ${name}\`, and add it again`);
 };
 
-/** Throws, or sets the exit code, unless all services run with their data. */
+/**
+ * Throws, or sets the exit code, unless all services run with their data.
+ * @param again the command that continues the recovery
+ */
 export const awaitRecovery = async (
   cli: Cli,
   { recovery, nodeIds, missing }: Begun,
   { timeout, startEmpty }: WaitOptions,
+  again = "the same command",
 ): Promise<void> => {
   const began = cli.monotonic();
   const waiting = startWaiting(cli, { timeout });
@@ -112,7 +116,7 @@ export const awaitRecovery = async (
   const mayStartEmpty = recovery.incomplete === "";
   const down = await awaitNodes(cli, nodeIds, waiting.signal);
   const restores = await awaitRestores(cli, mayStartEmpty && startEmpty === true, waiting.signal).finally(waiting.stop);
-  if (restores === undefined) return void waiting.reportEarlyEnd("the recovery", "the same command");
+  if (restores === undefined) return void waiting.reportEarlyEnd("the recovery", again);
 
   const listed = (await (await cli.control()).listServices({ filters: [] })).services;
   const services = listed
@@ -147,5 +151,5 @@ export const awaitRecovery = async (
   for (const problem of problems) writeLine(cli.err, problem);
   const flag =
     mayStartEmpty && restores.some(lacksSnapshot) ? " With --start-empty, volumes without a snapshot begin empty." : "";
-  throw new TswarmError("conflict", `not everything is back. Remove the causes above, and repeat the command.${flag}`);
+  throw new TswarmError("conflict", `not everything is back. Remove the causes above, and run ${again}.${flag}`);
 };
