@@ -13,6 +13,9 @@ import { warn, writeLine } from "#tsctl/output/control-characters.ts";
 import { checkMoved, followMove } from "#tsctl/volume/follow-move.ts";
 import { startWaiting, type TimeoutOption } from "#tsctl/waiting.ts";
 
+/** Fewer unused volumes hardly delay a drain. */
+const MANY_UNUSED = 10;
+
 /** The volumes with files on the node, without those that belong there: of containers and of global services. */
 const movableVolumes = async (cli: Cli, nodeId: string): Promise<{ names: string[]; staying: string[] }> => {
   const control = await cli.control();
@@ -42,6 +45,12 @@ const movableVolumes = async (cli: Cli, nodeId: string): Promise<{ names: string
   // The move of a serving replica would wait forever for another one that waits for its own volume.
   const movable = own.filter((name) => !stays(name));
   const names = [...movable.filter((name) => !isServed(name)), ...movable.filter(isServed)];
+  const unused = names.filter((name) => usersOf(name).length === 0).length;
+  if (unused >= MANY_UNUSED)
+    warn(
+      cli,
+      `no task uses ${unused} of the ${names.length} volumes that will move one by one. To save time, first remove those that you don't need: see tsctl volume ls --filter dangling=true`,
+    );
   return { names, staying: own.filter(stays) };
 };
 
