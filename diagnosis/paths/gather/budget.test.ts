@@ -244,9 +244,15 @@ describe("a request", () => {
     expect(summary).to.match(/leads at random to shop_web.*b_web/);
   });
 
-  it("over TLS fails without an answer", async () => {
+  it("over TLS warns without an answer, because the page may only be slow", async () => {
     const connect = () => ({ program: { tls: { outcome: "completed", reply: "silent" } } });
-    expect(await answers("https://web/", { connect })).to.deep.equal(["no_http_answer"]);
+    const [{ reached, summary }] = await why("https://web/", { connect });
+    expect([reached, summary]).to.match(/^true.*does not answer in time/);
+  });
+
+  it("warns of a server whose only message sounds like an error", async () => {
+    const [{ reached, summary }] = await why("web:80", { connect: () => ({ reply: "data", lastWords: "failed 0" }) });
+    expect([reached, summary]).to.match(/^true.*says "failed 0"/);
   });
 
   it("passes with the findings of status about its server", async () => {

@@ -139,7 +139,7 @@ export const TRAFFIC_ROWS: readonly Row[] = [
   login(
     "a greeting that turns the client away",
     "echo DENIED in protected mode",
-    "connection_closed in srv",
+    "warning at serving",
     /protected mode/,
   ),
 ];

@@ -83,7 +83,7 @@ export const loopText = ({ cookies, url, locations }: Redirect, ofBaseUrl: strin
 export const pageText = ({ origin, pathname }: URL): string => origin + pathname.replace(/;[^/]*/g, "");
 
 export const redirectText = ({ server, path }: Exchange, { url }: Redirect): string =>
-  `${server.name} redirects GET ${path.page} to ${pageText(url)}`;
+  `${server.name} redirects GET ${path.page ?? path.httpsPath} to ${pageText(url)}`;
 
 export const redirectLoop = declareCause({
   code: "redirect_loop",

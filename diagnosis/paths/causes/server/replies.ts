@@ -266,10 +266,12 @@ const notUpgraded = (exchange: Exchange): Problem | undefined => {
   return symptom && (firstFound(REJECTIONS, (cause) => cause(exchange, symptom)) ?? symptom);
 };
 
+/** Only a warning, because a healthy server may send a report with such words, and close. */
 const turnedAway = ({ server, result: { lastWords = "" }, program, problem }: Exchange): Problem | undefined => {
   const reason = `${program} accepts the connection on port ${server.port}, says "${lastWords}", and closes it`;
   const remedy = `The network works. Correct what the program names. ${server.seeLog}`;
-  return isComplaint(lastWords) ? connectionClosed.report(problem(reason, remedy)) : undefined;
+  if (!isComplaint(lastWords)) return undefined;
+  return connectionClosed.report({ ...problem(reason, remedy), isNote: true, warning: reason });
 };
 
 export const unknownAnswer = (page: string, { error }: ProbeResult): Problem => ({

@@ -202,7 +202,8 @@ const unanswered = (path: Path, server: Server, result: ProbeResult): Problem | 
     server.problem(server.port, `${server.name} completes the TLS handshake, but ${how}`, remedy);
   if (reply === undefined) return undefined;
   const late = saying(`does not answer ${request} within ${seconds(waitedMs(path, result))}`, slowPageRemedy(server));
-  if (reply === "silent") return noHttpAnswer.report(late);
+  const ofSlowPage = `${path.client.name} reaches ${path.text}, but the server does not answer in time`;
+  if (reply === "silent") return noHttpAnswer.report({ ...late, isNote: !path.isWebSocket, warning: ofSlowPage });
   const closes = saying(`closes the connection without an answer to ${request}`, server.seeLog);
   // So does a server of gRPC, or of another protocol.
   const warning = `${path.client.name} reaches ${path.text}, but gets no answer in HTTP/1.1`;
@@ -225,10 +226,11 @@ export const tlsProblems = (evidence: Evidence): (Problem | undefined)[] =>
     );
     const ofRequest =
       noUpgrade(path, { httpStatus: status }, { ...error, reason: name }) ?? unanswered(path, server, handshake!);
-    if (ofRequest) return ofRequest;
+    if (ofRequest && !ofRequest.isNote) return ofRequest;
     if (status >= 400) return httpError.report(byStatus(path, status, error));
     const found = handshakeProblem(path, server, seen, "issuer");
-    const ofPage = pageProblem(evidence, server, handshake!);
+    if (found && !found.isNote && path.tls === "required") return found;
+    const ofPage = ofRequest ?? pageProblem(evidence, server, handshake!);
     if (ofPage) return ofPage;
-    return found && { ...found, isNote: found.isNote || path.tls !== "required" };
+    return found && { ...found, isNote: true };
   });
