@@ -21,3 +21,11 @@ describe("an extension with a value of another shape", () => {
       expect(warnings.map((text) => text.split(":")[0])).to.deep.equal(ignored ? [`Ignoring ${ignored}`] : []);
     });
 });
+
+describe("a top-level x-ship-files of another tool", () => {
+  for (const value of ["[a]", "&files { a: b }", "rsync"])
+    it(`is ignored with a warning: ${value}`, () => {
+      const { warnings } = parseStack(`x-ship-files: ${value}\nservices: { a: { image: a } }`, { name: "s" });
+      expect(warnings.join()).to.include("Ignoring x-ship-files");
+    });
+});

@@ -27,3 +27,12 @@ export const unlessForeign = (value: Value | undefined): Value | undefined => {
   if (isOn !== false && !isBlank(value)) found.warnings.add(`Ignoring ${path}: it only has an effect with ${wanted}`);
   return undefined;
 };
+
+/** The same for a key that is true or false. */
+export const unlessForeignFlag = (value: Value | undefined): Value | undefined => {
+  if (isNothing(value) || isBlank(value)) return value;
+  const { node, path, found } = value;
+  if (node.kind === "text" && Object.hasOwn(FLAGS, node.text.toLowerCase())) return value;
+  found.warnings.add(`Ignoring ${path}: it only has an effect with true or false`);
+  return undefined;
+};
