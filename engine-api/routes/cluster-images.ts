@@ -37,8 +37,11 @@ export async function* pullOrCopy(
   const found = mayCopy ? await findOnNodes(api, image) : undefined;
   if (!mayCopy && isLocalImage(image) && (await updateCopy(api, image)))
     return yield { status: `Status: Copied ${image} from another node` };
-  const isRefused = found instanceof TswarmError && ["conflict", "forbidden"].includes(found.code);
-  if (isRefused && isLocalImage(image)) throw found;
+  if (found instanceof TswarmError && isLocalImage(image)) {
+    if (found.code === "conflict") throw found;
+    // A worker is not told whether the image exists. Clients expect 404 for one that they must build or load.
+    if (found.code === "forbidden") throw new TswarmError("not_found", found.message, { cause: found });
+  }
   if (found === undefined || found instanceof TswarmError) return yield* fromRegistry;
   let failure: TswarmError | undefined;
   if (!found.isLoaded || image.includes("@") || platform !== "")
