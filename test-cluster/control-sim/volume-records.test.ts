@@ -124,9 +124,10 @@ describe("the records of volumes", () => {
     const agent = await agentOf("n3", []);
     await agent.create(DATA);
     await agent.create({ name: "data", isMissing: true });
-    expect(lostVolumes(c.state).missingVolumes[0]).to.deep.include(DATA);
+    expect(lostVolumes(c.state).missingVolumes, "while nothing needs them").to.eql([]);
     c.create("db", using(["data"]));
     c.settle();
+    expect(lostVolumes(c.state).missingVolumes[0]).to.deep.include(DATA);
     expect(c.nodesOf("db")).to.eql(["n3"]);
   });
 
