@@ -4,7 +4,7 @@ import { emptyRecords } from "#diagnosis/records/changes.ts";
 import { clusterOf } from "#diagnosis/records/cluster.ts";
 import { clusterRecord } from "#diagnosis/records/records-of.ts";
 import { QuorumStatusResponse } from "#proto/gen/quorum.ts";
-import { BackupSnapshot, NodeAvailability } from "#proto/gen/types.ts";
+import { BackupSnapshot, NodeAvailability, SavedImage } from "#proto/gen/types.ts";
 import { isRequested, LATE_AFTER_MS, snapshotFlags, snapshotOf } from "#proto/model/backup.ts";
 import { backupMetrics } from "./backup/metrics.ts";
 import { saveJobs } from "./backup/save-jobs.ts";
@@ -46,6 +46,13 @@ describe("the series of backups", () => {
     expect(c.service("db").specVersion).to.equal(1);
     for (const id of ["n1", "n2"]) c.report(id, {});
     expect(places()).to.deep.equal([]);
+  });
+
+  it("have a finding while the scheduled backups of the state lack an image", () => {
+    c.run((tx) => requestBackups(tx, 1, []));
+    const images = [SavedImage.fromPartial({ name: "app:1", isInUse: true, error: "no node has it" })];
+    c.run((tx) => tx.put("backup", { ...tx.get("backup", "cluster"), schedule: "0 * * * *", images }));
+    expect(codesAt(1)).to.eql(["backup_incomplete"]);
   });
 
   it("exist for each replica, also with a template in the name", () => {

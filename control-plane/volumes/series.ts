@@ -6,7 +6,7 @@ import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import { type BackupFailure, BackupSeries, type BackupSnapshot, Schedule } from "#proto/gen/types.ts";
 import { isFailing, isRequested, lateAt, STATE_SERIES } from "#proto/model/backup.ts";
-import { hasFailedCheck } from "#proto/model/backup-checks.ts";
+import { hasFailedCheck, unsavedImages } from "#proto/model/backup-checks.ts";
 import { nextRun } from "#specs/schedule.ts";
 import { type Copy, currentCopies, policiesIn } from "./copies.ts";
 import { isOutstanding, restingOriginal } from "./shared-stop.ts";
@@ -159,7 +159,12 @@ export const afterFailure = (
 
 export const troubledSeries = (tx: Pick<ReadTx, "all">, now: number): BackupSeries[] =>
   [...tx.all("backup")].filter(
-    (series) => isFailing(series) || lateAt(series) <= now || series.cleanupError !== "" || hasFailedCheck(series),
+    (series) =>
+      isFailing(series) ||
+      lateAt(series) <= now ||
+      series.cleanupError !== "" ||
+      hasFailedCheck(series) ||
+      unsavedImages(series).length > 0,
   );
 
 /** Does nothing if the series is gone. */

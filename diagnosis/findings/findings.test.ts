@@ -136,6 +136,7 @@ const FAULTS: Readonly<Record<string, Changes>> = {
   },
   backup_failed: backup({ error: "x" }),
   backup_late: backup({ lateAt: 1 }),
+  backup_incomplete: backup({ unsavedImages: ["app:1 (no node has it)"] }),
   backup_cleanup_failed: backup({ cleanupError: "x" }),
   backup_damaged: backup({ verified: [{ series: "a/a.1", snapshot: "1", at: 1, damage: "x" }] }),
   backup_repository_damaged: backup({ check: { damage: "x", damagedSince: 1 } }),
@@ -475,6 +476,21 @@ describe("the kinds of findings", () => {
 
   it("don't include what an agent of an earlier version has repaired", () =>
     expect(codesWith(drift({ outcome: undefined, action: "repaired" }))).to.eql([]));
+});
+
+describe("risks in a cluster that works", () => {
+  for (const code of ["policy_incomplete", "secret_split", "backup_incomplete"])
+    it(`are sent as alerts, but don't fail status: ${code}`, () => {
+      const cluster = clusterWith(FAULTS[code]);
+      expect(findingsOf(cluster).map(({ kind }) => kind)).to.eql(["advice"]);
+      expect(KINDS.filter(isAlerting).map((kind) => kind.code)).to.include(code);
+    });
+
+  it("include a translated address, which hides no lost path", () => {
+    expect(findingsOf(clusterWith(FAULTS.address_translated)).map(({ kind }) => kind)).to.eql(["advice"]);
+    const lost = drift({ path: { scope: "all", node: "node-3", from: "service-1.1", to: "service-3.1" } });
+    expect(codesWith(FAULTS.address_translated, lost)).to.eql(["path_lost", "address_translated"]);
+  });
 });
 
 describe("symptoms", () => {

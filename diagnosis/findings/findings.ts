@@ -23,13 +23,14 @@ import { nodeDuplicated } from "./kinds/second-host.ts";
 import { SECRET_KINDS } from "./kinds/secrets.ts";
 import { SERVICE_KINDS } from "./kinds/services.ts";
 import { TRAFFIC_KINDS } from "./kinds/traffic.ts";
-import { overlaysExposed, TUNNEL_KINDS } from "./kinds/tunnels.ts";
+import { addressTranslated, overlaysExposed, TUNNEL_KINDS } from "./kinds/tunnels.ts";
 import { VOLUME_WORK_KINDS } from "./kinds/volume-work.ts";
 import { WAIT_KINDS } from "./kinds/waits.ts";
 
 /** The kinds that are about networks, and what passes over them. */
 export const NETWORKING_KINDS: readonly Kind[] = [
   faultInjected,
+  addressTranslated,
   ...TUNNEL_KINDS,
   ...PATH_KINDS,
   ...DRIFT_KINDS,

@@ -31,7 +31,7 @@ export type Symptoms = {
 
 /** The arguments that say what a fault is about, with the kinds that they serve. Each alerting kind must be listed. */
 const SUBJECTS: Readonly<Record<string, string>> = {
-  "": "managers_impaired event_bus_failing backup_repository_damaged relay_lost",
+  "": "managers_impaired event_bus_failing backup_repository_damaged backup_incomplete relay_lost",
   node: "node_down node_degraded disk_filling drain_stuck node_duplicated proxy_failing tunnel_unavailable address_translated address_shared",
   "node kind": "node_drifted",
   "node peers": "path_lost tunnel_silent",
@@ -80,9 +80,13 @@ export const keyOf = (code: string, args: Args): string => {
 
 export const codeOfKey = (key: string): string => key.split(" ", 1)[0]!;
 
-/** An expiring certificate is only advice, because all works. But its expiry would be too late for a message. */
+/** These are only advice, because all may work. But the failure that follows would be too late for a message. */
+const URGENT_ADVICE = wordsOf(
+  "certificate_expiring address_translated backup_incomplete policy_incomplete secret_split",
+);
+
 export const isAlerting = ({ severity, code }: Case["kind"]): boolean =>
-  severity === "wrong" || code === "certificate_expiring";
+  severity === "wrong" || URGENT_ADVICE.includes(code);
 
 /** The keys under which the failure of a service's tasks appears. */
 export const failureKeys = (service: string): string[] =>

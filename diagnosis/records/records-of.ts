@@ -26,7 +26,7 @@ import {
 } from "#proto/gen/types.ts";
 import { isAutoscaled } from "#proto/model/autoscale.ts";
 import { isFailing, lateAt, seriesText } from "#proto/model/backup.ts";
-import { hasFailedCheck } from "#proto/model/backup-checks.ts";
+import { hasFailedCheck, unsavedImages } from "#proto/model/backup-checks.ts";
 import { isObserved } from "#proto/model/canary.ts";
 import { CERTIFICATE_FAILURES, isLocalName } from "#proto/model/certificate.ts";
 import { isAtRest } from "#proto/model/container.ts";
@@ -406,6 +406,7 @@ const backupRecord = (series: BackupSeries) => ({
   lateAt: lateAt(series),
   cleanupError: series.cleanupError,
   ...(hasFailedCheck(series) && { verified: series.verified }),
+  ...(unsavedImages(series).length > 0 && { unsavedImages: unsavedImages(series) }),
   ...(series.check && { check: series.check }),
 });
 

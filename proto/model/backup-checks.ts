@@ -9,3 +9,7 @@ export const snapshotDamage = ({ verified }: BackupSeries): string =>
 
 export const hasFailedCheck = (series: BackupSeries): boolean =>
   Boolean(snapshotDamage(series) || series.check?.damage || series.check?.error);
+
+/** The images of services that the last backup of the state lacks. Without a schedule, only its command reports them. */
+export const unsavedImages = ({ images, schedule }: BackupSeries): string[] =>
+  images.flatMap(({ name, error, isInUse }) => (schedule && isInUse && error ? `${name} (${error})` : []));

@@ -75,10 +75,11 @@ describe("images in the backups of the state", function () {
   });
   after(() => rmSync(dir, { recursive: true }));
 
-  it("fails for a damaged image, but saves the state, which is listed without a cluster", async () => {
+  it("records a damaged image, but saves the state, which is listed without a cluster", async () => {
     await release("1");
     isDamaged = true;
-    expect(await saveState(context).catch(String)).to.match(/would lack the image localhost\/app:1 .*damaged/);
+    await saveState(context);
+    expect(series().images[0].error).to.include("damaged");
     isDamaged = false;
     writeFileSync(join(dir, "secret"), "RESTIC_PASSWORD=wrong");
     expect(listed).to.throw(/--secret-file: .*wrong password/);

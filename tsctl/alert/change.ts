@@ -17,7 +17,7 @@ const parseFor = (text: string): number => {
 
 const ADD_HELP = `
 The leader sends what \`tsctl status\` shows as wrong: when it has lasted, again each day, and when it ends. It also sends
-expiring certificates, automatic rollbacks and failed runs of jobs. A heartbeat is a GET request each minute, for a service
+urgent advice, automatic rollbacks and failed runs of jobs. A heartbeat is a GET request each minute, for a service
 that calls you when the requests stop. The hosts of all managers must reach the URL.
 
 Examples:

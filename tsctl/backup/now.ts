@@ -30,8 +30,8 @@ const followBackups = async (cli: Cli, begun: readonly BackupSeries[], signal: A
       }
       open.delete(id);
       for (const { name, error, isInUse } of series?.images ?? [])
-        if (error !== "" && !isInUse)
-          warn(cli, `an earlier image ${name}, which a rollback needs, is not saved: ${error}`);
+        if (error !== "")
+          warn(cli, `the image ${name}, which a ${isInUse ? "recovery" : "rollback"} needs, is not saved: ${error}`);
       if (series?.last && !series.failure)
         writeLine(cli.out, `Saved ${subject} as snapshot ${series.last.id} (${humanSize(series.last.bytes)})`);
       else {

@@ -1,10 +1,8 @@
 // Saves the cluster's state, and then the images that it needs.
 
-import { TswarmError } from "#base/errors.ts";
 import { openRepository, saveSnapshot } from "#base/linux/restic.ts";
 import { sleepWith } from "#base/sleep.ts";
 import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
-import { listSome } from "#control-plane/operations/list-some.ts";
 import { encodeState } from "#control-plane/store/backup-file/encode-state.ts";
 import { type JobContext, write } from "#control-plane/volumes/job.ts";
 import { neededImages } from "#control-plane/volumes/needed-images.ts";
@@ -37,7 +35,7 @@ const saveStateFile = async (
   return { ...snapshot, id: await saveSnapshot(repository, args, { signal, input: pieces }) };
 };
 
-/** Also throws if the image of a service can't be saved. The snapshot of the state is recorded nevertheless. */
+/** An image that can't be saved is recorded with its error, and does not fail the backup of the state. */
 export const saveState = async (context: JobContext): Promise<BackupSnapshot> => {
   const { state } = context.replicated;
   await openRepository(repositoryOf(state));
@@ -47,11 +45,5 @@ export const saveState = async (context: JobContext): Promise<BackupSnapshot> =>
   await write(context, (tx) =>
     changeSeries(tx, STATE_SERIES, (series) => ({ ...series, last, images, needsCleanup: true })),
   );
-  const unsaved = images.filter(({ isInUse, snapshot }) => isInUse && snapshot === undefined);
-  if (unsaved.length === 0) return last;
-  const reasons = listSome(unsaved.map(({ name, error }) => `${name} (${error})`));
-  throw new TswarmError(
-    "conflict",
-    `snapshot ${last.id} has the state, but a recovery would lack the image ${reasons}`,
-  );
+  return last;
 };

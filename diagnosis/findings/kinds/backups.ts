@@ -1,5 +1,6 @@
 import type { Cluster } from "#diagnosis/records/cluster.ts";
 import type { ClusterRecord } from "#diagnosis/records/records.ts";
+import { someOf } from "#diagnosis/records/text.ts";
 import { seriesText } from "#proto/model/backup.ts";
 import { commandLine } from "../command-line.ts";
 import { declareKind, type Fault, type Kind } from "../kind.ts";
@@ -41,6 +42,21 @@ const late = declareKind({
   find: (cluster) =>
     backupsOf(cluster).flatMap((each) =>
       !each.error && each.lateAt <= cluster.now ? faultOf(each, each.dueAt, {}) : [],
+    ),
+});
+
+const MOST_IMAGES = 3;
+
+const incomplete = declareKind({
+  code: "backup_incomplete",
+  severity: "advice",
+  example: { images: ["localhost/app:1 (from node2: the node is not ready)"] },
+  title: () => "The last backup lacks images that services use",
+  text: ({ images }) => `A recovery would not bring back ${someOf(images, MOST_IMAGES)}. The next backup tries again`,
+  remedy: () => "tsctl backup now",
+  find: (cluster) =>
+    backupsOf(cluster).flatMap(({ unsavedImages: images }) =>
+      images ? { args: { images }, since: 0, about: ["events"] } : [],
     ),
 });
 
@@ -119,6 +135,7 @@ const restoreWaits = declareKind({
 export const BACKUP_KINDS: readonly Kind[] = [
   failed,
   late,
+  incomplete,
   notCleaned,
   damaged,
   repositoryDamaged,

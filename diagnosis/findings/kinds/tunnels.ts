@@ -112,9 +112,10 @@ const addTunnel = ({ nodeRef, isPrepared }: { nodeRef: string; isPrepared: boole
 const preparation = (isPrepared: boolean): string =>
   isPrepared ? "" : ". Before `tsctl node update --tunnel`, all hosts need WireGuard and this version of tswarm";
 
-const addressTranslated = declareKind({
+/** Only advice, because a host may just leave by another address. If its overlays fail, that is a finding of its own. */
+export const addressTranslated = declareKind({
   code: "address_translated",
-  severity: "wrong",
+  severity: "advice",
   example: { ...NODE, source: "203.0.113.7", isForwarded: true as boolean, isPrepared: true as boolean },
   title: ({ node, isForwarded }) =>
     isForwarded ? `The public address of ${node} has changed` : `${node} is behind NAT`,
@@ -123,9 +124,7 @@ const addressTranslated = declareKind({
   remedy: addTunnel,
   find: ({ nodes }) =>
     nodes.flatMap((node) =>
-      node.isReady && node.translation
-        ? { ...onNode(node, 0, { ...node.translation, isPrepared: arePrepared(nodes) }), breaks: [underlayOf(node.id)] }
-        : [],
+      node.isReady && node.translation ? onNode(node, 0, { ...node.translation, isPrepared: arePrepared(nodes) }) : [],
     ),
 });
 
@@ -170,10 +169,4 @@ export const overlaysExposed = declareKind({
   },
 });
 
-export const TUNNEL_KINDS: readonly Kind[] = [
-  addressTranslated,
-  addressShared,
-  tunnelUnavailable,
-  relayLost,
-  tunnelSilent,
-];
+export const TUNNEL_KINDS: readonly Kind[] = [addressShared, tunnelUnavailable, relayLost, tunnelSilent];
