@@ -63,7 +63,7 @@ const leavesBindsBehind = (tx: ReadTx, spec: ServiceSpec): string[] => {
   if (suitable.take(2).toArray().length < 2) return [];
   const ofOrder =
     spec.update?.order === UpdateOrder.START_FIRST
-      ? "To avoid that, an update stops the old task first if its node has no room for two. "
+      ? "With start-first, an update moves it if its node has no room for two, which stop-first avoids. "
       : "";
   return [
     `if ${specName(spec)} moves to another node, what it has written to ${listSome(paths)} stays behind. ${ofOrder}` +

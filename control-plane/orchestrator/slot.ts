@@ -2,7 +2,6 @@
 
 import { sameData } from "#base/same-data.ts";
 import { avoids } from "#control-plane/scheduler/anti-affinity.ts";
-import { waitsForPredecessor } from "#control-plane/scheduler/former-node.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import {
   type FileReference,
@@ -43,7 +42,7 @@ const only = (tasks: readonly Task[], matches: (task: Task) => boolean): readonl
 
 export const slotOf = (service: ServiceInState, number: number, tasks: readonly Task[]): Slot => {
   const live = only(tasks, isLive);
-  const current = only(tasks, (task) => isCurrent(service, task) && !waitsForPredecessor(task));
+  const current = only(tasks, (task) => isCurrent(service, task));
   return { number, tasks, live, current, finished: live.length === 0 && isFinished(tasks, current) };
 };
 

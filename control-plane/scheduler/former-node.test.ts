@@ -73,7 +73,7 @@ describe("an update of replicas that fill the nodes with their bind mounts' data
   };
 
   /** Updates two replicas on four nodes. */
-  const update = (limit, order, hasLocalBinds, parallelism = 1) => {
+  const update = (limit, order) => {
     let fewest = Infinity;
     let isUpdating = false;
     const running = () => cluster.tasks("db").filter((task) => isLive(task) && isRunning(task));
@@ -82,13 +82,13 @@ describe("an update of replicas that fill the nodes with their bind mounts' data
     });
     const nodes = () => Object.fromEntries(running().map(({ slot, nodeId }) => [slot, nodeId]));
     const deploy = (forceUpdate) => {
-      const spec = specOf(2, {}, { ...limit, forceUpdate }, { update: { order, parallelism } });
+      const spec = specOf(2, {}, { ...limit, forceUpdate }, { update: { order, parallelism: 1 } });
       cluster.commit((tx) => setSpec(tx, "db", spec));
       cluster.settle(600_000);
     };
     deploy(0);
     cluster.commit((tx) => {
-      for (const task of running()) tx.put("task", { ...task, status: { ...task.status, hasLocalBinds } });
+      for (const task of running()) tx.put("task", { ...task, status: { ...task.status, hasLocalBinds: true } });
     });
     const before = nodes();
     isUpdating = true;
@@ -99,20 +99,14 @@ describe("an update of replicas that fill the nodes with their bind mounts' data
   };
 
   for (const [title, limit] of Object.entries(LIMITS)) {
-    for (const order of ["STOP_FIRST", "START_FIRST"])
-      it(`keeps them there, and stops one at a time, with ${title} and ${order}`, () => {
-        const { before, after, fewest } = update(limit, UpdateOrder[order], true);
-        expect(after).to.eql(before);
-        expect(fewest).to.equal(1);
-      });
-
-    it(`stops one at a time although start-first may replace all at once, with ${title}`, () => {
-      const { before, after, fewest } = update(limit, UpdateOrder.START_FIRST, true, 0);
-      expect([after, fewest]).to.eql([before, 1]);
+    it(`keeps them there, and stops one at a time, with ${title} and stop-first`, () => {
+      const { before, after, fewest } = update(limit, UpdateOrder.STOP_FIRST);
+      expect(after).to.eql(before);
+      expect(fewest).to.equal(1);
     });
 
-    it(`starts first on other nodes if these may have the folder too, with ${title}`, () => {
-      const { before, after, fewest } = update(limit, UpdateOrder.START_FIRST, undefined);
+    it(`starts first on other nodes if the user has chosen that order, with ${title}`, () => {
+      const { before, after, fewest } = update(limit, UpdateOrder.START_FIRST);
       expect(after[1]).not.to.equal(before[1]);
       expect(fewest).to.equal(2);
     });

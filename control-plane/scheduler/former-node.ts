@@ -5,7 +5,6 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Service, type Task, TaskState } from "#proto/gen/types.ts";
 import { dataBinds } from "#proto/model/data-binds.ts";
 import { byAge, isLeaving, isLive, isReplica, isRunning, isWanted, observed } from "#proto/model/task.ts";
-import { taskErrorArgs } from "#proto/model/task-error.ts";
 import { type Candidate, candidateOf } from "./candidate.ts";
 import type { InMesh } from "./host-ports.ts";
 
@@ -49,34 +48,22 @@ export const formerNodeOf = (tx: ReadTx, task: Task): string | undefined => {
 };
 
 /**
- * What stands between a task and its former node:
- *   leaving      tasks that are being stopped, or replicas of its service whose successors are starting
- *   predecessor  the task that a start-first update keeps running, and whose data no other node can have
- *   other        anything else
+ * Whether the node has room without the tasks that are being stopped, and the other replicas whose successors are starting.
+ * The task's own predecessor counts, because start-first keeps it running.
  */
-export const obstacleOn = (
+export const willHaveRoom = (
   tx: ReadTx,
   task: Task,
   { node }: Candidate,
   fits: (node: Candidate) => boolean,
-): "leaving" | "predecessor" | "other" => {
-  const fitsWithout = (isFreed: (other: Task) => boolean): boolean => {
-    const inMesh: InMesh = (protocol, published) => tx.serviceByPort(protocol, published) !== undefined;
-    const candidate = candidateOf(node, tx.tasksOfNode(node.id), inMesh, isFreed);
-    return fits({ ...candidate, serviceTasks: candidate.tasksByService.get(task.serviceId) ?? 0 });
-  };
-  const isPredecessor = ({ serviceId, slot, specVersion, status }: Task): boolean =>
-    serviceId === task.serviceId && slot === task.slot && specVersion < task.specVersion && !!status?.hasLocalBinds;
+): boolean => {
   const siblings = tx.tasksOfNode(node.id).filter((other) => other.serviceId === task.serviceId && isLive(other));
   const isReplaced = (old: Task): boolean =>
     old.serviceId === task.serviceId &&
     old.slot !== task.slot &&
     siblings.some(({ slot, specVersion }) => slot === old.slot && specVersion > old.specVersion);
   const willStop = (other: Task): boolean => isLeaving(other) || isReplaced(other);
-  if (fitsWithout(willStop)) return "leaving";
-  return fitsWithout((other) => willStop(other) || isPredecessor(other)) ? "predecessor" : "other";
+  const inMesh: InMesh = (protocol, published) => tx.serviceByPort(protocol, published) !== undefined;
+  const candidate = candidateOf(node, tx.tasksOfNode(node.id), inMesh, willStop);
+  return fits({ ...candidate, serviceTasks: candidate.tasksByService.get(task.serviceId) ?? 0 });
 };
-
-/** The orchestrator replaces such a task together with its predecessor, as with the order stop-first. */
-export const waitsForPredecessor = ({ status }: Task): boolean =>
-  taskErrorArgs(status?.errorInfo, "predecessor_has_room") !== undefined;

@@ -24,7 +24,7 @@ import {
   missingImages,
   type Wanted,
 } from "./filters.ts";
-import { formerNodeOf, obstacleOn } from "./former-node.ts";
+import { formerNodeOf, willHaveRoom } from "./former-node.ts";
 import { obstacleOf } from "./obstacle.ts";
 import { removedSecretOf, withPresentSecrets } from "./present-secrets.ts";
 import { waitForReturns } from "./returning-nodes.ts";
@@ -109,8 +109,6 @@ export type Allowed<C = Candidate> = {
   readonly nodes: readonly C[];
   /** Why other nodes are excluded. */
   readonly because: readonly string[];
-  /** Replaces the usual error if none of the nodes is suitable. */
-  readonly error?: CodedText | undefined;
 };
 
 /** The nodes that the task's volumes allow. `fits` as in `nodesWithData`. */
@@ -174,11 +172,8 @@ const withFormerNode = (tx: Tx, task: Task, allowed: Allowed): Allowed => {
   const fits = fitsTask(tx, task);
   if (fits(former)) return { ...allowed, nodes: [former] };
   if (task.moveTo !== "" || !allowed.nodes.some(fits)) return allowed;
-  const obstacle = obstacleOn(tx, task, former, fits);
-  if (obstacle === "other") return allowed;
-  const node = nodeName(former.node);
-  const error = obstacle === "predecessor" ? taskError("predecessor_has_room", { node }) : undefined;
-  return { nodes: [former], because: [`it waits for tasks to stop on ${node}, which has its data`], error };
+  if (!willHaveRoom(tx, task, former, fits)) return allowed;
+  return { nodes: [former], because: [`it waits for tasks to stop on ${nodeName(former.node)}, which has its data`] };
 };
 
 /** A task that is free to choose goes where the services that share volumes with it can join it. */
@@ -262,7 +257,7 @@ function* placeGroup(
     );
     if (target === undefined) {
       // The following tasks have the same requirements, and no more space.
-      error ??= allowed.error ?? noSuitableNode(allowed, wanted);
+      error ??= noSuitableNode(allowed, wanted);
       explain(tx, ctx, task, error);
       yield task.id;
       continue;

@@ -7,7 +7,7 @@ import { withoutLiveSettings } from "#specs/policy/live-settings.ts";
 import type { Terms } from "../budget.ts";
 import type { ClassifiedSlot } from "../classify.ts";
 import type { View } from "../pass.ts";
-import { type Batch, imageWaitOf, isPendingReplacement, isSlotStartFirst } from "../rollout/batch.ts";
+import { type Batch, imageWaitOf, isPendingReplacement } from "../rollout/batch.ts";
 import { batchSize, updateConfigOf, updateReasonOf } from "../rollout/status.ts";
 import { isFinal, isOccupied, isOutdated, sameSpec } from "../slot.ts";
 import { amend, type TaskChange } from "../steps.ts";
@@ -39,7 +39,6 @@ export function* update(view: View, batch: Batch, evicted: ReadonlySet<Classifie
   const reason = updateReasonOf(service);
   const common = { kind: "wish", reason, terms: termsOf(view, batch, evicted), hasOwnPace: true } as const;
   const isStartFirst = updateConfigOf(service).order === UpdateOrder.START_FIRST;
-  const oneAtATime: Terms = { ...common.terms, limit: 1 };
   const outdatedIn = (slot: ClassifiedSlot): Task[] =>
     slot.live.filter((task) => !slot.current.includes(task) && !slot.held.includes(task));
 
@@ -57,13 +56,11 @@ export function* update(view: View, batch: Batch, evicted: ReadonlySet<Classifie
   for (const slot of batch.slots) {
     if (imageWaitOf(view, slot) !== undefined) continue;
     const live = outdatedIn(slot);
-    const startsFirst = isSlotStartFirst(view, slot) && live.some(isWorking);
+    const startsFirst = isStartFirst && live.some(isWorking);
     const replacesRunning =
       !startsFirst && live.some((task) => isRunning(task) || isRecovering(task) || isPendingReplacement(task));
     const successor = { replacesRunning, fixedNodeId: slot.tasks[0]!.fixedNodeId };
-    // The parallelism may be high only because start-first takes no replica away.
-    const terms = isStartFirst && !startsFirst ? oneAtATime : common.terms;
-    yield { ...common, terms, slot, tasks: [...live, ...slot.tasks.filter(isFinal)], startsFirst, successor };
+    yield { ...common, slot, tasks: [...live, ...slot.tasks.filter(isFinal)], startsFirst, successor };
   }
   if (batch.waiting !== undefined) yield { ...common, ...batch.waiting, tasks: outdatedIn(batch.waiting.slot) };
 }

@@ -1,6 +1,5 @@
 // The next batch of an update: which outdated slots should get their new tasks now. The budget may still hold them back.
 
-import { waitsForPredecessor } from "#control-plane/scheduler/former-node.ts";
 import { createRoom, type Obstacle, type Room } from "#control-plane/scheduler/replacement.ts";
 import { hasVolumes } from "#control-plane/scheduler/volumes.ts";
 import { type Task, UpdateOrder } from "#proto/gen/types.ts";
@@ -68,13 +67,9 @@ export const isStable = ({ ctx, wake }: View, slot: Slot, forMs: number): boolea
   return false;
 };
 
-/** The order of the update for this slot. Its data counts more than the order. */
-export const isSlotStartFirst = ({ service }: View, slot: Slot): boolean =>
-  updateConfigOf(service).order === UpdateOrder.START_FIRST && !slot.live.some(waitsForPredecessor);
-
 /** The old task runs until the new one does. */
-const keepsOld = (view: View, slot: ClassifiedSlot): boolean =>
-  slot.held.length > 0 || (isSlotStartFirst(view, slot) && slot.live.some(isWorking));
+const keepsOld = ({ service }: View, slot: ClassifiedSlot): boolean =>
+  slot.held.length > 0 || (updateConfigOf(service).order === UpdateOrder.START_FIRST && slot.live.some(isWorking));
 
 /** Reserves a node for the slot's new task, or returns why there is none. */
 export const reserveFor = (view: View, room: Room, slot: ClassifiedSlot): Obstacle | undefined =>
