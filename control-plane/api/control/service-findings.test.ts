@@ -106,6 +106,9 @@ describe("services and their findings", () => {
     c.settle();
     c.cluster.fate = () => "complete";
     await update("migrate", {});
+    const { annotations, ...rest } = c.service("migrate").spec;
+    const spec = { ...rest, annotations: { ...annotations, labels: { ...annotations.labels, team: "a" } } };
+    await update("migrate", { allowMissingImage: true, spec });
     expect(codes()).to.eql(["wrong task_failing"]);
     for (let i = 0; i < 2; i++) await update("migrate", { allowMissingImage: true });
     expect(c.tasks("migrate").map(({ status }) => status.state)).to.have.members([
