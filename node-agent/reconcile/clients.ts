@@ -1,14 +1,15 @@
+import { dnsCacheMs } from "#node-agent/reconcile/dns-caches.ts";
 import { type Entry, isWanted } from "#node-agent/reconcile/entry.ts";
 import { servedPorts, waitForListener } from "#node-agent/reconcile/readiness.ts";
 import type { StatusContext } from "#node-agent/reconcile/statuses.ts";
-import { drainMsOf } from "#node-agent/task/drain.ts";
+import { drainLimitMs } from "#node-agent/task/drain.ts";
 
 /** How often the connections of a draining task are checked. */
 const CHECK_MS = 100;
 /** Shorter drains are not reported, because most tasks have no connections when they should stop. */
 const REPORT_DRAIN_MS = 300;
 
-export const createClients = ({ clock, sockets, statuses, imageOf, view }: StatusContext) => {
+export const createClients = ({ clock, logger, sockets, statuses, imageOf, view }: StatusContext) => {
   let interrupted = 0;
   return {
     /** The number of connections that were still open when a task was stopped. */
@@ -32,18 +33,24 @@ export const createClients = ({ clock, sockets, statuses, imageOf, view }: Statu
       const { task } = entry;
       entry.drainingSince ??= clock.monotonic();
       const since = clock.monotonic() - entry.drainingSince;
-      const left = drainMsOf(task) - since;
       // A node that shuts down without managers gets no such confirmation.
       const isDrained = view().drained.has(task.id) || entry.haveManagersAnswered === false;
-      const connections = isDrained || left <= CHECK_MS ? await sockets.connections(entry.status.pid) : 0;
-      if (isDrained && connections === 0) {
+      if (isDrained) entry.removalMs ??= since;
+      const limitMs = drainLimitMs(task, entry.removalMs);
+      const left = limitMs - since;
+      const isUnlisted = isDrained && since - entry.removalMs! >= dnsCacheMs(task, view());
+      const connections = isUnlisted || left <= CHECK_MS ? await sockets.connections(entry.status.pid) : 0;
+      if (isUnlisted && connections === 0) {
         entry.unused = true;
         return;
       }
       if (since >= REPORT_DRAIN_MS && !entry.status.draining)
         statuses.update(entry, { draining: true, message: "draining", at: clock.now() });
       await entry.changes.wait(Math.max(Math.min(CHECK_MS, left), 0));
-      if (clock.monotonic() - entry.drainingSince >= drainMsOf(task)) interrupted += connections;
+      if (clock.monotonic() - entry.drainingSince < limitMs) return;
+      interrupted += connections;
+      if (!isDrained)
+        logger.warn("drain timed out before all nodes had removed the backend", { task: task.id, name: task.name });
     },
   };
 };

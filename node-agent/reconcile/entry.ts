@@ -29,6 +29,8 @@ export type Entry = {
   settled?: PromiseWithResolvers<void> | undefined;
   /** When draining began: monotonic time in ms. */
   drainingSince: number | undefined;
+  /** How long after that all nodes had removed the task from their backends. */
+  removalMs?: number | undefined;
   /** Undefined for a container that an earlier agent process has created. */
   netns: ContainerSpec["netns"] | undefined;
   /** The health checks that this agent process has run, also in earlier runs of the container. */

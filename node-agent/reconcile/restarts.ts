@@ -32,6 +32,7 @@ export const createRestarts = ({ preparation, statuses, managers, clock, logger 
     entry.status = { ...entry.status, attempts };
     entry.haveManagersAnswered = undefined;
     entry.drainingSince = undefined;
+    entry.removalMs = undefined;
     entry.unused = false;
   };
 

@@ -88,7 +88,7 @@ export const createTaskLoop = (options: TaskLoopOptions) => {
   const isInUse = (entry: Entry): boolean => {
     const since = entry.drainingSince === undefined ? 0 : clock.monotonic() - entry.drainingSince;
     const state = isWithdrawn(entry.status) ? TaskState.TASK_RUNNING : entry.status.state;
-    return entry.assigned && !entry.unused && shouldDrain(entry.task, state, since, view());
+    return entry.assigned && !entry.unused && shouldDrain(entry.task, state, since, view(), entry.removalMs);
   };
 
   const mustWait = ({ task, status, waitUntil }: Entry): boolean =>

@@ -3,6 +3,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import { MS_BIND, MS_RDONLY, MS_REMOUNT, mount, umount } from "#base/linux/mount.ts";
+import { silentLogger } from "#base/log.ts";
 import { readLastRecord } from "#base/node/last-record.ts";
 import type { AssignedView } from "#node-agent/reconcile/task-context.ts";
 import { checkRecordsWritable, saveTask } from "#node-agent/reconcile/task-files.ts";
@@ -644,21 +645,43 @@ describe("task runner", () => {
       expect(host.reports.map((r) => r.status!.message)).not.to.include("draining");
     });
 
-    it("stops a task after its drain time even if it is not drained and has connections", async () => {
-      const runner = await start(serving("a", TASK_RUNNING, 700));
-      host.connections = 1;
-      runner.assign(served(serving("a", TASK_SHUTDOWN, 700)));
-      for (let ms = 0; ms < 600; ms += 100) {
+    /** On the fake clock. The view has the task as drained after `removalMs`. */
+    const drain = async (drainMs: number, removalMs: number, endpoint = {}) => {
+      const warnings: string[] = [];
+      const { runner } = await host.agent({ logger: { ...silentLogger, warn: (text) => warnings.push(text) } });
+      runner.assign(served(serving("a", TASK_RUNNING, drainMs)));
+      await settle();
+      const services = new Map([["service/n/s", ServiceEndpoint.fromPartial({ ...service, ...endpoint })]]);
+      const networks = new Map([["n", { spec: { driver: "overlay" } }]]);
+      for (let ms = 0; ms < 60_000; ms += 100) {
+        runner.assign({ ...served(serving("a", TASK_SHUTDOWN, drainMs), ms >= removalMs), services, networks });
         await settle();
+        if (stopped("a")) return { ms, warnings: warnings.length, interrupted: runner.interruptedConnections() };
         host.pass(100);
       }
-      await settle();
-      expect(stopped("a")).to.equal(false);
-      host.pass(100);
-      await settle();
-      expect(stopped("a")).to.equal(true);
-      expect(runner.interruptedConnections()).to.equal(1);
-    });
+    };
+
+    for (const [what, drainMs, removalMs, ms, warnings] of [
+      ["after its drain time", 700, 0, 700, 0],
+      ["a short drain time after the last node has removed it", 700, 2_000, 2_700, 0],
+      ["after a long drain time, which includes the wait for nodes", 11_000, 2_000, 11_000, 0],
+      ["with a warning if a node never removes it", 700, Infinity, 10_000, 1],
+    ])
+      it(`stops a task with connections ${what}`, async () => {
+        host.connections = 1;
+        expect(await drain(drainMs, removalMs)).to.eql({ ms, warnings, interrupted: 1 });
+      });
+
+    const backends = [{ taskId: "b" }];
+    for (const [what, drainMs, endpoint, ms] of [
+      ["when cached DNS answers with its address have expired", 10_000, { backends }, 5_200],
+      ["after its drain time, despite cached DNS answers", 700, { backends }, 900],
+      ["at once behind a virtual IP", 10_000, { backends, vip4: "10.0.0.2" }, 200],
+      ["at once if its name has no other address", 10_000, {}, 200],
+    ])
+      it(`stops an idle task ${what}`, async () => {
+        expect(await drain(drainMs, 200, endpoint)).to.eql({ ms, warnings: 0, interrupted: 0 });
+      });
 
     it("does not restart the drain time with a new agent", async () => {
       const runner = await start(serving("a"));

@@ -9,7 +9,16 @@ import { format1PublishKey, fullKey, publishKey, routesKey, serviceKey, type Vie
 
 export const DEFAULT_DRAIN_MS = 10_000;
 
-export const drainMsOf = (task: Task): number => task.spec?.drainMs ?? DEFAULT_DRAIN_MS;
+/**
+ * The longest time that a task is drained. A short drain timeout begins when all nodes have removed the backend, because a
+ * busy node sends it new requests until then. That prolongs no drain beyond the default.
+ * @param removalMs how long the removal has taken. Undefined: it is not confirmed yet
+ */
+export const drainLimitMs = (task: Task, removalMs = Number.POSITIVE_INFINITY): number => {
+  const timeoutMs = task.spec?.drainMs ?? DEFAULT_DRAIN_MS;
+  if (timeoutMs === 0 || timeoutMs >= DEFAULT_DRAIN_MS) return timeoutMs;
+  return Math.min(removalMs + timeoutMs, DEFAULT_DRAIN_MS);
+};
 
 /** The parts of the node view that say who may connect to a task. */
 type Services = {
@@ -53,7 +62,13 @@ export const acceptsWhileStarting = ({ serviceId, attachments }: Task, { service
   attachments.some(({ networkId }) => services.get(fullKey(networkId, serviceKey(serviceId)))?.acceptsWhileStarting);
 
 /** Whether to drain a task that should stop, `sinceMs` after it was asked to. */
-export const shouldDrain = (task: Task, state: TaskState, sinceMs: number, services: Services): boolean =>
+export const shouldDrain = (
+  task: Task,
+  state: TaskState,
+  sinceMs: number,
+  services: Services,
+  removalMs?: number,
+): boolean =>
   (state === TaskState.TASK_RUNNING || (state === TaskState.TASK_STARTING && acceptsWhileStarting(task, services))) &&
-  sinceMs < drainMsOf(task) &&
+  sinceMs < drainLimitMs(task, removalMs) &&
   hasClients(task, services);
