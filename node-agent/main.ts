@@ -55,7 +55,7 @@ import { keepDataPathPort } from "#node-agent/session/data-path-port.ts";
 import { followViews, type ViewFollower } from "#node-agent/session/follow-views.ts";
 import { createManagerContact, type ManagerContact } from "#node-agent/session/manager-contact.ts";
 import type { SessionOptions } from "#node-agent/session/options.ts";
-import { openViewStore, viewPath } from "#node-agent/session/view-store.ts";
+import { openViewStore, spareViewPath, viewPath } from "#node-agent/session/view-store.ts";
 import { Witness } from "#node-agent/session/witness.ts";
 import { createHostShutdown, requestMoves } from "#node-agent/shutdown/host-shutdown.ts";
 import { stopOnSignals } from "#node-agent/shutdown/signals.ts";
@@ -110,7 +110,7 @@ const createCore = (config: AgentConfig, logger: Logger) => {
     descriptionChanges,
     membership: createMembership(config),
     table: createTaskTable(),
-    kept: openViewStore(viewPath(config.dataDir), realClock),
+    kept: openViewStore(viewPath(config.dataDir), realClock, spareViewPath(config.runDir)),
   };
 };
 type Core = ReturnType<typeof createCore>;

@@ -13,7 +13,7 @@ import { borrow } from "#node-agent/networking/handover.ts";
 import { createUsableBackends, isServing } from "#node-agent/networking/usable-backends.ts";
 import { loadTasks, tasksDirOf } from "#node-agent/reconcile/task-files.ts";
 import { loadView, unknownView, type View } from "#node-agent/session/view.ts";
-import { viewPath } from "#node-agent/session/view-store.ts";
+import { newestViewPath, spareViewPath, viewPath } from "#node-agent/session/view-store.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { isVpnClient } from "#proto/model/vpn.ts";
 
@@ -30,7 +30,7 @@ const openNameAccess = (): NameAccess => {
 
 /** Without the tasks of this node that have ended or are unhealthy. */
 const savedView = (recorded: readonly Task[]): View => {
-  const view = loadView(viewPath(dataDir));
+  const view = loadView(newestViewPath(viewPath(dataDir), spareViewPath(runDir)));
   // It would deny that the names of the cluster exist, and know no policy.
   if (view === unknownView) throw new Error("the agent has saved no view");
   const statuses = new Map(recorded.map(({ id, status }) => [id, status]));

@@ -1,4 +1,13 @@
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmdirSync, rmSync, writeFileSync } from "node:fs";
+import {
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmdirSync,
+  rmSync,
+  utimesSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
@@ -97,11 +106,41 @@ describe("kept view", () => {
     // A folder with the name of the temporary file makes the write fail.
     mkdirSync(`${path}.new`);
     timers[0]!();
-    expect(readdirSync(dir)).to.deep.equal(["view.bin.new"]);
+    expect(readdirSync(dir)).to.deep.equal(["view.bin.new", "view.bin.spare"]);
     kept.apply(message(2, { put: [endpoint("y")] }));
     rmdirSync(`${path}.new`);
     timers.at(-1)!();
     expect(loadView(path).endpoints.size).to.equal(2);
+  });
+
+  describe("on a full disk", () => {
+    const open = () => openViewStore(path, clock, join(dir, "spare.bin"));
+    const policyOf = (id: string) => [{ key: `workload/${id}`, item: { $case: "workload", value: { id } } }];
+    let kept: ReturnType<typeof open>;
+    beforeEach(() => {
+      kept = open();
+      kept.apply(message(0, { kind: Assignments_Kind.COMPLETE, put: policyOf("old") }));
+      mkdirSync(`${path}.part`);
+      kept.apply(message(1, { put: policyOf("new") }));
+      rmdirSync(`${path}.part`);
+    });
+
+    it("gives the next agent the newest policies, which saves them when there is space", () => {
+      expect(open().current().workloads).to.have.keys("old", "new");
+      timers.at(-1)!();
+      expect(readdirSync(dir)).to.deep.equal(["view.bin"]);
+      expect(loadView(path).workloads).to.have.keys("old", "new");
+    });
+
+    it("prefers what an earlier version has saved since", () => {
+      utimesSync(join(dir, "spare.bin"), 1, 1);
+      expect(open().current().workloads).to.have.keys("old");
+    });
+
+    it("leaves no copy when the node leaves", () => {
+      kept.forget();
+      expect(readdirSync(dir)).to.deep.equal([]);
+    });
   });
 
   it("is distinguished from an empty one when its file is damaged or missing", () => {

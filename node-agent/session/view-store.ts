@@ -1,10 +1,13 @@
 // The node view in memory and on disk. Changes are saved with a short delay, and may get lost: a restarted agent takes its
 // tasks from their records, and the next session begins with a complete view. Only new networks and changed policies are saved before
-// the agent acts on them, because the records describe neither. If the disk is full, the view is saved later.
+// the agent acts on them, because the records describe neither. If the disk is full, the view is saved later. Until then a spare
+// file in the run folder, which is in memory, keeps a restarted agent from enforcing older policies.
+import { statSync } from "node:fs";
 import { join } from "node:path";
+import { attempt } from "#base/attempt.ts";
 import type { Clock } from "#base/clock.ts";
 import { removeReplacedFile } from "#base/node/replaced-file.ts";
-import { applyAssignments, emptyView, loadView, saveView, type View } from "#node-agent/session/view.ts";
+import { applyAssignments, emptyView, loadView, saveView, unknownView, type View } from "#node-agent/session/view.ts";
 import type { Assignments } from "#proto/gen/dispatcher.ts";
 
 /** The delay for changes that may get lost. It combines a burst of assignments into one write. */
@@ -13,6 +16,15 @@ const SAVE_VIEW_MS = 1_000;
 const RETRY_MS = 5_000;
 
 export const viewPath = (dataDir: string): string => join(dataDir, "view.bin");
+export const spareViewPath = (runDir: string): string => join(runDir, "unsaved-view.bin");
+
+const writtenAt = (path: string): number | undefined => attempt(() => statSync(path).mtimeMs);
+
+/** The file to load. A spare one can be outdated, because earlier versions don't remove it. */
+export const newestViewPath = (path: string, sparePath: string): string => {
+  const spareAt = writtenAt(sparePath);
+  return spareAt !== undefined && spareAt >= (writtenAt(path) ?? 0) ? sparePath : path;
+};
 
 export type ViewStore = {
   readonly current: () => View;
@@ -37,8 +49,10 @@ const hasNewNetwork = ({ networks }: View, known: View["networks"]): boolean =>
 const hasOtherPolicies = (a: View, b: View): boolean => a.workloads !== b.workloads || a.guarded !== b.guarded;
 
 /** Loads the view from `path`. It is `unknownView` if the file is missing or damaged. */
-export const openViewStore = (path: string, clock: Clock): ViewStore => {
-  let view = loadView(path);
+export const openViewStore = (path: string, clock: Clock, sparePath = `${path}.spare`): ViewStore => {
+  const loadedPath = newestViewPath(path, sparePath);
+  let view = loadView(loadedPath);
+  let hasSpare = writtenAt(sparePath) !== undefined;
   /** Those of the last attempt to save. */
   let savedNetworks = view.networks;
   let cancel: (() => void) | undefined;
@@ -50,7 +64,16 @@ export const openViewStore = (path: string, clock: Clock): ViewStore => {
   const save = () => {
     dropTimer();
     savedNetworks = view.networks;
-    if (!isFrozen) saveView(path, view);
+    if (isFrozen) return;
+    try {
+      saveView(path, view);
+    } catch (error) {
+      hasSpare = true;
+      attempt(() => saveView(sparePath, view));
+      throw error;
+    }
+    if (hasSpare) removeReplacedFile(sparePath);
+    hasSpare = false;
   };
   const trySave = () => {
     try {
@@ -62,6 +85,7 @@ export const openViewStore = (path: string, clock: Clock): ViewStore => {
   const saveLater = (ms: number) => {
     cancel ??= clock.after(ms, trySave);
   };
+  if (loadedPath === sparePath && view !== unknownView) saveLater(RETRY_MS);
   return {
     current: () => view,
     apply(message) {
@@ -83,6 +107,7 @@ export const openViewStore = (path: string, clock: Clock): ViewStore => {
     },
     forget() {
       dropTimer();
+      removeReplacedFile(sparePath);
       removeReplacedFile(path);
       view = emptyView;
       savedNetworks = view.networks;
