@@ -40,7 +40,7 @@ export type NodeProxyOptions = {
   readonly attach: () => Promise<string>;
   /** Only after `attach`. */
   readonly aliases: () => readonly Alias[];
-  readonly requests?: Pick<RequestLog, "add" | "update" | "unsampled" | "onFollowers">;
+  readonly requests?: Pick<RequestLog, "add" | "addDropped" | "update" | "unsampled" | "onFollowers">;
   /** Called when the result of `process` has changed. */
   readonly onProcess: () => void;
   /** Called when the result of `status` has changed. */
@@ -209,7 +209,13 @@ export class NodeProxy {
       const settings = this.#settings(view);
       const all = { ...proxyChanges(undefined, view, this.#endpoint!.networkId, this.#aliases), settings };
       this.#running = await openProxy(
-        { namespace, folder: this.#driverFolder, logger, onRequests: requests?.add.bind(requests) },
+        {
+          namespace,
+          folder: this.#driverFolder,
+          logger,
+          onRequests: requests?.add.bind(requests),
+          onDropped: (lines) => requests?.addDropped(lines),
+        },
         all,
       );
       this.#isDown = false;

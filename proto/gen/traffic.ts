@@ -165,6 +165,8 @@ export interface RequestLogsResponse {
   error: string;
   /** successful requests of a busy service are left out between these */
   isSample: boolean;
+  /** requests of any route that the proxy could not log */
+  dropped: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1716,7 +1718,7 @@ export const LoggedRequest: MessageFns<LoggedRequest> = {
 };
 
 function createBaseRequestLogsResponse(): RequestLogsResponse {
-  return { nodeId: "", hostname: "", requests: [], skipped: 0, error: "", isSample: false };
+  return { nodeId: "", hostname: "", requests: [], skipped: 0, error: "", isSample: false, dropped: 0 };
 }
 
 export const RequestLogsResponse: MessageFns<RequestLogsResponse> = {
@@ -1738,6 +1740,9 @@ export const RequestLogsResponse: MessageFns<RequestLogsResponse> = {
     }
     if (message.isSample !== false) {
       writer.uint32(48).bool(message.isSample);
+    }
+    if (message.dropped !== 0) {
+      writer.uint32(56).uint64(message.dropped);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1811,6 +1816,14 @@ export const RequestLogsResponse: MessageFns<RequestLogsResponse> = {
             message.isSample = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.dropped = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1846,6 +1859,7 @@ export const RequestLogsResponse: MessageFns<RequestLogsResponse> = {
     message.skipped = object.skipped ?? 0;
     message.error = object.error ?? "";
     message.isSample = object.isSample ?? false;
+    message.dropped = object.dropped ?? 0;
     return message;
   },
 };

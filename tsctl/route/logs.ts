@@ -37,9 +37,14 @@ const printerFor = ({ out }: Cli, format: string | undefined): Print => {
 };
 
 /** Also warns of what the answer lacks. */
-const entriesOf = (cli: Cli, { hostname, requests, skipped, isSample, error }: RequestLogsResponse): Entry[] => {
+const entriesOf = (
+  cli: Cli,
+  { hostname, requests, skipped, dropped, isSample, error }: RequestLogsResponse,
+): Entry[] => {
   if (error !== "") warn(cli, `the requests of ${hostname} are missing: ${error}`);
   if (skipped > 0) warn(cli, `${hostname} has left out ${skipped} requests, because they came too fast. Select fewer`);
+  if (dropped > 0)
+    warn(cli, `the proxy of ${hostname} was too busy to log ${dropped} requests, which may be of any route`);
   if (isSample)
     warn(
       cli,

@@ -92,7 +92,7 @@ class Haproxy implements RunningProxy {
     this.#folder = createFolder(options.folder);
     this.#certificates = new Certificates(this.#ask, this.#folder);
     this.#output = followOutput(options.folder, options.logger);
-    this.#warnOfDroppedLines = watchDroppedLines(this.#ask, options.logger);
+    this.#warnOfDroppedLines = watchDroppedLines(this.#ask, options);
     const directory = {
       routeFor: (host: string, path: string) => this.#desired.routeFor(host, path),
       taskOf: (server: string) => this.#servers.tasks.get(server),

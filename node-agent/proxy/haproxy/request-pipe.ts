@@ -5,9 +5,9 @@ import { closeSync, readSync } from "node:fs";
 import { attempt } from "#base/attempt.ts";
 import { WIDE_PIPE_BYTES, widenPipe } from "#base/linux/descriptors.ts";
 import { watchFd } from "#base/linux/poll.ts";
-import type { Logger } from "#base/log.ts";
 import { openFifo } from "./output.ts";
 import type { Ask } from "./runtime-api.ts";
+import type { ProxyOptions } from "./types.ts";
 
 /** Lines collect for so long, because waking the agent for each request would cost more than the request. */
 const PAUSE_MS = 100;
@@ -51,11 +51,16 @@ export const openRequestPipe = (folder: string, onLines: (lines: readonly string
 };
 
 /** Returns a function that warns if the process has dropped lines since the previous call. */
-export const watchDroppedLines = (ask: Ask, logger: Logger): (() => Promise<void>) => {
-  let known = 0;
+export const watchDroppedLines = (ask: Ask, { logger, onDropped }: ProxyOptions): (() => Promise<void>) => {
+  let known = { pid: "", total: 0 };
   return async () => {
-    const total = Number(/^DroppedLogs: (\d+)$/m.exec(await ask("show info"))?.[1] ?? 0);
-    if (total > 0 && total !== known) logger.warn("request logs and statistics miss requests of the proxy", { total });
-    known = total;
+    const info = await ask("show info");
+    const pid = /^Pid: (\d+)$/m.exec(info)?.[1] ?? "";
+    const total = Number(/^DroppedLogs: (\d+)$/m.exec(info)?.[1] ?? 0);
+    const lines = pid === known.pid ? total - known.total : total;
+    known = { pid, total };
+    if (lines <= 0) return;
+    logger.warn("request logs and statistics miss requests of the proxy", { total });
+    onDropped?.(lines);
   };
 };

@@ -59,6 +59,8 @@ export type ProxyOptions = {
   readonly folder: string;
   readonly logger: Logger;
   readonly onRequests?: (requests: readonly ServedRequest[]) => void;
+  /** Gets the number of requests that `onRequests` has missed, some seconds later. */
+  readonly onDropped?: (lines: number) => void;
   /** The time between attempts to free the memory of removed tasks. */
   readonly deleteDelayMs?: number;
 };

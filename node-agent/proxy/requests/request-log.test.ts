@@ -23,6 +23,7 @@ describe("the request log of a node", () => {
     );
   const serve = (request, signal = new AbortController().signal) => {
     const out = { size: 0, answers: [], push: ({ frame }) => out.answers.push(frame.value) };
+    out.waitForRoom = () => new Promise((resolve) => (out.makeRoom = resolve));
     void log.serve(RequestLogsRequest.fromPartial(request), out, signal);
     return out;
   };
@@ -53,6 +54,25 @@ describe("the request log of a node", () => {
       [0, 0],
       [1, 2],
     ]);
+  });
+
+  it("tells it also if no further request follows", async () => {
+    const out = serve({ follow: true });
+    out.size = 1 << 20;
+    add("shop", "/");
+    add("shop", "/");
+    out.makeRoom();
+    await new Promise(setImmediate);
+    expect(out.answers.map(({ skipped }) => skipped)).to.deep.equal([0, 2]);
+  });
+
+  it("tells followers how many lines the proxy has dropped", async () => {
+    const out = serve({ follow: true });
+    log.addDropped(7);
+    out.makeRoom();
+    await new Promise(setImmediate);
+    add("shop", "/");
+    expect(out.answers.map(({ dropped }) => dropped)).to.deep.equal([0, 7, 0]);
   });
 
   it("counts a sample for all that it stands for, and says that it is one", () => {

@@ -25,7 +25,7 @@ import { RouteStats } from "./route-stats.ts";
 /** If this much waits for a follower, it misses requests. */
 const MAX_WAITING_BYTES = 512 << 10;
 
-type Follower = (requests: readonly ServedRequest[]) => void;
+type Follower = (requests: readonly ServedRequest[], droppedLines: number) => void;
 
 const isInStacks = (service: RoutedService | undefined, stacks: readonly string[]): boolean => {
   const stack = service?.stack;
@@ -109,7 +109,12 @@ export class RequestLog {
       if (!this.#histories.has(serviceId)) this.#histories.set(serviceId, new RequestHistory());
       this.#histories.get(serviceId)!.add(request);
     }
-    for (const follower of this.#followers.keys()) follower(requests);
+    for (const follower of this.#followers.keys()) follower(requests, 0);
+  }
+
+  /** For requests that the proxy could not log. */
+  addDropped(lines: number): void {
+    for (const follower of this.#followers.keys()) follower([], lines);
   }
 
   totals(): ReturnType<RouteStats["totals"]> {
@@ -137,22 +142,37 @@ export class RequestLog {
   async serve(request: RequestLogsRequest, out: Queue<AgentFrame>, signal: AbortSignal): Promise<void> {
     const isSelected = this.#selector(request);
     let skipped = 0;
+    let dropped = 0;
     const send = (selected: readonly ServedRequest[]): void => {
       const requests = selected.map((each) => each.details(request.withQuery));
       const isSample = selected.some(({ weight }) => weight > 1);
       out.push({
-        frame: { $case: "requestLogs", value: { ...RequestLogsResponse.fromPartial({ skipped, isSample }), requests } },
+        frame: {
+          $case: "requestLogs",
+          value: { ...RequestLogsResponse.fromPartial({ skipped, dropped, isSample }), requests },
+        },
       });
       skipped = 0;
+      dropped = 0;
     };
     const newestFirst = [...this.#kept.slice(this.#next), ...this.#kept.slice(0, this.#next)].reverse();
     send([...newestFirst.values().filter(isSelected).take(request.tail)].reverse());
     if (!request.follow || signal.aborted) return;
-    const follower: Follower = (all) => {
+    let isWaitingForRoom = false;
+    // The missing requests may have been the last ones, so their number can't wait for another.
+    const reportMissing = async (): Promise<void> => {
+      isWaitingForRoom = true;
+      await out.waitForRoom(MAX_WAITING_BYTES);
+      isWaitingForRoom = false;
+      if (skipped + dropped > 0) send([]);
+    };
+    const follower: Follower = (all, droppedLines) => {
       const selected = all.filter(isSelected);
       const sent = selected.slice(0, out.size > MAX_WAITING_BYTES ? 0 : REQUEST_LOG.answered);
       skipped += selected.length - sent.length;
+      dropped += droppedLines;
       if (sent.length > 0) send(sent);
+      else if (skipped + dropped > 0 && !isWaitingForRoom) void reportMissing();
     };
     this.#followers.set(follower, request);
     this.#followersChanged();

@@ -103,12 +103,12 @@ export class Site {
   ): Promise<void> {
     this.proxy?.close();
     const warn = (message: string, fields?: Readonly<Record<string, unknown>>): void => {
-      if (message.includes("miss requests")) this.droppedLines = Number(fields?.total);
-      else this.warnings.push(JSON.stringify([message, fields]));
+      if (!message.includes("miss requests")) this.warnings.push(JSON.stringify([message, fields]));
     };
     const logger = { ...silentLogger, warn };
     const onRequests = (requests: readonly ServedRequest[]) => this.requests.push(...requests);
-    const options = { onRequests, namespace: this.netns.path, folder: this.folder, logger, deleteDelayMs };
+    const onDropped = (lines: number) => (this.droppedLines += lines);
+    const options = { onRequests, onDropped, namespace: this.netns.path, folder: this.folder, logger, deleteDelayMs };
     this.proxy = await openProxy(options, changesOf(services, certificates));
   }
 
