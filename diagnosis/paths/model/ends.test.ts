@@ -3,6 +3,7 @@ import type { ClusterView } from "#diagnosis/paths/model/cluster-view.ts";
 import { findClient, findEnd } from "#diagnosis/paths/model/ends.ts";
 import { smallCluster } from "#diagnosis/paths/testing/small-cluster.ts";
 import { Service } from "#proto/gen/types.ts";
+import { shortContainerId } from "#proto/model/container-id.ts";
 
 describe("ends of connections", () => {
   const found = (name: string, cluster = smallCluster) => {
@@ -17,6 +18,19 @@ describe("ends of connections", () => {
       expect(found(name)).to.equal("tasks shop_web.1");
     for (const name of ["node2", "192.0.2.2", "id-node2"]) expect(found(name)).to.equal("node node2");
     for (const name of ["web.9", "example.com", "192.0.2.9"]) expect(found(name)).to.equal(`outside ${name}`);
+  });
+
+  it("are found by the short ids that tsctl and Docker show, unless these are ambiguous", () => {
+    const id = "dbz4k1m9q7w2e5r8t0y3u6i1o";
+    const withIds = (...ids: string[]): ClusterView => ({
+      ...smallCluster,
+      tasks: ids.map((each) => ({ ...smallCluster.tasks[0]!, id: each, name: "job" })),
+    });
+    for (const short of [id.slice(0, 12), shortContainerId(id)]) {
+      expect(found(short, withIds(id))).to.equal("tasks job");
+      expect(found(short, withIds(id, `${id.slice(0, -1)}x`))).to.equal(`outside ${short}`);
+    }
+    expect(found("dbz", withIds(id))).to.equal("outside dbz");
   });
 
   it("with the same name are told apart by stack and network", () => {

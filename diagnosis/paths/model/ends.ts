@@ -4,6 +4,7 @@ import { isSameName, nameKey } from "#base/text/same-name.ts";
 import { addressesOfTask, type ClusterView, commonNetworks, shortName } from "#diagnosis/paths/model/cluster-view.ts";
 import { vpnDomain, vpnSearchDomain } from "#net/model/vpn.ts";
 import type { Node, Service, Task } from "#proto/gen/types.ts";
+import { isIdPrefix } from "#proto/model/container-id.ts";
 import { nodeName, objectName, specName, stackOf } from "#proto/model/object-names.ts";
 import { isStarted } from "#proto/model/task.ts";
 import { closestName } from "#specs/stack/closest.ts";
@@ -70,6 +71,15 @@ const taskCalled = (cluster: ClusterView, name: string, stack: string): Task | u
     )[0];
 };
 
+/** Lists show this many characters. A shorter text is more likely a name outside of the cluster. */
+const SHORT_ID = 12;
+
+const endWithShortId = (cluster: ClusterView, text: string): End | undefined => {
+  if (text.length < SHORT_ID) return undefined;
+  const [task, other] = cluster.tasks.filter(({ id }) => isIdPrefix(text, id));
+  return task !== undefined && other === undefined ? endOfTask(cluster, task) : undefined;
+};
+
 /** The other container that has this alias on a network of the client, if there is only one. */
 const aliasedFor = (cluster: ClusterView, name: string, client: Task): Task | undefined => {
   const hasAlias = (task: Task): boolean =>
@@ -120,7 +130,7 @@ export const findEnd = (cluster: ClusterView, name: string, stack = "", client?:
     (each) => [each.id, each.status?.addr].includes(name) || isSameName(nodeName(each), name),
   );
   if (node !== undefined) return { kind: "node", name: nodeName(node), node };
-  return ownerOf(cluster, name) ?? { kind: "outside", name };
+  return ownerOf(cluster, name) ?? endWithShortId(cluster, name) ?? { kind: "outside", name };
 };
 
 /** The names of the services on a network. Undefined if there is no network with this name, or something else has it. */
