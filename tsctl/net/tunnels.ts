@@ -27,7 +27,9 @@ export const netTunnels: Verb = (noun, cli) =>
       const names = new Map(nodes.map((node) => [node.id, nodeName(node)]));
       const nameOf = (id: string): string => names.get(id) ?? id;
       const hasTunnels = nodes.some(({ tunnel }) => tunnel);
-      const answers = hasTunnels ? await measureTunnels(cli, options.node) : [];
+      const left = new Set(nodes.filter(({ status }) => status?.left).map(({ id }) => id));
+      const measured = hasTunnels ? await measureTunnels(cli, options.node) : [];
+      const answers = measured.filter(({ nodeId, tunnels }) => options.node || tunnels.length > 0 || !left.has(nodeId));
       const rowOf = (from: string, { nodeId, relayId, endpoint, handshakeAt, rttUs, mtu }: TunnelPath) => ({
         From: nameOf(from),
         To: nameOf(nodeId),
