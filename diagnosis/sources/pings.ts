@@ -4,6 +4,7 @@ import type { ProbeRecord } from "#diagnosis/records/records.ts";
 import { ignoredPings } from "#diagnosis/sources/ignored-pings.ts";
 import { inTurn, type Pair, pairOf, pairsOf } from "#diagnosis/sources/probe-pairs.ts";
 import { isInFocus, type Meter, type ProbeContext, unlessForbidden } from "#diagnosis/sources/sources.ts";
+import { tunnelledPings } from "#diagnosis/sources/tunnelled-pings.ts";
 import { Probe, ProbeKind, type ProbeResult } from "#proto/gen/control.ts";
 
 /** More pairs are tested in several rounds. */
@@ -51,15 +52,20 @@ const ping = async ({ cluster, signal }: ProbeContext, pairs: readonly Pair[]): 
     .map(({ index, outcome, rttUs }) => ({ pair: pairs[index]!, outcome, rttMs: rttUs / 1_000 }));
 };
 
-/** Repeats wrong pings, and tries TCP too. Without the right to do that, an unanswered ping has no result. */
+/**
+ * Repeats wrong pings, and tries TCP too. Without the right to do that, an unanswered ping has no result. Neither has one that
+ * is answered through the client's own VPN.
+ */
 const confirm = async (context: ProbeContext, wrong: readonly Result[]): Promise<Result[]> => {
   if (wrong.length === 0) return [];
   const unanswered = wrong.flatMap(({ pair, outcome }) => (pair.isExpected ? { ...pair, outcome } : []));
   const control = await context.cluster.control();
+  const unexpected = wrong.flatMap(({ pair }) => (pair.isExpected ? [] : pair));
+  const tunnelled = new Set(await unlessForbidden(tunnelledPings(control, unexpected)));
   const [results, ignored] = await Promise.all([
     ping(
       context,
-      wrong.map(({ pair }) => pair),
+      wrong.map(({ pair }) => pair).filter((pair) => !tunnelled.has(pair)),
     ),
     unlessForbidden(ignoredPings(control, unanswered)),
   ]);

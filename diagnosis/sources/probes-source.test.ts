@@ -73,6 +73,26 @@ describe("probes of the dashboard", () => {
     expect(since()).to.deep.equal(RIGHT);
   });
 
+  for (const [kind, wrong] of Object.entries({ wireguard: [], tun: [], veth: ["web>db"] }))
+    it(`find ${wrong.length} broken isolations if a ping into another network leaves by a ${kind} link`, async () => {
+      const { cluster, feed, probes, change } = setup();
+      feed.put("network", "apart", sampleNetwork());
+      for (const node of ["n1", "n2"]) change(`db-${node}`, { node, addresses: { apart: "10.1.0.2" } });
+      const station = {
+        route: { link: "out" },
+        links: [
+          { name: "other", kind: "tun" },
+          { name: "out", kind },
+        ],
+      };
+      (await cluster.control()).probe = async function* (request) {
+        for (const [index, { taskId }] of request.probes.entries())
+          yield ProbeResult.fromPartial({ index, outcome: taskId.startsWith("web") ? "answered" : "timeout", station });
+      };
+      await probes.measure();
+      expect([...feed.all("probe")].flatMap(([key, probe]) => (probe.wrong ? key : []))).to.deep.equal(wrong);
+    });
+
   it("wait for the current state when the page is opened again", async () => {
     const { cluster, feed, asked } = setup(["answered", "answered"]);
     feed.put("source", "state", { at: 1, error: "reading the cluster again" });
