@@ -35,7 +35,7 @@ import type { HostState } from "#net/model/host-state.ts";
 import { overlayNs } from "#net/model/ifname.ts";
 import { networkMtus } from "#net/model/network-mtus.ts";
 import { countObjects, type Difference, differencesOf, linkOf } from "#net/plan/differences.ts";
-import { olderFlows } from "#net/plan/nat/older-flows.ts";
+import { type IsOlder, olderFlows, relayedFlows } from "#net/plan/nat/older-flows.ts";
 import { type FlowTargets, flowsToLostAddresses, flowTargets, staleFlows } from "#net/plan/nat/stale-flows.ts";
 import type { NetOp } from "#net/plan/op.ts";
 import { linkWithVtep } from "#net/plan/overlay/mtu.ts";
@@ -116,6 +116,8 @@ export class Reconciler {
   #flowTargets: FlowTargets | undefined;
   /** As of the last deletion of older flows. */
   #restricted: HostNetworks["restricted"];
+  /** Whether a port was restricted since relayed flows were last deleted. */
+  #mayHaveRelayedFlows = false;
   /** As of the last deletion of the flows to lost addresses. */
   #hostAddresses: HostNetworks["hostAddresses"];
   readonly #lostEspStates = new LostEspStates();
@@ -302,7 +304,12 @@ export class Reconciler {
       errors.push(...errorsIn(namespace, drop));
     }
     this.#flowTargets = errors.length === 0 ? targets : undefined;
-    return [...errors, ...this.#dropFlowsToLostAddresses(desired), ...this.#dropOlderFlows(desired)];
+    return [
+      ...errors,
+      ...this.#dropFlowsToLostAddresses(desired),
+      ...this.#dropOlderFlows(desired),
+      ...this.#dropRelayedFlows(desired),
+    ];
   }
 
   #dropFlowsToLostAddresses(desired: HostNetworks): string[] {
@@ -319,15 +326,28 @@ export class Reconciler {
 
   #dropOlderFlows(desired: HostNetworks): string[] {
     if (sameData(this.#restricted?.ports, desired.restricted?.ports)) return [];
-    const errors = [...olderFlows(desired)].flatMap(([namespace, isOlder]) =>
+    const errors = this.#dropIn(olderFlows(desired));
+    this.#restricted = errors.length === 0 ? desired.restricted : undefined;
+    return errors;
+  }
+
+  #dropRelayedFlows(desired: HostNetworks): string[] {
+    const hasMesh = desired.networks.some(({ mesh }) => mesh !== undefined);
+    if (hasMesh && desired.restricted !== undefined) this.#mayHaveRelayedFlows = true;
+    if (hasMesh || !this.#mayHaveRelayedFlows) return [];
+    const errors = this.#dropIn(relayedFlows(desired, this.#ownAddresses()));
+    this.#mayHaveRelayedFlows = errors.length > 0;
+    return errors;
+  }
+
+  #dropIn(namespaces: ReadonlyMap<string, IsOlder>): string[] {
+    return [...namespaces].flatMap(([namespace, isOlder]) =>
       errorsIn(namespace, () =>
         deleteFlows(this.#kernel.path(namespace), ({ original, reply, isAnswered }) =>
           isOlder({ ...original, target: reply.source, translatedSource: reply.destination, isAnswered }),
         ),
       ),
     );
-    this.#restricted = errors.length === 0 ? desired.restricted : undefined;
-    return errors;
   }
 
   /** The host's addresses. Untranslated flows to any other address are not ours. */

@@ -40,6 +40,8 @@ export type RestrictedPort = Pick<PublishedPort, "protocol" | "port" | "hostIp">
   readonly isLocal: boolean;
   /** The workloads of this host that may not use it. */
   readonly deniedTo: readonly string[];
+  /** Equal for ports that lead to the same port of the same backends. */
+  readonly backendKey: string;
 };
 
 /** An address of another node, and that node's address on the ingress network. */

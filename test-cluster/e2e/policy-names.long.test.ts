@@ -16,7 +16,7 @@ import { createCluster, findCluster } from "#test-cluster/netns/cluster.ts";
 import { addressesOf, inNetworkOf, type LiveContainer, liveContainers } from "#test-cluster/netns/containers.ts";
 import { formCluster } from "#test-cluster/netns/form.ts";
 import { startInNode } from "#test-cluster/netns/namespace-hosts.ts";
-import { isAlive } from "#test-cluster/netns/system.ts";
+import { isAlive, run } from "#test-cluster/netns/system.ts";
 import { runIn } from "#test-cluster/planted/site.ts";
 
 const NUMBER = 235;
@@ -284,6 +284,39 @@ describe("policies for names and published ports", function () {
       cli("service update --allow-from-rm bridged lone");
       await eventually("they have ended", 5_000, () => allOf(forbidden, ({ destroyed }) => destroyed));
       expect(await answers(kept)).to.deep.equal(seen.slice(0, 2));
+    });
+
+    it("leave no relayed connection hanging when the ingress network goes with the last restriction", async () => {
+      cli("service update --allow-from-add bridged lone");
+      await until("bridged", WORKLOAD);
+      const open = CLIENTS.flatMap(connectAll);
+      await answers(open);
+      cli("service update --policy-rm all lone");
+      try {
+        await eventually("they have ended", 15_000, async () => {
+          await answers(open.filter(({ destroyed }) => !destroyed));
+          return allOf(open, ({ destroyed }) => destroyed);
+        });
+      } finally {
+        cli("service update --allow-from-add roamer lone");
+        await until("roamer", WORKLOAD);
+      }
+    });
+
+    it("admit clients to a port that a server has on two addresses of its node", async () => {
+      const hosts = [far().ipv4, outside(60)];
+      run("ip", ["-n", far().netns, "addr", "add", `${hosts[1]}/24`, "dev", "eth0"]);
+      await eventually("the address is known", 10_000, () => cli("node inspect node2").includes(hosts[1]));
+      const ports = hosts.map((host) => `-p published=7002,target=80,mode=host,host_ip=${host}`);
+      create("twice", 2, `--network there --allow-from roamer ${ports.join(" ")}`);
+      serve(netnsOf("twice"), 80);
+      for (const host of hosts) {
+        await eventually(`${host} answers`, 10_000, async () =>
+          WORKLOAD.test(await ask(connect("roamer", host, 7002))),
+        );
+        expect(await openPorts("bridged", host, [7002])).to.deep.equal([]);
+      }
+      cli("service rm twice");
     });
 
     it("let a service on the ingress network alone reach its own port", async () => {

@@ -61,14 +61,14 @@ const clientsOn = ({ network, attachments, restricted }: NetworkOnHost): Client[
     });
   });
 
-/** The address that the client has used is lost, so two ports with the same number stay closed. */
+/** The address that the client has used is lost, so two ports with the same number and different backends stay closed. */
 const arrivals = ({ network: { mesh }, transit, restricted }: NetworkOnHost): string[] =>
   WORKLOADS.flatMap(({ family, ip, set }) => {
     const own = mesh?.self[`ipv${family}`];
     if (!own) return [];
     const local = restricted!.ports.filter(({ isLocal, addresses }) => isLocal && familyOf(addresses[0]!) === family);
     const distinct = [...Map.groupBy(local, ({ protocol, port }) => `${port}/${protocol}`).values()].flatMap((same) =>
-      same.length === 1 ? same : [],
+      same.every(({ backendKey }) => backendKey === same[0]!.backendKey) ? same[0]! : [],
     );
     return [...Map.groupBy(distinct, ({ protocol, hostIp }) => protocol + hostIp).values()].map((ports) => {
       const { protocol, hostIp } = ports[0]!;

@@ -15,7 +15,7 @@ export const meshHost = (otherNodes: number): HostNetworks => {
     published: [{ ...port, backends: [{ ipv4: "10.1.0.2", ipv6: "" }] }],
     shortcuts: [{ taskIds: ["t1"], ports: [{ ...port, addresses, backends: ["10.1.0.2"] }] }],
     restricted: {
-      ports: [{ ...port, addresses, isLocal: true, deniedTo: [] }],
+      ports: [{ ...port, addresses, isLocal: true, deniedTo: [], backendKey: "t1:80" }],
       relays: others.map(({ vtep, ipv4 }) => ({ address: vtep, via: ipv4 })),
       workloads: {},
     },

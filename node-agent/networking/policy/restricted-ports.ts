@@ -45,7 +45,7 @@ export const restrictedPorts = (view: PortsView, self: string): RestrictedPorts 
   const reachable = new Set([...own, ...relays.map(({ address }) => address)]);
   const workloads = Object.fromEntries(view.tasks.values().map((task) => [task.id, workloadIdOf(task)]));
   const clients = [...new Set(Object.values(workloads))].flatMap((id) => view.workloads.get(id) ?? []);
-  const ports = entrancesOf(view, self).flatMap(({ port, workloadId, addresses: all }) => {
+  const ports = entrancesOf(view, self).flatMap(({ port, workloadId, taskId, addresses: all }) => {
     const server = view.workloads.get(workloadId);
     if (server?.policy?.allowFrom === undefined) return [];
     // An address without a relay is closed to containers, but mode audit denies nothing.
@@ -54,6 +54,7 @@ export const restrictedPorts = (view: PortsView, self: string): RestrictedPorts 
       ...hostPortOf(port),
       addresses,
       isLocal: addresses.some((address) => own.has(address)),
+      backendKey: `${taskId ?? workloadId}:${port.target}`,
       deniedTo: clients.filter((client) => isDenied(client, server, port, family)).map(({ id }) => id),
     }));
   });
