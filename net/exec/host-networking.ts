@@ -11,10 +11,11 @@ import { Worker } from "node:worker_threads";
 import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
 import type { Supervised, Supervisor } from "#base/supervisor.ts";
+import type { EspCopies } from "#net/exec/esp-ports.ts";
 import type { FaultError, WantedFaults } from "#net/exec/fault-writer.ts";
 import { type KernelPlace, netnsPathOf } from "#net/exec/kernel.ts";
 import type { ApplyReport, InspectReport } from "#net/exec/reconciler.ts";
-import type { NftFailure, WorkerMessage, WorkerRequest } from "#net/exec/worker.ts";
+import type { NftFailure, WorkerData, WorkerMessage, WorkerRequest } from "#net/exec/worker.ts";
 import type { HostNetworks } from "#net/model/host-networks.ts";
 
 export type { ApplyError, ApplyReport, InspectReport } from "#net/exec/reconciler.ts";
@@ -45,6 +46,7 @@ type Call = {
 export type HostNetworkingOptions = {
   readonly supervisor: Supervisor;
   readonly clock: Clock;
+  readonly espCopies?: EspCopies | undefined;
   /**
    * Called when the worker hangs in a system call. It can't be ended, and a second one must not change the kernel
    * beside it, so the process has to end. `process.exit` is not enough: it waits for all threads.
@@ -147,7 +149,9 @@ export class HostNetworking {
   async #runWorker(signal: AbortSignal): Promise<never> {
     let failure = new TswarmError("internal", "the worker thread has ended");
     try {
-      const worker = new Worker(WORKER, { workerData: this.#place });
+      const { espCopies } = this.#options;
+      const workerData: WorkerData = { place: this.#place, espSockets: espCopies?.list() };
+      const worker = new Worker(WORKER, { workerData });
       const terminate = () => void worker.terminate();
       const end = () => {
         worker.postMessage({ kind: "end" } satisfies WorkerRequest);
@@ -167,6 +171,8 @@ export class HostNetworking {
       worker.on("message", (message: WorkerMessage) => {
         if (message.kind === "disturbed") this.#options.onDisturbed?.(message.namespaces);
         else if (message.kind === "worn-key") this.#options.onWornKey?.();
+        else if (message.kind === "keep-esp") espCopies?.keep(message.socket);
+        else if (message.kind === "release-esp") espCopies?.release(message.port);
         else if (message.kind === "check") worker.postMessage({ kind: "alive" } satisfies WorkerRequest);
         // The worker answers in the order it was asked.
         else this.#finish((batch) => batch.done.resolve(message.report as never));

@@ -4,17 +4,16 @@
 import { readdirSync, rmdirSync } from "node:fs";
 import { join } from "node:path";
 import { attempt } from "#base/attempt.ts";
-import { closeFd } from "#base/linux/descriptors.ts";
 import { unlessMissing } from "#base/node/files.ts";
+import { type EspCopies, EspPorts } from "#net/exec/esp-ports.ts";
 import { WireGuardLinks } from "#net/exec/wireguard-links.ts";
-import { openEspSocket } from "#net/kernel/esp-socket.ts";
 import { netnsExists, restoreNetns } from "#net/kernel/netns.ts";
 import { keepDescriptorsForNft, MOST_SESSIONS, NftSession } from "#net/kernel/nft.ts";
 import { NftSocket } from "#net/kernel/nft-socket.ts";
 import { Rtnl } from "#net/kernel/rtnl.ts";
 import { Xfrm } from "#net/kernel/xfrm.ts";
 import type { LocalContainer } from "#net/model/host-networks.ts";
-import { type EspPort, espPortKey, type NamespaceState } from "#net/model/host-state.ts";
+import type { NamespaceState } from "#net/model/host-state.ts";
 import { isContainerNs, isOverlayNs, VPN_NS } from "#net/model/ifname.ts";
 
 /** The content of our tables in a namespace, as last listed or written. */
@@ -62,7 +61,6 @@ export class Kernel {
   #hostNftSocket: NftSocket | undefined;
   readonly #xfrm = new Map<string, Xfrm>();
   readonly #byNamespace = [this.#sockets, this.#nft, this.#nftSockets, this.#xfrm];
-  readonly #espSockets = new Map<string, { readonly port: EspPort; readonly fd: number }>();
 
   /**
    * The known content of our tables by namespace. An entry is valid as long as the generation of the rulesets is the
@@ -70,10 +68,12 @@ export class Kernel {
    */
   readonly tables = new Map<string, KnownTable>();
   readonly wireguard: WireGuardLinks;
+  readonly espPorts: EspPorts;
 
-  constructor(place: KernelPlace) {
+  constructor(place: KernelPlace, espCopies?: EspCopies) {
     this.#place = place;
     this.wireguard = new WireGuardLinks(place.runDir);
+    this.espPorts = new EspPorts(this.path(""), espCopies);
     keepDescriptorsForNft();
   }
 
@@ -103,21 +103,6 @@ export class Kernel {
     return socketOf(this.#xfrm, ns, Infinity, () => Xfrm.open(this.path(ns)));
   }
 
-  /** The UDP ports on which the host receives ESP packets, by `espPortKey`. They belong to this object. */
-  espPorts(): Map<string, EspPort> {
-    return new Map([...this.#espSockets].map(([key, { port }]) => [key, port]));
-  }
-
-  openEspPort(port: EspPort): void {
-    this.#espSockets.set(espPortKey(port), { port, fd: openEspSocket(this.path(""), port) });
-  }
-
-  closeEspPort(port: EspPort): void {
-    const key = espPortKey(port);
-    closeFd(this.#espSockets.get(key)!.fd);
-    this.#espSockets.delete(key);
-  }
-
   /** Closes the sockets in a namespace. Must precede its deletion, because an open socket keeps a namespace alive. */
   release(ns: string): void {
     for (const open of this.#byNamespace) {
@@ -129,7 +114,7 @@ export class Kernel {
   /** `releaseAll` keeps the ESP ports open. */
   close(): void {
     this.releaseAll();
-    for (const { port } of this.#espSockets.values()) this.closeEspPort(port);
+    this.espPorts.closeDescriptors();
   }
 
   releaseAll(): void {

@@ -309,7 +309,7 @@ const OUR_REQIDS: ReadonlySet<number> = new Set(Object.values(CIPHERS).map(({ re
 const observeEsp = (kernel: Kernel): Pick<NamespaceState, "espStates" | "espPolicies" | "espPorts"> => {
   const espStates: NamespaceState["espStates"] = new Map();
   const espPolicies: NamespaceState["espPolicies"] = new Map();
-  const espPorts = kernel.espPorts();
+  const espPorts = kernel.espPorts.list();
   const xfrm = unlessErrno(() => kernel.xfrm(""), ["EPROTONOSUPPORT"]);
   // The kernel has no IPsec.
   if (xfrm === undefined) return { espStates, espPolicies, espPorts };

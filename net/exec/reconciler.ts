@@ -11,6 +11,7 @@ import { succeeds } from "#base/attempt.ts";
 import { TswarmError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import type { Flow } from "#net/codec/conntrack.ts";
+import type { EspCopies } from "#net/exec/esp-ports.ts";
 import { execute } from "#net/exec/executor.ts";
 import { Kernel, type KernelPlace } from "#net/exec/kernel.ts";
 import { KernelModel } from "#net/exec/kernel-model.ts";
@@ -94,6 +95,7 @@ type Outcome = Pick<ApplyReport, "ops" | "errors"> & Partial<Pick<ApplyReport, "
 
 export type ReconcilerOptions = {
   readonly limits?: Limits;
+  readonly espCopies?: EspCopies | undefined;
   /**
    * Called from the event loop when others have changed objects of ours in these namespaces. Absent: changes are not
    * watched.
@@ -123,8 +125,11 @@ export class Reconciler {
   readonly #lostEspStates = new LostEspStates();
   readonly #raised: string[] = [];
 
-  constructor(place: KernelPlace, { limits = LIMITS, onDisturbed, onWornKey = () => {} }: ReconcilerOptions = {}) {
-    this.#kernel = new Kernel(place);
+  constructor(
+    place: KernelPlace,
+    { limits = LIMITS, espCopies, onDisturbed, onWornKey = () => {} }: ReconcilerOptions = {},
+  ) {
+    this.#kernel = new Kernel(place, espCopies);
     this.#limits = limits;
     if (onDisturbed !== undefined) this.#watch = new Watch(this.#kernel, onDisturbed, onWornKey);
   }

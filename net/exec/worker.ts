@@ -16,14 +16,18 @@ import { collectStartGarbage } from "#base/node/start-garbage.ts";
 import { jsonLogger, realClock } from "#base/node/system.ts";
 import { mainThreadTimes } from "#base/node/thread-times.ts";
 import { type Condition, startWatchdog } from "#base/watchdog.ts";
+import type { EspSocket } from "#net/exec/esp-ports.ts";
 import { type FaultError, FaultWriter, type WantedFaults } from "#net/exec/fault-writer.ts";
 import type { KernelPlace } from "#net/exec/kernel.ts";
 import { type ApplyReport, type InspectReport, Reconciler } from "#net/exec/reconciler.ts";
 import { runNft } from "#net/kernel/nft.ts";
 import type { HostNetworks } from "#net/model/host-networks.ts";
+import type { EspPort } from "#net/model/host-state.ts";
 
 /** How often the main thread is asked for a sign of life. */
 const CHECK_MS = 5_000;
+
+export type WorkerData = { readonly place: KernelPlace; readonly espSockets: EspSocket[] | undefined };
 
 export type WorkerRequest =
   | { readonly kind: "apply"; readonly desired: HostNetworks }
@@ -46,17 +50,26 @@ export type WorkerMessage =
   | { readonly kind: "done"; readonly report: Report }
   | { readonly kind: "disturbed"; readonly namespaces: readonly string[] }
   | { readonly kind: "worn-key" }
+  | { readonly kind: "keep-esp"; readonly socket: EspSocket }
+  | { readonly kind: "release-esp"; readonly port: EspPort }
   /** Asks the main thread for a sign of life. */
   | { readonly kind: "check" };
 
 const send = (message: WorkerMessage): void => parentPort!.postMessage(message);
 
-const reconciler = new Reconciler(workerData as KernelPlace, {
+const { place, espSockets } = workerData as WorkerData;
+
+const reconciler = new Reconciler(place, {
+  espCopies: espSockets && {
+    list: () => espSockets,
+    keep: (socket) => send({ kind: "keep-esp", socket }),
+    release: (port) => send({ kind: "release-esp", port }),
+  },
   onDisturbed: (namespaces) => send({ kind: "disturbed", namespaces }),
   onWornKey: () => send({ kind: "worn-key" }),
 });
 
-const faults = new FaultWriter(workerData as KernelPlace);
+const faults = new FaultWriter(place);
 
 // This must run before base/linux/descriptors.ts closes the thread's remaining descriptors, because closing a session opens
 // new ones.

@@ -70,7 +70,7 @@ export const boundSocketIn = (
 };
 
 /** A socket filter: return 0 bytes of each packet. */
-const DROP_ALL: readonly Instruction[] = [[0x06, 0, 0, 0]];
+export const DROP_ALL: readonly Instruction[] = [[0x06, 0, 0, 0]];
 
 const listenSilently = (fd: number, what: string): number =>
   setUpFd(fd, () => {

@@ -7,6 +7,7 @@ import type { Logger } from "#base/log.ts";
 import { realClock } from "#base/node/system.ts";
 import type { Supervisor } from "#base/supervisor.ts";
 import { createTopic } from "#base/topic.ts";
+import type { EspCopies } from "#net/exec/esp-ports.ts";
 import { uptimeMs } from "#net/exec/fault-writer.ts";
 import { type ApplyReport, HostNetworking } from "#net/exec/host-networking.ts";
 import { hasEspStates } from "#net/exec/observe.ts";
@@ -58,6 +59,7 @@ export type HostReconcilerOptions = {
   readonly supervisor: Supervisor;
   /** Whether the kernel has ESP. */
   readonly canEncrypt: boolean;
+  readonly espCopies?: EspCopies;
   /** Whether the kernel can run the DNS filter of containers. */
   readonly canFilterDns?: boolean;
   /** Called when the errors of `ports`, the result of `addresses` or the published keys of `encryption` have changed. */
@@ -149,8 +151,10 @@ const faultInjectorFor = (networking: HostNetworking, { runDir, logger }: HostRe
 /** Before the first view, a repair would take the networks away from adopted tasks. */
 const hasView = ({ view }: NetworkingInputs): boolean => view !== emptyView;
 
+const hasTraffic = ({ tasks, view }: NetworkingInputs): boolean => tasks.size > 0 || concernsAllNodes(view);
+
 export const startHostReconciler = (options: HostReconcilerOptions): HostReconciler => {
-  const { logger, supervisor, pidOf, lan, canEncrypt, policy, onChange: onPortErrors, ...place } = options;
+  const { logger, supervisor, pidOf, lan, canEncrypt, espCopies, policy, onChange: onPortErrors, ...place } = options;
   const inputs: NetworkingInputs = { view: emptyView, self: NOT_MEMBER, tasks: new Map(), disconnected: new Set() };
   const onChange = (): void => {
     options.onChange();
@@ -163,9 +167,9 @@ export const startHostReconciler = (options: HostReconcilerOptions): HostReconci
   const desiredState = createDesiredState({ ...options, inputs, ports, encryption, idleBridge, onPortErrors });
   const acknowledgements = createAcknowledgements();
   const isMember = (): boolean => inputs.self.vtep !== "";
-  const isWired = (): boolean =>
-    inputs.tasks.size > 0 || concernsAllNodes(inputs.view) || encryption.hasPeers() || idleBridge.isKept();
+  const isWired = (): boolean => hasTraffic(inputs) || encryption.hasPeers() || idleBridge.isKept();
   const networking = new HostNetworking(place, {
+    espCopies,
     supervisor,
     clock: realClock,
     onStuck: (error) => endStuckAgent(logger, error),

@@ -35,9 +35,16 @@ const [PING, PONG] = [255, -1];
 
 export type AgentFolders = { readonly runDir: string; readonly dataDir: string };
 
-export const keeperCommand = ({ runDir, dataDir }: AgentFolders): string[] => [
+const keeperIn = (runDir: string): string[] => [
   fileURLToPath(import.meta.resolve("#node-agent/networking/keeper")),
   resolve(runDir),
+];
+
+/** For sockets that need no stand-in. */
+export const idleKeeperCommand = (runDir: string): string[] => [...keeperIn(runDir), "/bin/true"];
+
+export const keeperCommand = ({ runDir, dataDir }: AgentFolders): string[] => [
+  ...keeperIn(runDir),
   process.execPath,
   "--disable-warning=ExperimentalWarning",
   "--max-semi-space-size=1",

@@ -10,6 +10,7 @@ import type { Denials } from "#node-agent/flows/denials/denials.ts";
 import type { ResolvedNames } from "#node-agent/flows/resolved-names.ts";
 import { hostForwarder } from "#node-agent/networking/dns-servers.ts";
 import type { Doctor } from "#node-agent/networking/doctor.ts";
+import { resumeEspSockets } from "#node-agent/networking/esp-sockets.ts";
 import { startHostReconciler } from "#node-agent/networking/host-reconciler.ts";
 import { createLanAddresses } from "#node-agent/networking/lan/lan-addresses.ts";
 import { createNetworking, type NetworkingOptions } from "#node-agent/networking/networking.ts";
@@ -53,7 +54,8 @@ export const startNetworkParts = (options: Options) => {
   const lan = createLanAddresses({ dir: join(runDir, "leases"), netnsPath, clock, random: systemRandom, logger });
   const policy = { obstacle: capabilities.policy, onKernel: denials.follow, beforeUnguard: denials.read };
   const kernel = { canEncrypt: capabilities.esp === "", canFilterDns: capabilities["dns-filter"] === "" };
-  const host = startHostReconciler({ runDir, logger, supervisor, pidOf, lan, policy, ...kernel, onChange });
+  const espCopies = resumeEspSockets(runDir, logger);
+  const host = startHostReconciler({ runDir, logger, supervisor, pidOf, lan, policy, espCopies, ...kernel, onChange });
   const { inputs } = host;
   const peerWatch = createPeerWatch(createHostPings(runDir, clock, logger), clock, logger);
   const pathLimits = followPathLimits({
@@ -107,6 +109,7 @@ export const startNetworkParts = (options: Options) => {
     for (const part of [networking, paths, pathLimits, lan, tunnels, host.doctor]) part.stop();
     await Promise.all([dnsServers.suspend(), nodeProxy.stop()]);
     await host.stop();
+    await espCopies.suspend();
   };
   return { capabilities, lan, host, peerWatch, paths, dnsServers, doctor, proxy, requests, networking, tunnels, stop };
 };
