@@ -4,8 +4,14 @@ import type { Finding } from "#diagnosis/findings/findings.ts";
 import { fitted } from "#diagnosis/records/text.ts";
 import { Alert } from "#proto/gen/alert.ts";
 
+/** Why an alert has ended, if that may be no repair: its service is gone, or only traffic could show the fault. */
+export type Ending = "removed" | "unseen";
+
 /** One of the kind `event` has happened once, so it has no end. */
-export type Content = Omit<Finding, "kind"> & { readonly kind: Finding["kind"] | "event" };
+export type Content = Omit<Finding, "kind"> & {
+  readonly kind: Finding["kind"] | "event";
+  readonly ending?: Ending | undefined;
+};
 
 /** A receiver's open and queued alerts must fit into one object of the state. */
 const MAX_JSON_BYTES = 3_500;

@@ -1,4 +1,5 @@
 // The leader's alerts in simulated time, from the records of a sample cluster to the messages.
+
 import { expect } from "chai";
 import { silentLogger } from "#base/log.ts";
 import { seededRandom } from "#base/random.ts";
@@ -9,6 +10,7 @@ import { createMemoryLog } from "#control-plane/store/log/testing/memory-log.ts"
 import { createReplicatedState } from "#control-plane/store/replicated-state.ts";
 import {
   NOW,
+  sampleAbout,
   sampleCluster,
   sampleNode,
   sampleRoute,
@@ -24,6 +26,7 @@ import { AlertSilence, Cluster, Node, NodeState, Service, ServiceMode, Task, Tas
 import { ALERT_LIMITS } from "#specs/alerts.ts";
 import { contentOf, isFiring } from "./alert.ts";
 import { followAlerts } from "./follow-alerts.ts";
+import { FORMATS } from "./formats.ts";
 
 const [MINUTE, HOUR] = [60_000, 3_600_000];
 
@@ -162,6 +165,41 @@ describe("alerts", () => {
     expect(await during(HOUR, web, route, DOWN)).to.eql(["+node-3 is down"]);
     await setNode(NodeState.NODE_READY);
     expect(await during(MINUTE, web, route)).to.have.length(3);
+  });
+
+  it("are sent again when the managers get a further warning, but not for other numbers", async () => {
+    const impaired = (...warnings) => ({ cluster: { cluster: sampleAbout({ warnings }) } });
+    expect(await during(MINUTE, impaired("a is 2000 entries behind."))).to.have.length(1);
+    expect(await during(MINUTE, impaired("a is 3000 entries behind."))).to.eql([]);
+    expect(await during(HOUR, impaired("a is 3000 entries behind.", "b can't store changes."))).to.have.length(1);
+    expect(contentOf(sent.at(-1).alerts[0]).text).to.contain("can't store changes");
+  });
+
+  describe("that end", () => {
+    const lastText = () => FORMATS.slack(new URL("http://localhost/"), { ...sent.at(-1), cluster: "c" }).body;
+    const putWeb = (more) =>
+      put("service", Service.fromPartial({ id: "web", spec: { annotations: { name: "web" } }, ...more }));
+
+    for (const [pendingDelete, word] of [
+      [false, "Resolved"],
+      [true, "Service removed"],
+    ])
+      it(`say "${word}"`, async () => {
+        await during(MINUTE, crash("web"));
+        await putWeb({ pendingDelete });
+        await during(MINUTE);
+        expect(lastText()).to.contain(`[c] ${word}: `);
+      });
+
+    it("claim no repair of a route that may only lack visitors", async () => {
+      await putWeb({ spec: { annotations: { name: sampleRoute().serviceName } } });
+      const route = { route: { a: sampleRoute() } };
+      const { serviceId, port } = sampleRoute();
+      const failingRequests = [{ serviceId, port, statusClass: "5xx", failed: 10, requests: 10, since: 1 }];
+      await during(MINUTE, route, { drift: { "node-3": { differences: [], failingRequests } } });
+      await during(MINUTE, route);
+      expect(lastText()).to.contain("[c] No longer seen: ").and.to.contain("tsctl net why");
+    });
   });
 
   it("wait for the turn of a new leader's probes", async () => {

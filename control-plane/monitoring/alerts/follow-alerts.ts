@@ -61,7 +61,10 @@ export const followAlerts = ({ replicated, createObserver, ...options }: Options
     if (signal.aborted) return false;
     const silences = activeSilences(state, clock.now()).map(({ spec }) => spec!);
     const absentNodes = new Set([...state.all("node")].flatMap((node) => (isReady(node) ? [] : node.id)));
-    for (const notifier of notifiers.values()) notifier.observe({ ...found, at, occurrences, silences, absentNodes });
+    const isRemoved = (name: string): boolean =>
+      state.serviceByName(name)?.pendingDelete ?? state.containersByName(name).length === 0;
+    const observation = { ...found, at, occurrences, silences, absentNodes, isRemoved };
+    for (const notifier of notifiers.values()) notifier.observe(observation);
     return found.depth === "full";
   };
 

@@ -27,12 +27,18 @@ const EVENT_VALID_MS = 900_000;
 
 const isoTime = (ms: number): string => new Date(ms).toISOString();
 
-const headline = (alert: Alert): string => `${isFiring(alert) ? "" : "Resolved: "}${contentOf(alert).title}`;
+const ENDINGS = { repaired: "Resolved", removed: "Service removed", unseen: "No longer seen" } as const;
+
+const headline = (alert: Alert): string => {
+  const { title, ending = "repaired" } = contentOf(alert);
+  return isFiring(alert) ? title : `${ENDINGS[ending]}: ${title}`;
+};
 
 const detailsOf = (alert: Alert, now: number): string[] => {
   const { startedAt, endedAt, flaps } = alert;
-  if (!isFiring(alert)) return [`It has lasted for ${duration(endedAt - startedAt)}`];
-  const { text, remedy, affected, command, code, kind } = contentOf(alert);
+  const { text, remedy, affected, command, code, kind, ending } = contentOf(alert);
+  const doubt = ending === "unseen" ? ["The route works again, or has too few visitors to tell", `$ ${command}`] : [];
+  if (!isFiring(alert)) return [`It has lasted for ${duration(endedAt - startedAt)}`, ...doubt];
   return [
     text,
     remedy,

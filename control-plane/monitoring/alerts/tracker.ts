@@ -12,7 +12,7 @@ import {
 import { someOf } from "#diagnosis/records/text.ts";
 import type { Alert, ReceiverSpec, SilenceSpec, SymptomWitness, TrackedAlert } from "#proto/gen/alert.ts";
 import { ALERT_LIMITS, DEFAULT_FOR_MS } from "#specs/alerts.ts";
-import { idOf, isFiring, newAlert, toJson } from "./alert.ts";
+import { contentOf, type Ending, idOf, isFiring, newAlert, toJson } from "./alert.ts";
 import type { Occurrence } from "./occurrences.ts";
 import { isSelected } from "./select.ts";
 
@@ -29,6 +29,7 @@ export type Observation = Symptoms & {
   readonly silences: readonly SilenceSpec[];
   /** The ids of the nodes that report nothing. */
   readonly absentNodes: ReadonlySet<string>;
+  readonly isRemoved?: (service: string) => boolean;
 };
 
 export const REPEAT_MS: number = 86_400_000;
@@ -82,6 +83,21 @@ const byCause = (symptoms: readonly Symptom[]): Incident[] => {
   return [...Map.groupBy(incidentsOf(symptoms), causeOf).values()].map(combined);
 };
 
+const endingOf = ({ alert, keys }: TrackedAlert, { isRemoved }: Observation): Ending | undefined => {
+  const { service, alertname } = alert!.labels;
+  // An alert with several keys of its kind stands for several services.
+  const isSingle = keys.filter((key) => codeOfKey(key) === alertname).length === 1;
+  if (service && isSingle && isRemoved?.(service)) return "removed";
+  return alertname === "route_requests_failing" ? "unseen" : undefined;
+};
+
+/** All troubles of the managers share one key. Their texts have changing numbers, so they are counted. */
+const hasFurtherWarning = (alert: Alert, symptoms: readonly Symptom[]): boolean => {
+  if (alert.labels.alertname !== "managers_impaired" || symptoms.length === 0) return false;
+  const countIn = (finding: string): number => [contentOf({ ...alert, finding }).args.warnings].flat().length;
+  return countIn(toJson(combined(incidentsOf(symptoms)).finding)) > countIn(alert.finding);
+};
+
 /** Since when each of these keys has been in its present state. */
 const timed = (before: ReadonlyMap<string, number>, keys: readonly string[], at: number): Map<string, number> =>
   new Map(keys.map((key) => [key, Math.min(before.get(key) ?? at, at)]));
@@ -120,7 +136,9 @@ export class Tracker {
     this.#messages = [];
     this.#runTimers(observation, symptoms);
     if (depth !== "state") {
-      this.alerts = this.alerts.map((tracked) => (isOpen(tracked) ? this.#follow(tracked, symptoms, at) : tracked));
+      this.alerts = this.alerts.map((tracked) =>
+        isOpen(tracked) ? this.#follow(tracked, symptoms, observation) : tracked,
+      );
       this.#begin(symptoms, new Set(occurrences.flatMap(({ keys }) => keys)), at);
       this.#announce(occurrences, observation.roots);
       this.#forgetEnded(at);
@@ -176,18 +194,21 @@ export class Tracker {
   }
 
   /** Ends an open alert, or repeats it in its present words. */
-  #follow(tracked: TrackedAlert, symptoms: readonly Symptom[], at: number): TrackedAlert {
+  #follow(tracked: TrackedAlert, symptoms: readonly Symptom[], observation: Observation): TrackedAlert {
+    const { at } = observation;
     const left = new Set(tracked.keys.filter((key) => this.#endOf(key, tracked.alert!) > at));
     if (left.size === 0) {
       const endedAt = tracked.keys.reduce(
         (last, key) => Math.max(last, this.#goneSince.get(key)!),
         tracked.alert!.startedAt,
       );
-      return this.#send(tracked, { endedAt }, at);
+      const finding = toJson({ ...contentOf(tracked.alert!), ending: endingOf(tracked, observation) });
+      return this.#send(tracked, { endedAt, finding }, at);
     }
     const own = symptoms.filter((symptom) => keysOf(symptom).some((key) => left.has(key)));
     const next = { ...tracked, keys: [...new Set([...left, ...own.flatMap(keysOf)])] };
-    if (own.length === 0 || at - tracked.announcedAt < REPEAT_MS) return next;
+    const isDue = at - tracked.announcedAt >= REPEAT_MS || hasFurtherWarning(tracked.alert!, own);
+    if (own.length === 0 || !isDue) return next;
     return this.#send(next, { finding: toJson(combined(incidentsOf(own)).finding) }, at);
   }
 
