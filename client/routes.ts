@@ -4,11 +4,7 @@ import type { Service } from "#proto/gen/types.ts";
 import { isRouted } from "#proto/model/route.ts";
 
 /** The routes of these services. Makes no call if they have none, so it works with earlier managers too. */
-export const readRoutes = async (
-  control: Control,
-  services: readonly Service[],
-  options: { readonly wait?: boolean } = {},
-): Promise<ListRoutesResponse> => {
+export const readRoutes = async (control: Control, services: readonly Service[]): Promise<ListRoutesResponse> => {
   const serviceIds = services.filter(isRouted).map(({ id }) => id);
-  return serviceIds.length === 0 ? ListRoutesResponse.create() : control.listRoutes({ serviceIds, ...options });
+  return serviceIds.length === 0 ? ListRoutesResponse.create() : control.listRoutes({ serviceIds });
 };

@@ -4,12 +4,12 @@ import { readRoutes } from "#client/routes.ts";
 import { routeRecord } from "#diagnosis/records/records-of.ts";
 import { isPublicOnLocalCa, type RouteRecord, routeError } from "#diagnosis/records/routes.ts";
 import { someOf } from "#diagnosis/records/text.ts";
-import type { Route } from "#proto/gen/route.ts";
+import type { SpecChange } from "#proto/gen/control.ts";
 import type { ProxyFailure } from "#proto/gen/route_status.ts";
 import type { Service } from "#proto/gen/types.ts";
 import { isReady } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
-import { routesOf, secretIdsOf } from "#proto/model/route.ts";
+import { isRouted } from "#proto/model/route.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { escapeLine, warn } from "#tsctl/output/control-characters.ts";
 
@@ -27,7 +27,7 @@ const noteOn = (route: RouteRecord, now: number): string => {
 /** That is no error, because a stolen node is among them. */
 export const warnOfAbsentNodes = async (cli: Cli): Promise<void> => {
   const { nodes } = await (await cli.control()).listNodes({ filters: [] });
-  const absent = nodes.flatMap(({ node }) => (node && !isReady(node) ? nodeName(node) : []));
+  const absent = nodes.flatMap(({ node }) => (node && !isReady(node) && !node.status?.left ? nodeName(node) : []));
   if (absent.length > 0)
     warn(
       cli,
@@ -35,15 +35,22 @@ export const warnOfAbsentNodes = async (cli: Cli): Promise<void> => {
     );
 };
 
-const isProtected = (route: Route): boolean => route.allowFrom.length + secretIdsOf(route).length > 0;
-
-/** Waits until the proxies serve the routes, except for certificates of an authority. Warns of nodes that don't. */
-export const waitForRoutes = async (cli: Cli, services: readonly Service[]): Promise<void> => {
+/**
+ * Waits until the proxies serve the routes, except for certificates of an authority. Warns of nodes that don't.
+ * @param changes those of the command, which may have removed the last route
+ */
+export const waitForRoutes = async (
+  cli: Cli,
+  services: readonly Service[],
+  changes: readonly SpecChange[] = [],
+): Promise<void> => {
+  if (!services.some(isRouted) && !changes.some(({ field }) => field === "x-ports")) return;
   try {
-    const { lateNodes, failedProxies } = await readRoutes(await cli.control(), services, { wait: true });
+    const serviceIds = services.map(({ id }) => id);
+    const { lateNodes, failedProxies } = await (await cli.control()).listRoutes({ serviceIds, wait: true });
     warn(cli, ...failedProxies.map(proxyFailureText));
     if (lateNodes.length > 0) warn(cli, `${someOf(lateNodes, 3)} may not serve the routes yet. See \`tsctl status\``);
-    if (services.flatMap(routesOf).some(isProtected)) await warnOfAbsentNodes(cli);
+    await warnOfAbsentNodes(cli);
   } catch (error) {
     warn(cli, `failed to wait for the routes: ${TswarmError.from(error).message}`);
   }

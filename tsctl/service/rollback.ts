@@ -13,5 +13,6 @@ export const serviceRollback: Verb = (noun, cli) =>
       const asked = await changeService(cli, ref, () => "rollback");
       cli.out.write(`${ref}\n`);
       if (options.detach) return;
-      if ((await followChanged(cli, [asked], options)) === "stable") await waitForRoutes(cli, [asked.service]);
+      if ((await followChanged(cli, [asked], options)) === "stable")
+        await waitForRoutes(cli, [asked.service], asked.changes);
     });

@@ -76,6 +76,6 @@ Examples:
       if (flags.detach) return;
       const outcome = await followChanged(cli, [asked], { ...flags, includesRuns: flags.force === true });
       if (outcome !== "stable") return;
-      await waitForRoutes(cli, [service]);
+      await waitForRoutes(cli, [service], asked.changes);
       await printUrls(cli, [service], flags);
     });

@@ -19,6 +19,7 @@ export const followDeployment = async (
       asked.push(askedBy(action, (await control.getService({ ref: action.id })).service!));
   const followed = asked.map(({ service }) => service);
   const outcome = await followChanged(cli, asked, options);
-  if (outcome === "stable") await waitForRoutes(cli, followed);
+  const changes = actions.flatMap((action) => action.changes ?? []);
+  if (outcome === "stable") await waitForRoutes(cli, followed, changes);
   return { outcome, followed };
 };
