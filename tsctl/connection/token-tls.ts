@@ -12,7 +12,9 @@ import { USER_SERVER_NAME } from "#proto/rpc/user-connections.ts";
 /** For each address. A host that is down often does not answer at all. */
 export const CONNECT_MS = 5_000;
 
-export const timedOut = (): Error => Object.assign(new Error("no answer"), { code: "ETIMEDOUT" });
+/** With the address, like the errors of the system. */
+export const timedOut = (address?: string, port?: number): Error =>
+  Object.assign(new Error("no answer"), { code: "ETIMEDOUT", address, port });
 
 /** The address of the manager on the host of this socket. */
 export const managerBeside = (agentSocket: string): string => {
@@ -39,7 +41,7 @@ export const dialTcp = (host: string, port: number): Promise<Duplex> =>
       keepAlive: true,
       keepAliveInitialDelay: 30_000,
     });
-    socket.once("error", reject).once("timeout", () => socket.destroy(timedOut()));
+    socket.once("error", reject).once("timeout", () => socket.destroy(timedOut(host, port)));
     socket.once("connect", () => resolve(socket.setTimeout(0)));
   });
 

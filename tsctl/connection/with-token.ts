@@ -1,4 +1,5 @@
 // The ways from a user with a token to a manager: its port, SSH without sudo, or the manager on this host.
+import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { CaDefinition } from "#proto/gen/ca.ts";
@@ -34,7 +35,8 @@ const connectTo = async (
     : await dialManager(host);
   // A manager that hangs still accepts connections.
   const late = Promise.withResolvers<never>();
-  const timer = setTimeout(() => late.reject(timedOut()), 2 * CONNECT_MS);
+  const { remoteAddress, remotePort } = socket as Partial<Socket>;
+  const timer = setTimeout(() => late.reject(timedOut(remoteAddress, remotePort)), 2 * CONNECT_MS);
   try {
     const { tls, chain } = await Promise.race([startTls(socket), late.promise]);
     const connection = connectOver(tls, onTime);
