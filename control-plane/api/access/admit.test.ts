@@ -324,6 +324,7 @@ describe("a deployer", () => {
     ]);
     await refusal("exec", start({ ref: "shop_web.1", command: ["sh"], privileged: true }));
     await refusal("doctor", { repair: true });
+    await refusal("doctor", { tunnels: true });
     await refusal("startBackups", {});
   });
 

@@ -194,6 +194,8 @@ export const STREAMS = {
   },
   async *doctor(request, next, asking) {
     if (request.repair) throw refusal("repair", needsRole(asking.scope, "repair the networking of nodes"));
+    if (request.tunnels && !asking.scope.seesAll)
+      throw refusal("tunnels", needsRole(asking.scope, "measure the tunnels between nodes"));
     for await (const answer of next({ ...request, notices: asking.scope.seesAll && request.notices }))
       yield seenDrift(asking, answer);
   },
