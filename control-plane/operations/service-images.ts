@@ -1,5 +1,6 @@
 // Decides which images a service uses after a change, and on which platforms. What can't be found out stays as it is.
 
+import { hasCopy } from "#control-plane/state/node-images.ts";
 import { nodesBehind } from "#control-plane/state/node-versions.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { Placement, type Platform, type PlatformList, type Service, type ServiceSpec } from "#proto/gen/types.ts";
@@ -11,7 +12,7 @@ import { versionOfField } from "#proto/versions.ts";
 import { matchesPlatforms } from "#specs/constraint.ts";
 import { splitName } from "#specs/image-filters.ts";
 import { checkGivenDigest } from "./given-digest.ts";
-import { having, pinImage, presentDigest, type RegistryAnswers } from "./images.ts";
+import { pinImage, presentDigest, type RegistryAnswers } from "./images.ts";
 import { taggedAs } from "./tags/read.ts";
 
 /**
@@ -49,6 +50,15 @@ const SUCCESSORS: ReadonlyMap<string, string> = new Map([
   ["arm", "arm64"],
 ]);
 
+/** Without a registry, an image only gets to nodes with the architecture of one that has it. Empty if that excludes none. */
+const platformsOfCopies = (tx: ReadTx, digest: string): Platform[] => {
+  const nodes = Map.groupBy(tx.all("node"), ({ description }) => description?.arch ?? "");
+  nodes.delete("");
+  if (nodes.size < 2) return [];
+  const served = [...nodes.keys()].filter((arch) => nodes.get(arch)!.some((node) => hasCopy(tx, node, digest)));
+  return served.length < nodes.size ? served.sort().map((architecture) => ({ os: "linux", architecture })) : [];
+};
+
 /** Undefined if they are unknown. */
 const platformsOfImage = (tx: ReadTx, spec: ServiceSpec, answers: RegistryAnswers): Platform[] | undefined => {
   const { image, imageDigest } = spec.task!.container!;
@@ -56,12 +66,7 @@ const platformsOfImage = (tx: ReadTx, spec: ServiceSpec, answers: RegistryAnswer
   if (listed === undefined) {
     const isBuilt = taggedAs(tx, image, imageDigest)?.inRegistry === false;
     if (!isLocalImage(image) && !answers.loaded?.has(image) && !isBuilt) return undefined;
-    // Without a registry, an image only gets to nodes with the architecture of one that has it.
-    const architectures = new Set(having(tx, `@${imageDigest}`).map(({ description }) => description!.arch));
-    const isMixed = Iterator.from(tx.all("node")).some(
-      ({ description }) => description?.arch && !architectures.has(description.arch),
-    );
-    return isMixed ? [...architectures].sort().map((architecture) => ({ os: "linux", architecture })) : [];
+    return platformsOfCopies(tx, imageDigest);
   }
   const successors = listed.map(({ os, architecture }) => ({
     os,
