@@ -29,6 +29,8 @@ export type RegistryAnswers = ReadonlyMap<string, string | TswarmError> & {
   readonly platforms?: ReadonlyMap<string, readonly Platform[]>;
   /** The images that were loaded on a manager, each with the build on the user's node if it has one. */
   readonly loaded?: ReadonlyMap<string, string | undefined>;
+  /** The names of managers that may have builds which the cluster has not recorded. */
+  readonly silentManagers?: readonly string[] | undefined;
   readonly limits?: ImageLimits | undefined;
   /** Of the services that get the images. It decides whether the tag of a deployer counts. */
   readonly stack?: string | undefined;
@@ -323,6 +325,7 @@ export const allowMissingImages = (
   const answers = Object.assign(new Map(given), {
     platforms: given.platforms,
     loaded: given.loaded,
+    silentManagers: given.silentManagers,
     limits: given.limits,
     stack: given.stack,
   });
@@ -349,17 +352,23 @@ const warningsOf = (tx: ReadTx, { image, imageDigest, pullPolicy }: UsedImage, a
   const hasPinned = (node: Node): boolean => hasCopy(tx, node, imageDigest);
   // A node with a join key has registered but not opened a session yet, so its images are unknown.
   const nodes = [...tx.all("node")].filter(({ joinKey }) => joinKey === "");
-  const holders = namesOf(nodes.filter(hasPinned));
-  const used = `the service uses ${imageDigest.slice(0, 19) || "the version of each node"}${holders && ` of ${holders}`}`;
+  const used = (): string => {
+    const holders = namesOf(nodes.filter(hasPinned));
+    return `the service uses ${imageDigest.slice(0, 19) || "the version of each node"}${holders && ` of ${holders}`}`;
+  };
   if (answers.loaded?.has(image) && !isLocalImage(image) && pullPolicy !== PullPolicy.PULL_NEVER)
-    warnings.push(`${withoutDigest(image)} was loaded or built on a manager, so no registry was asked: ${used}`);
+    warnings.push(`${withoutDigest(image)} was loaded or built on a manager, so no registry was asked: ${used()}`);
+  if (answers.loaded?.has(image) && answers.silentManagers?.length)
+    warnings.push(
+      `${listSome(answers.silentManagers)} did not answer. If ${withoutDigest(image)} was built or tagged there without a leader, deploy again when it is back: ${used()}`,
+    );
   if (answer !== undefined && typeof answer !== "string")
-    warnings.push(`failed to look for a newer version of ${image}, so ${used}: ${answer.message}`);
+    warnings.push(`failed to look for a newer version of ${image}, so ${used()}: ${answer.message}`);
   const others = [...buildsOf(tx, nodes, image)]
     .filter(([digest]) => digest !== imageDigest)
     .flatMap(([, having]) => having);
   const different = [...new Set(others)].filter((node) => !hasPinned(node));
-  if (different.length > 0) warnings.push(`${image} is another image on ${namesOf(different)}: ${used}`);
+  if (different.length > 0) warnings.push(`${image} is another image on ${namesOf(different)}: ${used()}`);
   return warnings;
 };
 

@@ -9,13 +9,18 @@ const MAX_PIECE = 256 << 10;
 
 export const serveImage = async (
   { request }: AgentImageRequest,
-  { images, registry, disk }: Pick<StreamContext, "images" | "registry" | "disk">,
+  { images, registry, disk, tags }: Pick<StreamContext, "images" | "registry" | "disk" | "tags">,
   out: Queue<AgentFrame>,
   signal: AbortSignal,
 ): Promise<void> => {
   if (request?.$case === "resolve") {
     const { digest, platforms } = await registry.describe(request.value.image, request.value.auth);
     out.push({ frame: { $case: "image", value: { result: { $case: "digest", value: digest }, platforms } } });
+    return;
+  }
+  if (request?.$case === "recordTags") {
+    await tags.recorded();
+    out.push({ frame: { $case: "done", value: true } });
     return;
   }
   if (request?.$case === "remove") {

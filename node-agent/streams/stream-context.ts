@@ -42,7 +42,7 @@ export type StreamContext = {
   readonly runtime: Runtime;
   readonly volumes: Pick<Volumes, "list" | "create" | "fill" | "remove" | "forget" | "moves" | "save" | "restore">;
   readonly images: Pick<ImageStore, "save" | "inspect" | "receive" | "resolve">;
-  readonly tags: Pick<TagReports, "named">;
+  readonly tags: Pick<TagReports, "named" | "recorded">;
   readonly supplyImage: ImageSupply;
   readonly registry: Pick<Registry, "describe">;
   readonly vpn?: Pick<VpnClients, "get" | "watch">;

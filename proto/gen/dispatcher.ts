@@ -665,6 +665,9 @@ export interface AgentImageRequest {
     | //
     /** answered with `done` */
     { $case: "remove"; value: ImageRemovals }
+    | //
+    /** answered with `done` when the leader has the tags that the agent has postponed */
+    { $case: "recordTags"; value: boolean }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -6283,6 +6286,9 @@ export const AgentImageRequest: MessageFns<AgentImageRequest> = {
       case "remove":
         ImageRemovals.encode(message.request.value, writer.uint32(26).fork()).join();
         break;
+      case "recordTags":
+        writer.uint32(32).bool(message.request.value);
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -6332,6 +6338,14 @@ export const AgentImageRequest: MessageFns<AgentImageRequest> = {
             message.request = { $case: "remove", value: ImageRemovals.decode(reader, reader.uint32()) };
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.request = { $case: "recordTags", value: reader.bool() };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6377,6 +6391,12 @@ export const AgentImageRequest: MessageFns<AgentImageRequest> = {
       case "remove": {
         if (object.request?.value !== undefined && object.request?.value !== null) {
           message.request = { $case: "remove", value: ImageRemovals.fromPartial(object.request.value) };
+        }
+        break;
+      }
+      case "recordTags": {
+        if (object.request?.value !== undefined && object.request?.value !== null) {
+          message.request = { $case: "recordTags", value: object.request.value };
         }
         break;
       }

@@ -27,7 +27,8 @@ import type { ReplicatedLog } from "#control-plane/store/log/log.ts";
 import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";
 import { moveVolume } from "#control-plane/volumes/move/begin.ts";
 import type { ControlDefinition } from "#proto/gen/control.ts";
-import type { Handlers } from "#proto/rpc/server.ts";
+import { usedImages } from "#proto/model/used-images.ts";
+import type { Handlers, RpcContext } from "#proto/rpc/server.ts";
 import { acceptVolumeLoss } from "./accept-loss.ts";
 import { alertHandlers } from "./handlers/alerts.ts";
 import { backupHandlers } from "./handlers/backups.ts";
@@ -43,6 +44,7 @@ import { sharedFileHandlers } from "./handlers/shared-files.ts";
 import { stackHandlers } from "./handlers/stacks.ts";
 import { createStateAccess } from "./handlers/state-access.ts";
 import { userHandlers } from "./handlers/users.ts";
+import { collectPostponedTags } from "./postponed-tags.ts";
 import { streamCapture } from "./tools/capture.ts";
 import { debugContainer } from "./tools/debug.ts";
 import { streamTunnel } from "./tools/tunnel.ts";
@@ -66,6 +68,12 @@ export const createControlService = (options: ControlOptions): Handlers<ControlD
     const ofCall = { userNodeId: call.peer?.nodeId, limits: limitsOf(call)?.images };
     return resolveImages(state, broker, containers, { nodeId, ...ofCall, ...how });
   };
+  const collectTags = (call: RpcContext) => collectPostponedTags({ state, broker, log, clock }, call);
+  const resolveLatest: ImageResolver = async (call, containers, how) => {
+    const used = containers.flatMap((container) => (container ? usedImages(container) : []));
+    const silentManagers = used.some(({ imageDigest }) => imageDigest === "") ? await collectTags(call) : [];
+    return Object.assign(await resolve(call, containers, how), { silentManagers });
+  };
   const containerCalls = containerHandlers(access, dispatcher, resolve);
 
   return {
@@ -75,14 +83,18 @@ export const createControlService = (options: ControlOptions): Handlers<ControlD
     ...networkHandlers(access),
     ...faultHandlers(access, dispatcher, clock),
     ...containerCalls,
-    ...serviceHandlers(access, broker, clock, resolve),
+    ...serviceHandlers(access, broker, clock, resolveLatest),
     ...routeHandlers(access, dispatcher, clock),
-    ...stackHandlers(access, broker, clock, resolve),
+    ...stackHandlers(access, broker, clock, resolveLatest),
     ...sharedFileHandlers(access),
     ...backupHandlers(access),
     ...alertHandlers(access, clock),
     ...userHandlers(access, replicated),
-    findImage: async (request, context) => access.read((tx) => findImage(tx, dispatcher.prefetch, request, context)),
+    async findImage(request, context) {
+      // Docker's clients pin their services to this answer.
+      if (!request.copy && !request.onlyNewer) await collectTags(context);
+      return access.read((tx) => findImage(tx, dispatcher.prefetch, request, context));
+    },
     removeStackData: (request, call) => removeStackData({ access, broker, clock }, request, call),
     getRepeatWindow: async () => access.read(() => ({ windowMs: replicated.repeatWindowMs() })),
     listVolumes: (request) => listVolumes(state, broker, request),

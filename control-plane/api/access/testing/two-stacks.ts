@@ -90,7 +90,9 @@ const answersOfAgent = (state, { $case, value }) => {
 
 const fakeDispatcher = (state, asked) => {
   const follow = async function* (_nodeId, request) {
-    asked.push(request());
+    const sent = request();
+    if (sent.value.request?.$case === "recordTags") return yield { frame: { $case: "done", value: true } };
+    asked.push(sent);
     yield* answersOfAgent(state, asked.at(-1));
   };
   const open = async (nodeId, request) => ({ frames: follow(nodeId, () => request), send: async () => {}, close() {} });
