@@ -129,6 +129,7 @@ const CONTROL_PLANE = [
   ),
   area("control-plane/operations/rebalance.ts control-plane/nodes/dispatcher/respread.ts", "e2e/rebalance.long"),
   area("control-plane/operations/{images,service-images}.ts", "e2e/image-versions.long"),
+  area("control-plane/api/control/postponed-tags.ts node-agent/images/reports/*", "e2e/postponed-tags.long"),
   area("control-plane/api/* control-plane/{api/control,operations}/**", "control e2e/example-stacks.long clients"),
   area("control-plane/{monitoring,store/events,state/reports}/**", "e2e/findings.long e2e/example-stacks.long"),
 ];
