@@ -280,8 +280,7 @@ describe("tsctl cluster upgrade", () => {
   });
 
   it("refuses a release that the cluster would not accept", async () => {
-    await world.upgrade();
-    world.log.length = 0;
+    for (const { node } of world.hosts) node.description.engineVersion = NEW;
     const flags = ["--package", "/0.3.0.deb", "--allow-downgrade"];
     world.requiredVersion = 19;
     expect(await refusal(...flags)).to.contain("the cluster needs cluster version 19");
