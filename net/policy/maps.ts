@@ -1,5 +1,6 @@
 // Creates the maps and the program of a node. The filters of links keep both alive, and the next process finds the maps
 // by the name of the program.
+import { readlinkSync } from "node:fs";
 import { TswarmError } from "#base/errors.ts";
 import { closeFd } from "#base/linux/descriptors.ts";
 import { LICENSE, loadPacketProgram, SCHED_CLS } from "#net/kernel/bpf.ts";
@@ -12,7 +13,15 @@ import { ENFORCE, LAYOUT_VERSION, MAPS } from "./layout.ts";
 export type PolicyMaps = Readonly<Record<keyof typeof MAPS, ShapedMap>>;
 export type Program = { readonly fd: number; readonly id: number };
 
-const programName = (owner: string): string => `tsw${digestOf(`${LAYOUT_VERSION} ${owner}`).slice(0, 12)}`;
+/** PROC_PID_INIT_INO of the kernel. */
+const HOST_PID_NAMESPACE = "pid:[4026531836]";
+
+/** Programs belong to no namespace, and nodes in the containers of one host have the same folders. */
+const containerSuffix = (): string =>
+  readlinkSync("/proc/self/ns/pid") === HOST_PID_NAMESPACE ? "" : ` ${readlinkSync("/proc/thread-self/ns/net")}`;
+
+const programName = (owner: string): string =>
+  `tsw${digestOf(`${LAYOUT_VERSION} ${owner}${containerSuffix()}`).slice(0, 12)}`;
 
 const withFormerProgram = <T>(owner: string, use: (fd: number) => T): T | undefined => {
   const fd = findProgram(programName(owner));

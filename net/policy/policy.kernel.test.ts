@@ -1,4 +1,4 @@
-import { spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { expect } from "chai";
@@ -373,6 +373,13 @@ describe("network policy in the kernel", () => {
     expect(kernel.sizes()).to.deep.equal({ rules: 6, addresses: 4, links: 1 });
     expect(kernel.damagedLinks()).to.deep.equal([]);
     expect(segment.hub.exec("tc", "filter", "show", "dev", "to-b", "ingress")).to.equal("");
+  });
+
+  it("is not adopted by a node in a container that has the same folders", () => {
+    const script = `import { hasProgram } from "${import.meta.dirname}/maps.ts"; console.log(hasProgram("${OWNER}"))`;
+    const finds = (...flags) =>
+      JSON.parse(execFileSync("unshare", [...flags, process.execPath, "--input-type=module", "-e", script]));
+    expect([finds(), finds("--net", "--pid", "--fork", "--mount-proc")]).to.deep.equal([true, false]);
   });
 
   it("finds and repairs damaged filters", async () => {
