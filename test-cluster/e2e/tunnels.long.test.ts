@@ -163,6 +163,13 @@ describe("tunnels between nodes", function () {
         expect(new Set((await host.sh(curl)).match(/^\w+/gm))).to.eql(new Set([own]));
       }
     }
+  });
+
+  it("are not the way in for the clients outside that net why imitates", () => {
+    for (const target of ["http://cache.test", "node3:8090", "node4:8090"]) {
+      const output = outputOf(`net why outside ${target}`);
+      expect(output, output).to.contain("if its packets get as far as");
+    }
     at("service rm cache");
   });
 

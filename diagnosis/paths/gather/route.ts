@@ -46,6 +46,7 @@ import { isReady } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { proxyIdOf } from "#proto/model/route.ts";
 import { isRunning } from "#proto/model/task.ts";
+import { advertisedAddress } from "#proto/model/tunnel.ts";
 
 const MOST = { proxies: 24, fromOutside: 4, direct: 96, addresses: 4 } as const;
 
@@ -105,10 +106,10 @@ const pageForTasks = ({ url, route }: RouteRequest): string =>
   withoutPrefix(url.pathname + url.search, route.stripPath ? route.path : "");
 
 /** A client outside with an address needs one of its family. */
-const addressFor = ({ client }: RouteRequest, { status, description }: Node): string | undefined =>
-  [status?.addr ?? [], description?.addresses ?? []]
-    .flat()
+const addressFor = ({ client }: RouteRequest, node: Node): string | undefined =>
+  [advertisedAddress(node), ...(node.description?.addresses ?? [])]
     .map((prefix) => prefix.split("/")[0]!)
+    .filter((address) => address !== node.tunnel?.address)
     .find(
       (address) =>
         !client.outside ||

@@ -12,7 +12,7 @@ import { contains, isAddress, isLoopback } from "#net/model/cidr.ts";
 import type { Forwarded } from "#proto/gen/ends.ts";
 import { type Node, PortMode, type Service, type Task } from "#proto/gen/types.ts";
 import { acceptsByName, isStandalone, isStarted } from "#proto/model/task.ts";
-import { hasNodeAddress } from "#proto/model/tunnel.ts";
+import { advertisedAddress, hasNodeAddress } from "#proto/model/tunnel.ts";
 import { sameHostIp } from "#specs/network/ports.ts";
 import type { Target } from "#specs/network/target.ts";
 
@@ -121,8 +121,11 @@ export const nodeAt = (cluster: view.ClusterView, address: string, client?: Clie
   return holder ?? [client?.node ?? [], cluster.nodes].flat().find((each) => hasAddress(each, address));
 };
 
-const nodeAddress = ({ to }: PathSpec, node: Node): string =>
-  isAddress(to.host) ? to.host : (node.status?.addr ?? "");
+const nodeAddress = ({ to, client }: PathSpec, node: Node): string => {
+  if (isAddress(to.host)) return to.host;
+  // Only nodes reach a node behind NAT through its tunnel.
+  return client.outside === undefined ? (node.status?.addr ?? "") : advertisedAddress(node);
+};
 
 const publishedFor = (spec: PathSpec): Published | undefined => {
   const { cluster, client, to, end } = spec;

@@ -98,7 +98,7 @@ const fromOutside = (
   const path = pathOf({ cluster, client: { name, node: end.node, outside: source }, ...request, end });
   if (source === "") return path;
   if (hasAddress(end.node, source)) throw noClient(source);
-  if (familyOf(source) !== familyOf(isAddress(to.host) ? to.host : (end.node.status?.addr ?? "")))
+  if (familyOf(source) !== familyOf(path.host))
     throw fieldError(
       "invalid",
       "to",
