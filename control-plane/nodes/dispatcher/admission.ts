@@ -76,7 +76,7 @@ export const createAdmission = ({
 
   const description: Admission["description"] = ({ nodeId, address }, given) => {
     const accepted = acceptDescription(given);
-    if (accepted.refused.length > 0)
+    if (accepted.isInvalid)
       refusals.note(nodeId, address, `its description is partly invalid: see \`tsctl node inspect ${nodeId}\``);
     return accepted;
   };

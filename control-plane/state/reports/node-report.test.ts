@@ -12,6 +12,13 @@ const texts = (value: unknown): string[] => {
 };
 
 describe("reports of a node about itself", () => {
+  it("takes a long list for no invalid description", () => {
+    const images = Array(3_000).fill(HONEST.images[0]);
+    const { refused, isInvalid } = acceptDescription({ ...HONEST, images });
+    expect([refused.length, isInvalid]).to.deep.equal([1, undefined]);
+    expect(acceptDescription({ ...HONEST, images, hostname: "a\nb" }).isInvalid).to.equal(true);
+  });
+
   it("accepts a valid description unchanged", () => {
     expect(Object.keys(HONEST)).to.have.members(Object.keys(NodeDescription.fromPartial({})));
     expect(acceptDescription(HONEST)).to.deep.equal({ description: HONEST, refused: [] });

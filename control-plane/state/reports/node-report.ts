@@ -178,6 +178,11 @@ class Reader {
     else this.#more++;
   }
 
+  /** Whether it has left out more than the ends of long lists. */
+  isInvalid(): boolean {
+    return this.refused.length + this.#more > this.cut.size;
+  }
+
   summary(): string[] {
     return this.#more === 0 ? this.refused : [...this.refused, `${this.#more} more`];
   }
@@ -353,6 +358,8 @@ const readTunnel = ({ publicKey, hasConnected, silentNodes }: TunnelReport, read
 });
 
 export type AcceptedDescription = {
+  /** No correct agent would send it. Lists that are only too long don't count. */
+  readonly isInvalid?: true;
   readonly description: NodeDescription;
   /** The dropped values with the reasons, for `Node.refused`. */
   readonly refused: string[];
@@ -407,7 +414,7 @@ export const acceptDescription = (given: NodeDescription): AcceptedDescription =
   const dropped = read.cut.has("volumes") ? given.volumes.length - description.volumes.length : 0;
   const leftOut = read.count("volumesLeftOut", given.volumesLeftOut ?? 0, 2 ** 31) + dropped;
   if (leftOut > 0) description.volumesLeftOut = Math.min(leftOut, 2 ** 31);
-  return { description, refused: read.summary() };
+  return { description, refused: read.summary(), ...(read.isInvalid() && { isInvalid: true }) };
 };
 
 /** The states that an agent may report. Only the control plane sets the others. */
