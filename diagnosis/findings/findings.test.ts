@@ -406,6 +406,13 @@ describe("the kinds of findings", () => {
     expect(findingsOf(clusterWith(paused)).map(({ command }) => command)).to.eql(["tsctl secret rotate SECRET FILE"]);
   });
 
+  it("suspect the secret if a migration fails in a rotation", () => {
+    const rotation = { ...update, endedAt: 1, isPaused: true, isRotation: true };
+    const [finding] = findingsOf(clusterWith(service({ runsOnce: true, isUpdating: true, update: rotation })));
+    expect(finding.command).to.equal("tsctl secret rotate SECRET FILE");
+    expect(finding.text).to.match(/restarted replicas.*service update --force/);
+  });
+
   it("put advice last", () =>
     expect(codesWith(FAULTS.managers_at_risk!, FAULTS.service_starting!, FAULTS.mtu_hole!)).to.eql([
       "mtu_hole",

@@ -142,16 +142,19 @@ const reportReasons = (cli: Cli, rollout: ServiceRollout | undefined): void => {
     writeLine(cli.err, `  ${slots} ${slots === 1 ? "task" : "tasks"}: ${withoutTaskPrefix(error)}`);
 };
 
+const ROTATE_AGAIN = "If the new secret is wrong, rotate it again";
+
 /** What to do about a paused rollout. */
 const adviceAfterPause = ({ name, rollout, asked, resumes }: Followed): string => {
   const byItself = resumes ? "It continues by itself when that obstacle is gone" : undefined;
   if (rollout?.rollingBack) return byItself ?? `To continue it: tsctl service update ${name}`;
   // A rollback would run the previous version of a migration.
-  if (asked.service.spec?.task?.restart?.condition === RestartCondition.RESTART_NONE)
-    return byItself ?? `To run it again: tsctl service update --force ${name}`;
-  if (rollout?.suspectSecret)
-    return `If the new secret is wrong, rotate it again. If the release is wrong: tsctl service rollback ${name}`;
-  if (asked.service.rotated) return byItself ?? "If the new secret is wrong, rotate it again";
+  if (asked.service.spec?.task?.restart?.condition === RestartCondition.RESTART_NONE) {
+    const runAgain = `To run it again: tsctl service update --force ${name}`;
+    return byItself ?? (asked.service.rotated ? `${runAgain}. ${ROTATE_AGAIN}` : runAgain);
+  }
+  if (rollout?.suspectSecret) return `${ROTATE_AGAIN}. If the release is wrong: tsctl service rollback ${name}`;
+  if (asked.service.rotated) return byItself ?? ROTATE_AGAIN;
   const revert = `To revert it: tsctl service rollback ${name}`;
   return byItself ? `${byItself}. ${revert}` : revert;
 };

@@ -95,18 +95,20 @@ const updatePaused = declareKind({
   },
   title: ({ service, isRollback, others }) =>
     `The ${isRollback ? "rollback" : "update"} of ${service} is paused${othersText(others)}`,
-  text({ error, shouldRunAgain, resumes, hasSuspectSecret, rollbackRefusal }) {
+  text({ service, error, shouldRunAgain, isRotation, resumes, hasSuspectSecret, rollbackRefusal }) {
     const cause = error.replace(/\.$/, "");
     const noRollback = rollbackRefusal && `. ${noRollbackText(rollbackRefusal)}`;
     if (resumes) return `${cause}. It continues by itself when that obstacle is gone${noRollback}`;
     if (noRollback && !shouldRunAgain) return `${cause}${noRollback}`;
     if (hasSuspectSecret) return `${error}. Rotate the secret back, or if it is right, use \`tsctl service rollback\``;
-    return withRunAgain(error, shouldRunAgain);
+    if (!isRotation) return withRunAgain(error, shouldRunAgain);
+    const ifRight = shouldRunAgain ? `. If it is right, remove the cause and run \`${runAgain(service)}\`` : "";
+    return `${cause}. If the new secret is wrong, rotate it back soon, because restarted replicas get it too${ifRight}`;
   },
   remedy({ service, isRollback, shouldRunAgain, isRotation, hasSuspectSecret, resumes, rollbackRefusal }) {
     // Nothing has failed, so neither another attempt nor another secret would help.
     if (resumes && (shouldRunAgain || isRollback || isRotation)) return commandLine`tsctl service ps ${service}`;
-    if (shouldRunAgain) return runAgain(service);
+    if (shouldRunAgain && !isRotation) return runAgain(service);
     // A rollback would keep the secret, and bring back an earlier release.
     if (isRotation || hasSuspectSecret) return "tsctl secret rotate SECRET FILE";
     if (rollbackRefusal) return commandLine`tsctl service ps --no-trunc ${service}`;
