@@ -3,7 +3,7 @@ import type { Opening } from "#control-plane/orchestrator/rollout/openings.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Policy, PolicyMode, type PolicyRule, type Workload } from "#proto/gen/policy.ts";
 import type { Service } from "#proto/gen/types.ts";
-import { COMPOSE_SERVICE_LABEL } from "#proto/model/object-names.ts";
+import { COMPOSE_SERVICE_LABEL, stackOf } from "#proto/model/object-names.ts";
 import { peerOf } from "#specs/policy/peer.ts";
 import { DIRECTION_NAMES, DIRECTIONS, ruleText } from "#specs/policy/rule-text.ts";
 import { type Direction, isPeer } from "#specs/policy/verdict.ts";
@@ -36,9 +36,23 @@ const newPeersOf = ({ name, stack, networks, labels }: Workload, before: Workloa
   ];
 };
 
-const ownersOf = function* (tx: ReadTx, peers: readonly string[], formerOf: FormerOf): Generator<Owner> {
+/** Docker's clients create the members of a stack one by one, and a rule of that stack with such a peer was written for them. */
+const isForMembers = (peer: string): boolean => ["name", "stack"].includes(peerOf(peer).kind);
+
+const ownersOf = function* (
+  tx: ReadTx,
+  before: Workload | undefined,
+  after: Workload,
+  formerOf: FormerOf,
+): Generator<Owner> {
+  const peers = newPeersOf(after, before);
+  // Otherwise each new service of a large stack would be compared with all others.
+  const servicesWith = (peer: string): readonly Service[] => {
+    const all = tx.servicesWithPeer(peer);
+    return before === undefined && isForMembers(peer) ? all.filter((one) => stackOf(one) !== after.stack) : all;
+  };
   const withoutNetworks = (): undefined => undefined;
-  for (const service of new Set(peers.flatMap((peer) => tx.servicesWithPeer(peer)))) {
+  for (const service of new Set(peers.flatMap(servicesWith))) {
     const former = formerOf(service)?.spec?.task?.policy;
     if (former === undefined || service.pendingDelete) continue;
     const workload = workloadOfService(service, withoutNetworks);
@@ -62,9 +76,8 @@ const gainedRules = (
   const onlyPorts = (rule: PolicyRule): PolicyRule => ({ ...rule, peer: "nodes" });
   const allowed = before ? matching(owner.former, before).map(onlyPorts) : [];
   const existed = new Set(matching(owner.former, after).map(({ peer }) => peer));
-  // Docker's clients create the members of a stack one by one, and such a rule was written for them.
   const isExpected = ({ peer }: PolicyRule): boolean =>
-    before === undefined && owner.workload.stack === after.stack && ["name", "stack"].includes(peerOf(peer).kind);
+    before === undefined && owner.workload.stack === after.stack && isForMembers(peer);
   return matching(owner.workload.policy, after).filter(
     (rule) => existed.has(rule.peer) && !isExpected(rule) && widerRules(allowed, [onlyPorts(rule)]).length > 0,
   );
@@ -88,7 +101,7 @@ export const matchOpenings = (
         return { verb: "adds", what: `${after.name} to the peers of another policy`, inFull };
       }),
     );
-  return ownersOf(tx, newPeersOf(after, before), formerOf)
+  return ownersOf(tx, before, after, formerOf)
     .filter(({ workload }) => workload.name !== after.name && workload.policy?.mode !== PolicyMode.POLICY_AUDIT)
     .flatMap(openingsOf)
     .take(MOST_MATCHES)
