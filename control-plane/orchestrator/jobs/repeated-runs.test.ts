@@ -134,6 +134,18 @@ describe("tasks that run again", () => {
         expect(deploy("2")).to.equal(2);
       });
 
+    it("can be forced in their present version while the update of their database is paused", () => {
+      const { c } = setup();
+      const change = (name, more) => {
+        const { spec } = c.service(name);
+        c.update(name, { ...spec, task: { ...spec.task, ...more } });
+        c.settle();
+      };
+      change("db", { placement: { constraints: ["node.hostname==none"] } });
+      change("migrate", { forceUpdate: 1 });
+      expect(c.tasks("migrate").map(({ status }) => status.state)).to.eql(Array(2).fill(TaskState.TASK_COMPLETE));
+    });
+
     it("succeed with the next deployment if their database was gone", () => {
       const { c, deploy, migration } = setup();
       c.run((tx) => ops.removeService(tx, c.ctx, { ref: "db" }));

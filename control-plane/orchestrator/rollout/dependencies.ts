@@ -2,6 +2,7 @@
 // run or complete. An update of live tasks that are restarted waits only for jobs, which may prepare what the new version needs, such as the schema
 // of a database. Running tasks are never stopped because of a dependency that fails later.
 
+import { sameData } from "#base/same-data.ts";
 import { wantedSlots } from "#control-plane/orchestrator/modes.ts";
 import type { TaskPass } from "#control-plane/orchestrator/pass.ts";
 import { hasSucceeded } from "#control-plane/orchestrator/rollout/completed-before.ts";
@@ -46,6 +47,13 @@ const runsOncePerRelease = (tx: ReadTx, service: Service): boolean => {
   return dependencies.some(({ service: name, completed }) => completed && name === objectName(service));
 };
 
+/** A user has asked to run the same version again, so that run is no part of a release. */
+const isForcedAgain = ({ spec, previousSpec }: Service): boolean => {
+  const [task, before] = [spec!.task!, previousSpec?.task];
+  if (before === undefined || task.forceUpdate <= before.forceUpdate) return false;
+  return sameData({ ...task, forceUpdate: before.forceUpdate }, before);
+};
+
 type Obstacle = { readonly text: string; readonly isFinal: boolean };
 
 /** Why the tasks can't start yet, such as "db to run". Undefined if there is no need to wait. */
@@ -63,7 +71,7 @@ const obstacleOf = (
   const paused = isPaused(updateStateOf(service));
   const isStalled = service.waitsFor !== "" || paused;
   // A migration may need the new version of its database, and would not run again for it.
-  const needsUpdate = isStalled && runsOncePerRelease(tx, dependent);
+  const needsUpdate = isStalled && runsOncePerRelease(tx, dependent) && !isForcedAgain(dependent);
   const keepsOutdated = (isStalled && !needsUpdate) || hasCanary(service);
   // A database with the former password would refuse the new tasks.
   const secrets = dependent.spec?.task?.container?.secrets ?? [];
