@@ -202,18 +202,6 @@ describe("a secret that was rotated or removed", () => {
       expect(deploy("one", "2")).to.equal("");
     });
 
-    it("is not removed with its stack while another service uses it, so it can still be rotated", () => {
-      const remove = () => c.run((tx) => finish(ops.removeStack(tx, c.ctx, { name: "s" }))).at(-1).action;
-      deploy("one");
-      c.create("other", release("1", ["s_key"]));
-      expect(remove()).to.equal("keep");
-      c.rotate("s_key", "two");
-      c.settle();
-      expect(seen("other")).to.deep.equal(["1 two"]);
-      c.run((tx) => ops.removeService(tx, c.ctx, { ref: "other" }));
-      expect([remove(), c.state.fileByName("secret", "s_key")]).to.eql(["remove", undefined]);
-    });
-
     it("takes the stack to no earlier release when its deployment is undone", () => {
       for (const [value, version] of [
         ["one", "1"],

@@ -30,7 +30,7 @@ import { isGlobal } from "#proto/model/service.ts";
 import { isLive } from "#proto/model/task.ts";
 import { portDefaults } from "#specs/network/ports.ts";
 import { addressChanges, type NetworkNames, networkChanges, serviceChanges } from "#specs/spec-changes.ts";
-import { createFile, deployData, retireFile, usersOf, wasRotated } from "./files.ts";
+import { createFile, deployData, retireFile, wasRotated } from "./files.ts";
 import type { RegistryAnswers } from "./images.ts";
 import {
   canCoexist,
@@ -364,15 +364,6 @@ const pruneServices = (
       return actionOf("service", s, "remove", { changes: serviceChanges(nameOf, s.spec, undefined) });
     });
 
-const isSecret = ({ spec }: SharedFile): boolean => spec!.secret;
-
-/** A secret that other services use stays. Their new containers need it, and without its name nobody could rotate it. */
-const removeOrKeep = (tx: Tx, file: SharedFile): StackAction => {
-  if (isSecret(file) && usersOf(tx, file).length > 0) return actionOf("secret", file, "keep");
-  retireFile(tx, file);
-  return actionOf(kindOfFile(file.spec), file, "remove");
-};
-
 /**
  * Removes the services, networks, secrets and configs of a stack. They are deleted when their tasks have ended. A
  * repeated call returns those that still exist. Throws TswarmError: invalid, not_found, conflict (a network is used from
@@ -387,20 +378,19 @@ export const removeStack = function* (
   if (input.name === "") throw fieldError("invalid", "name", "it is empty", "Name a stack from `tsctl stack ls`");
   const services = tx.servicesOfStack(input.name);
   const networks = networksOf(tx, input.name);
-  const files = [...tx.all("file")].filter((file) => stackOf(file) === input.name && !file.retired);
-  if (services.length + networks.length === 0 && !files.some(isSecret))
+  if (services.length + networks.length === 0)
     throw fieldError("not_found", "stack", `there is no stack ${JSON.stringify(input.name)}`, "See `tsctl stack ls`");
+  const files = [...tx.all("file")].filter((file) => stackOf(file) === input.name && !file.retired);
   for (const file of files) refuseAcmeSecret(tx, file);
   yield* forEachInSteps(services, ({ id }) => void removeService(tx, ctx, { ref: id }));
   yield* forEachInSteps(networks, (network) => retireNetwork(tx, network));
-  const ofFiles: StackAction[] = [];
-  yield* forEachInSteps(files, (file) => void ofFiles.push(removeOrKeep(tx, file)));
+  yield* forEachInSteps(files, (file) => retireFile(tx, file));
   deleteHistory(tx, input.name);
   // Services and networks without a name gave it up for newer ones: they belong to a previous deployment.
   const isNamed = ({ spec }: Service | Network): boolean => specName(spec) !== "";
   return [
     ...services.filter(isNamed).map((service) => actionOf("service", service, "remove")),
     ...networks.filter(isNamed).map((network) => actionOf("network", network, "remove")),
-    ...ofFiles,
+    ...files.map((file) => actionOf(kindOfFile(file.spec), file, "remove")),
   ];
 };

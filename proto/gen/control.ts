@@ -1174,7 +1174,7 @@ export interface RestoreReleaseRequest {
 export interface StackAction {
   kind: string;
   name: string;
-  /** create, update, recreate, unchanged, resume (a paused update), remove, keep (a secret that others use) */
+  /** create, update, recreate, unchanged, resume (a paused update), remove */
   action: string;
   id: string;
   /** of created and removed services only the ports and networks */

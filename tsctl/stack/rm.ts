@@ -1,9 +1,8 @@
 import { Option } from "commander";
-import { fieldError, TswarmError, undefinedIfMissing } from "#base/errors.ts";
+import { fieldError, undefinedIfMissing } from "#base/errors.ts";
 import type { StackAction } from "#proto/gen/control.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { waitUntilRemoved } from "#tsctl/connection/wait-until-removed.ts";
-import { warn } from "#tsctl/output/control-characters.ts";
 import { forEachName } from "#tsctl/output/each.ts";
 import { describeAction } from "#tsctl/stack/describe-action.ts";
 import { type TimeoutOption, timeoutOption } from "#tsctl/waiting.ts";
@@ -17,18 +16,6 @@ const removeData = async (cli: Cli, name: string, { volumes = false, images = fa
   for (const error of errors) cli.err.write(`${error}\n`);
   if (errors.length > 0)
     throw fieldError("conflict", "--volumes", `stack ${name} still has some`, "Repeat the command later");
-};
-
-/** The services that used the secret may have belonged to a later stack of the same command. */
-const removeKept = async (cli: Cli, secret: StackAction): Promise<void> => {
-  try {
-    await (await cli.control()).removeFile({ secret: true, ref: secret.id });
-    cli.out.write(describeAction({ ...secret, action: "remove" }));
-  } catch (error) {
-    if (!(error instanceof TswarmError)) throw error;
-    const reason = error.issues[0]?.reason ?? error.message;
-    warn(cli, `secret ${secret.name} stays: ${reason}. To remove it later: tsctl secret rm ${secret.name}`);
-  }
 };
 
 export const stackRm: Verb = (noun, cli) =>
@@ -50,18 +37,15 @@ export const stackRm: Verb = (noun, cli) =>
       const gone: string[] = [];
       const control = await cli.control();
       const removed: StackAction[] = [];
-      const kept: StackAction[] = [];
       await forEachName(cli, names, async (name) => {
         const removal = control.removeStack({ name });
         const { actions = [] } = (await (withData ? undefinedIfMissing(removal) : removal)) ?? {};
         gone.push(name);
-        kept.push(...actions.filter(({ action }) => action === "keep"));
-        for (const action of actions.filter((each) => !kept.includes(each))) {
+        for (const action of actions) {
           cli.out.write(describeAction(action));
           removed.push(action);
         }
       });
-      for (const secret of kept) await removeKept(cli, secret);
       // The managers delete secrets and configs together with the last service that uses them.
       const idsOf = (wanted: string) => removed.filter(({ kind }) => kind === wanted).map(({ id }) => id);
       const { timeout } = options;

@@ -159,24 +159,6 @@ describe("stack rm", () => {
     const ran = await tsctl(cluster, ["stack", "rm", "s"], { control: fakeControl(control) });
     expect(ran).to.deep.equal({ code: 0, err: "", out: kinds.map((kind) => `Removing ${kind} s_${kind}\n`).join("") });
   });
-
-  it("removes a shared secret after the last stack, or says why it stays", async () => {
-    const actions = [{ kind: "secret", name: "a_key", id: "key", action: "keep" }];
-    let isUsed = true;
-    const control = fakeControl({
-      async removeStack({ name }) {
-        if (name === "b") isUsed = false;
-        return { actions: name === "a" ? actions : [] };
-      },
-      async removeFile() {
-        if (isUsed) throw fieldError("conflict", "secret", "b_web uses it", "Remove that");
-      },
-    });
-    const remove = (...names) => tsctl(new FakeCluster(), ["stack", "rm", ...names], { control });
-    const { code, out, err } = await remove("a");
-    expect([code, out, err.includes("a_key stays: b_web uses it")]).to.eql([0, "", true]);
-    expect(await remove("a", "b")).to.eql({ code: 0, err: "", out: "Removing secret a_key\n" });
-  });
 });
 
 describe("stack files from a pipe", () => {
