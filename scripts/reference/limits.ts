@@ -324,11 +324,16 @@ ${HEAD}
 - \`port-forward\` carries only TCP, and up to 1,024 connections. The filter of \`net capture\` has at most 4,096 characters, and
   can't name services. The [guide](../guides/inspect-traffic.md) has the default limits of a capture.
 - \`net why\` examines [a sample](../guides/cannot-reach.md#what-is-not-examined) of the tasks of large services.
+  It sends its own probes, so it can miss a fault of one source port or request. For an unusual fault, it may name a wrong cause.
+- Published ports have no userland proxy, so a server that listens only on 0.0.0.0 refuses IPv6 clients. Routes do accept them.
+- A service's first \`allow_from\` [resets open connections](policy.md#published-ports) from containers to its published ports, even allowed ones.
+- On macvlan and ipvlan, \`allow_to\` stops raw packets only in containers that were started with it.
 - Only one node can be behind each public address of a [NAT gateway](networks.md#nodes-behind-nat).
 - If a node advertises a loopback address, \`host-gateway\` doesn't reach it from a container that is only on overlays.
 
 ### Containers and builds
 
+- \`docker run\` on a worker gets no images from other nodes.
 - The files that a container writes have no size limit.
 - Reserved memory only guides the scheduler. In Docker, \`--memory-reservation\` is a soft limit of the kernel.
 - \`exec\` fails in a container whose first thread has ended while others still run (\`pthread_exit\`), because crun refuses it.
