@@ -13,9 +13,9 @@ import {
 } from "#proto/gen/types.ts";
 import { isRestoreOver, isUnfinished, seriesText } from "#proto/model/backup.ts";
 import { nodeNameOr } from "#proto/model/object-names.ts";
-import { isReplica } from "#proto/model/task.ts";
 import { isOver, volumesText } from "#proto/model/volume-move.ts";
 import { staleNodeOf } from "./moving-volumes.ts";
+import { isOtherReplica } from "./volumes.ts";
 
 type Fence = {
   readonly volumes: readonly string[];
@@ -25,12 +25,6 @@ type Fence = {
   closes(node: Node, task: Task): boolean;
 };
 
-/** The other replicas of an owner have volumes of their own. */
-const isOtherReplica = ({ owners }: VolumeRestore, task: Task): boolean => {
-  const slots = owners.filter(({ service }) => service === task.serviceName).map(({ slot }) => slot);
-  return isReplica(task) && slots.length > 0 && !slots.includes(task.slot);
-};
-
 const restoreCloses = (tx: ReadTx, restore: VolumeRestore, task: Task, { id }: Node): boolean => {
   const { volume, owners, phase, nodeId, replacedNodeIds } = restore;
   if (!isUnfinished(restore)) return replacedNodeIds.includes(id);
@@ -38,7 +32,7 @@ const restoreCloses = (tx: ReadTx, restore: VolumeRestore, task: Task, { id }: N
   const holds = restore.holdsTasks || phase === RestorePhase.RESTORE_SWITCHING;
   if (isReplaced) return holds;
   if (id === nodeId) return true;
-  if (!holds || isOtherReplica(restore, task)) return false;
+  if (!holds || isOtherReplica(owners, task)) return false;
   return owners.length > 0 || !hasVolume(tx, id, volume);
 };
 

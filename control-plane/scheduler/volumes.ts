@@ -11,6 +11,7 @@ import {
   byAge,
   createdAt,
   hasEnded,
+  isAssigned,
   isLive,
   isLocalVolume,
   isReplica,
@@ -57,6 +58,16 @@ export const volumesOfService = ({ spec }: Pick<Service, "spec">): string[] =>
  */
 export const hasOneCopy = (service: Service | undefined): boolean =>
   !isGlobal(service?.spec) && ((service?.spec?.replicas ?? 1) <= 1 || sharedVolumes(service?.spec?.task).length > 0);
+
+/**
+ * Whether a copy with these owners belongs only to other replicas of the task's service. Agents record all replicas that share
+ * a copy by its label as slot 1.
+ */
+export const isOtherReplica = (owners: readonly VolumeOwner[], task: Task): boolean => {
+  const slots = owners.filter(({ service }) => service === task.serviceName).map(({ slot }) => slot);
+  const isShared = sharedVolumes(task.spec).length > 0 && slots.includes(1);
+  return isReplica(task) && slots.length > 0 && !slots.includes(task.slot) && !isShared;
+};
 
 /** Checks whether the task uses volumes with names. Such tasks are placed one by one. */
 export const hasVolumes = ({ spec }: Task): boolean =>
@@ -168,6 +179,13 @@ const claimOf = (tx: ReadTx, { node }: Candidate, task: Task, names: ReadonlySet
   if (ofService.some(hasSlot)) return "shared";
   return ofService.every(({ slot }) => slot > wanted) ? "free" : "foreign";
 };
+
+/** Whether the task's slot has run with one of the volumes. The tasks of a removed node may have been deleted. */
+const hasHadData = (task: Task, replicas: readonly Task[], names: ReadonlySet<string>): boolean =>
+  ["node_lost", "restore", "volume_move"].includes(task.createReason?.code ?? "") ||
+  replicas.some(
+    (other) => other.slot === task.slot && isAssigned(other) && volumesOn(other).some((name) => names.has(name)),
+  );
 
 /** Those of a volume's nodes on which these tasks write it, or have written it last. Others have old copies. All if there are none. */
 const writtenCopies = (name: string, holders: Set<string>, tasks: readonly Task[]): Set<string> => {
@@ -304,11 +322,14 @@ export const nodesWithData = <C extends Candidate>(
   const isUnused = ({ node }: C): boolean => !taken.has(node.id);
   const byClaim = Map.groupBy(complete, claim);
   const having = (kind: Claim): C[] => byClaim.get(kind) ?? [];
+  const hadData = hasHadData(task, replicas, names);
   const choices = [
     having("own"),
-    having("shared").filter((holder) => isLost(holder.node) || fits(holder)),
+    having("shared").filter((holder) => hadData || isLost(holder.node) || fits(holder)),
     [...having("same slot"), ...having("free")].filter(isUnused),
     needed.some(isFed) ? complete : [],
+    // Readers are no owners, so nothing says which copy they have shared.
+    hadData && [...names].every(reads) ? complete.filter(fits) : [],
   ].filter((choice) => choice.length > 0);
   const isPossible = ({ node }: C): boolean => matchesPlacement(node, task.spec?.placement);
   const chosen = choices.find((choice) => choice.some(isPossible)) ?? choices[0];

@@ -54,14 +54,26 @@ const SHOP = {
       depends_on: MIGRATED,
       "x-ports": ["shop.test:8000/https"],
     },
+    files: {
+      ...BUILT,
+      entrypoint: ["sleep", "86400"],
+      user: "0",
+      volumes: ["uploads:/uploads"],
+      deploy: { ...QUICK, replicas: 2 },
+    },
     report: {
       ...BUILT,
       entrypoint: ["psql", "-h", "db", "-c", "INSERT INTO reports DEFAULT VALUES"],
       depends_on: MIGRATED,
+      volumes: ["uploads:/uploads"],
       deploy: { mode: "replicated-job", "x-schedule": "* * * * *" },
     },
   },
-  volumes: { data: { "x-backup": { schedule: "0 3 1 1 *" } }, cache: {} },
+  volumes: {
+    data: { "x-backup": { schedule: "0 3 1 1 *" } },
+    uploads: { labels: { "tswarm.same-node": "true" }, "x-backup": { schedule: "0 3 1 1 *", consistent: "none" } },
+    cache: {},
+  },
 };
 
 type Ended = { readonly code: number | null; readonly text: string };
@@ -178,6 +190,7 @@ describe("tsctl host restore", function () {
     for (const release of ["one", "two"]) {
       await deploy("node1", release);
       sql("node1", "INSERT INTO orders DEFAULT VALUES");
+      on("node1", `exec shop_files.2 touch /uploads/${release}`);
       await expectExit(0, [TSCTL, "--host", first.socket, "backup", "now"]);
       firstBackup ||= new Date().toISOString();
     }
@@ -232,6 +245,8 @@ describe("tsctl host restore", function () {
     expect(await expectExit(0, command)).to.include("shop_cache of shop_web.1 had no snapshot");
     expect(THREE.map(page)).to.deep.equal(THREE.map(() => "two 2"));
     expect(list(cluster, manager, "node", "ls").map(({ Hostname }) => Hostname)).to.have.members(THREE);
+    for (const slot of [1, 2]) expect(on(manager, `exec shop_files.${slot} ls /uploads`)).to.equal("one\ntwo\n");
+    expect(list(cluster, manager, "volume", "ls").filter(({ Name }) => Name === "shop_uploads")).to.have.length(1);
     const reports = sql(manager, "SELECT count(*) FROM reports");
 
     sql(manager, "INSERT INTO orders DEFAULT VALUES");

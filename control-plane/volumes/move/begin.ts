@@ -15,6 +15,7 @@ import { isUnfinished } from "#proto/model/backup.ts";
 import { isReady } from "#proto/model/node.ts";
 import { nodeName, nodeNameOr } from "#proto/model/object-names.ts";
 import { isLive } from "#proto/model/task.ts";
+import { isBehindNat } from "#proto/model/tunnel.ts";
 import { hasSwitched, volumesText } from "#proto/model/volume-move.ts";
 
 /** An error names the obstacles of at most this many nodes. */
@@ -88,12 +89,16 @@ export const toSpareNode = (tx: ReadTx, move: VolumeMove): VolumeMove => {
   };
 };
 
-/** The nodes that accept tasks, the emptiest first. */
-const otherNodes = (tx: ReadTx, fromNodeId: string): Node[] =>
+/** The nodes that accept tasks, the emptiest first. Those behind NAT come last, unless the source is one. */
+const otherNodes = (tx: ReadTx, source: Node): Node[] =>
   [...tx.all("node")]
-    .filter((node) => node.id !== fromNodeId && isReady(node) && isActive(node))
-    .map((node) => ({ node, tasks: tx.tasksOfNode(node.id).filter(isLive).length }))
-    .sort((a, b) => a.tasks - b.tasks || naturalOrder(nodeName(a.node), nodeName(b.node)))
+    .filter((node) => node.id !== source.id && isReady(node) && isActive(node))
+    .map((node) => ({
+      node,
+      nat: Number(isBehindNat(node) && !isBehindNat(source)),
+      tasks: tx.tasksOfNode(node.id).filter(isLive).length,
+    }))
+    .sort((a, b) => a.nat - b.nat || a.tasks - b.tasks || naturalOrder(nodeName(a.node), nodeName(b.node)))
     .map(({ node }) => node);
 
 const sourceOf = (tx: ReadTx, name: string, copies: readonly Volume[]): Node => {
@@ -174,7 +179,7 @@ export const moveVolume = (
   const own = found.filter(({ nodeId, driverOpts }) => nodeId === source.id && Object.keys(driverOpts).length === 0);
   const volumes = withCompanions(tx, source.id, name, new Set(own.map((volume) => volume.name)));
   const obstacles: Obstacle[] = [];
-  const nodeIds = (to ? [to] : otherNodes(tx, source.id)).map(({ id }) => id);
+  const nodeIds = (to ? [to] : otherNodes(tx, source)).map(({ id }) => id);
   for (const [index, id] of nodeIds.entries()) {
     const route = { volumes, fromNodeId: source.id, toNodeId: id };
     const obstacle = lastingObstacle(tx, route, found);

@@ -19,7 +19,7 @@ import {
 } from "#control-plane/volumes/copies.ts";
 import type { RestoreVolumeRequest } from "#proto/gen/control.ts";
 import { type BackupSnapshot, type Node, RestorePhase, type Task, VolumeRestore } from "#proto/gen/types.ts";
-import { BY_TIME, hasNoBackup, isUnfinished, keptName, seriesOf, seriesText } from "#proto/model/backup.ts";
+import { BY_TIME, hasNoBackup, isUnfinished, keptName, ownerName, seriesOf, seriesText } from "#proto/model/backup.ts";
 import { withLoss } from "#proto/model/lost-data.ts";
 import { isReady } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
@@ -28,7 +28,7 @@ import { hasEnded } from "#proto/model/task.ts";
 import { isVolumeName } from "#specs/container/mount-text.ts";
 import { abandoned, failed, refuseUsers } from "./phases.ts";
 import { requireNode } from "./placement.ts";
-import { refuseSuccessor } from "./successors.ts";
+import { bereftOwners, refuseSuccessor } from "./successors.ts";
 
 const MOST_NAMED = 8;
 
@@ -165,7 +165,12 @@ export const beginRestore = (
   const target = isOfGlobal
     ? copies.find((copy) => copy.node.id === node!.id)
     : targetOf(tx, name, snapshot, copies, node);
-  const owners = (target?.owners.length ? target : snapshot).owners.map((owner) => ({ ...owner, volume: name }));
+  const bereft = snapshot.volume === name ? bereftOwners(tx, snapshot) : [];
+  const known = [...(target?.owners.length ? target : snapshot).owners, ...bereft];
+  const owners = [...new Map(known.map((owner) => [ownerName(owner), owner])).values()].map((owner) => ({
+    ...owner,
+    volume: name,
+  }));
   const series = target?.series ?? seriesOf(name, owners, isOfGlobal ? nodeName(node!) : snapshot.node);
   const earlier = restoresOf(tx, new Set([name])).filter((other) => other.series === series && isUnfinished(other));
   const isSame = (other: VolumeRestore): boolean =>
@@ -173,8 +178,9 @@ export const beginRestore = (
   const same = earlier.find(isSame);
   if (same !== undefined) return same;
   for (const other of earlier) tx.put("restore", failed(other, "another restore has replaced it"));
+  const replacedSeries = new Set([series, ...bereft.map((owner) => seriesOf(name, [owner], ""))]);
   const replaced = [
-    ...allCopies(tx, [name]).filter((copy) => copy.series === series),
+    ...allCopies(tx, [name]).filter((copy) => replacedSeries.has(copy.series)),
     ...comingCopies(tx, { volume: name, owners }),
   ];
   const id = ctx.newId();

@@ -4,19 +4,20 @@ import { fieldError, TswarmError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { endLosses } from "#control-plane/operations/volume-losses.ts";
 import { isPresent } from "#control-plane/scheduler/filters.ts";
+import { isOtherReplica } from "#control-plane/scheduler/volumes.ts";
 import { hasVolume } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
-import { allCopies, type Copy, hasLost, servicesWith, taskFor, tasksWith } from "#control-plane/volumes/copies.ts";
+import { allCopies, type Copy, servicesWith, taskFor, tasksWith } from "#control-plane/volumes/copies.ts";
 import { type Hold, holdTasks } from "#control-plane/volumes/hold.ts";
 import { nextFailure } from "#control-plane/volumes/series.ts";
-import { RestorePhase, type Service, type Task, type VolumeRestore } from "#proto/gen/types.ts";
+import { type LostCopy, RestorePhase, type Service, type Task, type VolumeRestore } from "#proto/gen/types.ts";
 import { hasNoBackup, isRestoreOver, isUnfinished } from "#proto/model/backup.ts";
 import { keepersOf } from "#proto/model/container-volumes.ts";
-import { withoutLoss } from "#proto/model/lost-data.ts";
+import { copiesOf, withoutLoss } from "#proto/model/lost-data.ts";
 import { isLost, isReady, isSilent, isTakenForDead } from "#proto/model/node.ts";
-import { nodeName } from "#proto/model/object-names.ts";
+import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { isJob } from "#proto/model/service.ts";
-import { isStandalone } from "#proto/model/task.ts";
+import { isAssigned, isLive, isStandalone } from "#proto/model/task.ts";
 import { chooseNode, priorityOf, requireNode } from "./placement.ts";
 import { noteUndoneMigrations } from "./undone-migrations.ts";
 
@@ -98,16 +99,27 @@ export const withoutReplaced = (restore: VolumeRestore, isDone: (nodeId: string)
   return { ...restore, replacedNodeIds, phase };
 };
 
-const remainingLoss = (service: Service, restore: VolumeRestore): Service["lostData"] =>
-  withoutLoss(service.lostData!, { volume: restore.volume, slot: taskFor(service, restore).slot });
+/** Ends the losses of all replicas that get the restored volume, whether or not they are recorded as its owners. */
+const endLossesOf = (tx: Tx, service: Service, restore: VolumeRestore): void => {
+  const [name, tenant] = [objectName(service), taskFor(service, restore)];
+  const elsewhere = tx.tasksOfService(service.id).filter((task) => isLive(task) && isAssigned(task));
+  const follows = (slot: number): boolean =>
+    !isOtherReplica(restore.owners, { ...tenant, slot }) && !elsewhere.some((task) => task.slot === slot);
+  const isRestored = ({ volume, slot }: LostCopy): boolean =>
+    volume === restore.volume && (slot === 0 || slot === tenant.slot || follows(slot));
+  let { lostData } = service;
+  for (const copy of copiesOf(lostData).filter(isRestored)) lostData &&= withoutLoss(lostData, copy);
+  if (lostData !== service.lostData) tx.put("service", { ...service, lostData });
+  const sharers = [...tx.all("loss")].filter((loss) => loss.service === name && isRestored(loss));
+  endLosses(tx, { ...restore, owners: [...restore.owners, ...sharers] });
+};
 
 /** The one write after which tasks get the restored volume. */
 export const switchToRestored = (tx: Tx, restore: VolumeRestore): VolumeRestore => {
   if (!hasVolume(tx, restore.nodeId, restore.volume))
     throw new TswarmError("unavailable", "the node has not reported the volume");
   const services = servicesWith(tx, restore);
-  for (const service of services.filter((each) => hasLost(each, restore)))
-    tx.put("service", { ...service, lostData: remainingLoss(service, restore) });
+  for (const service of services) endLossesOf(tx, service, restore);
   endLosses(tx, restore);
   noteUndoneMigrations(tx, restore, services);
   const done = { ...restore, message: "", failure: undefined, serviceIds: services.map(({ id }) => id) };

@@ -6,7 +6,7 @@ import { avoids } from "#control-plane/scheduler/anti-affinity.ts";
 import { isActive, isPresent } from "#control-plane/scheduler/filters.ts";
 import { createRoom } from "#control-plane/scheduler/replacement.ts";
 import { restoresOf } from "#control-plane/scheduler/saved-volumes.ts";
-import { volumesFor } from "#control-plane/scheduler/volumes.ts";
+import { isOtherReplica, volumesFor } from "#control-plane/scheduler/volumes.ts";
 import { hasVolume } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { copiesOn, currentCopies, type Owned, servicesWith, taskFor } from "#control-plane/volumes/copies.ts";
@@ -14,6 +14,7 @@ import { type Node, RestorePhase, type Task, type VolumeRestore } from "#proto/g
 import { isUnfinished, seriesOf } from "#proto/model/backup.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { avoidedBy, isLive } from "#proto/model/task.ts";
+import { isBehindNat } from "#proto/model/tunnel.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 
 /** A message names the obstacles of at most this many nodes. */
@@ -57,11 +58,7 @@ const otherRestores = (tx: ReadTx, { id }: VolumeRestore): VolumeRestore[] =>
 const companionsOf = (tx: ReadTx, restore: VolumeRestore, tenants: readonly Task[], others: Place[]): Place[] => {
   const names = new Set(tenants.flatMap((task) => [...volumesFor(tx, task)]));
   names.delete(restore.volume);
-  const isOfOtherReplica = ({ owners }: Place): boolean =>
-    tenants.some(({ serviceName, slot }) => {
-      const slots = owners.filter(({ service }) => service === serviceName).map((owner) => owner.slot);
-      return slots.length > 0 && !slots.includes(slot);
-    });
+  const isOfOtherReplica = ({ owners }: Place): boolean => tenants.some((task) => isOtherReplica(owners, task));
   const present = [...tx.all("node")]
     .filter(isPresent)
     .flatMap((node) => copiesOn(tx, node, names).map((copy) => ({ ...copy, nodeId: node.id })));
@@ -101,15 +98,17 @@ const obstaclesFor = (tx: ReadTx, restore: VolumeRestore): ((node: Node) => stri
   };
 };
 
-/** Prefers the node with the volume or its name, then those with room for the tasks, and then those with the fewest tasks. */
+/** Prefers the node with the volume or its name, then those with room for the tasks, those without NAT, and those with the fewest tasks. */
 export const chooseNode = (tx: ReadTx, restore: VolumeRestore, wanted?: Node): Node | Problem => {
   const nodes = wanted ? [wanted] : [...tx.all("node")].filter(isPresent);
   const obstacleOn = obstaclesFor(tx, restore);
   const judged = nodes.map((node) => ({ node, obstacle: obstacleOn(node) }));
   const [tenants, home] = [tenantsOf(tx, restore), homeOf(tx, restore)];
+  const wasBehindNat = restore.replacedNodeIds.some((id) => isBehindNat(tx.get("node", id)));
   const costOf = (node: Node): number[] => [
     Number(node.id !== home && restore.series !== seriesOf(restore.volume, [], nodeName(node))),
     Number(lackOfRoom(tx, tenants, node) !== undefined),
+    Number(isBehindNat(node) && !wasBehindNat),
     tx.tasksOfNode(node.id).filter(isLive).length,
   ];
   const [best] = judged

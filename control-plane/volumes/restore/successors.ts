@@ -3,11 +3,19 @@ import { fieldError } from "#base/errors.ts";
 import { lossesOf } from "#control-plane/operations/volume-losses.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { currentCopies } from "#control-plane/volumes/copies.ts";
-import type { BackupSnapshot } from "#proto/gen/types.ts";
+import type { BackupSnapshot, VolumeOwner } from "#proto/gen/types.ts";
+import { seriesOf } from "#proto/model/backup.ts";
 
 /** Whether it is of a successor that this state does not have: it is from before the loss, or the data was restored since. */
 export const isOfOtherSuccessor = (tx: ReadTx, { followsLoss, volume, createdAt }: BackupSnapshot): boolean =>
   followsLoss === true && !currentCopies(tx, [volume]).some(({ record }) => record.createdAt === createdAt);
+
+/** The owners of a snapshot that have lost its volume together. Each of them may have got a successor of its own. */
+export const bereftOwners = (tx: ReadTx, { volume, series, owners }: BackupSnapshot): VolumeOwner[] => {
+  const loss = tx.get("loss", series);
+  if (loss === undefined) return [];
+  return owners.filter((owner) => tx.get("loss", seriesOf(volume, [owner], ""))?.node === loss.node);
+};
 
 /**
  * Throws `conflict` if the user may mean the lost data instead of `latest`.
