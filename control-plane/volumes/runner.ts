@@ -15,6 +15,7 @@ import { createCleanup } from "./backup/cleanup-job.ts";
 import { notingDamage } from "./backup/damage.ts";
 import { saveJobs } from "./backup/save-jobs.ts";
 import type { Waited } from "./backup/turn.ts";
+import { followUnsavedChanges } from "./backup/unsaved-changes.ts";
 import { forgetOldMoves, moveJobs } from "./move/jobs.ts";
 import { RunningJobs } from "./running-jobs.ts";
 
@@ -60,6 +61,7 @@ const runUntil = (options: RunnerOptions, stopped: AbortSignal): void => {
   const { state } = replicated;
   const cleanupJobs = createCleanup();
   const waited: Waited = new Map();
+  const changes = followUnsavedChanges(state, () => clock.monotonic());
   let timer = { at: Number.POSITIVE_INFINITY, cancel: (): void => {} };
   let isPassing = false;
 
@@ -78,7 +80,7 @@ const runUntil = (options: RunnerOptions, stopped: AbortSignal): void => {
     const jobs = [
       ...moveJobs(state),
       ...restoreJobs(state).map(notingDamage),
-      ...saveJobs(state, now, waited).sort((a, b) => a.at - b.at),
+      ...saveJobs(state, now, waited, changes).sort((a, b) => a.at - b.at),
       ...cleanupJobs(state, now),
       ...checkJobs(state),
     ];
@@ -103,6 +105,7 @@ const runUntil = (options: RunnerOptions, stopped: AbortSignal): void => {
   };
 
   const unwatch = state.watch(({ events }) => {
+    for (const event of events) changes.note(event);
     if (events.some(({ table }) => table === "move" || table === "backup")) running.abortOutdated();
     const isOfInterest = (event: StateEvent): boolean =>
       event.table !== "task" && isUsed(state) && matters(state, event);

@@ -63,17 +63,19 @@ export const isRestoreOver = ({ phase }: VolumeRestore): boolean => phase >= Res
 
 /**
  * The value for restic's `--tag`, which selects the snapshots of the same data. So those of a new, empty volume never push out
- * those of the one that was lost.
+ * those of the one that was lost. Nor do the states that are saved after changes push out the scheduled ones.
  */
-export const seriesTags = ({ clusterId, series, createdAt }: BackupSnapshot): string =>
-  `tswarm-cluster=${clusterId},series=${series},created=${createdAt}`;
+export const seriesTags = ({ clusterId, series, createdAt }: BackupSnapshot, isUnscheduled = false): string =>
+  `tswarm-cluster=${clusterId},series=${series},${isUnscheduled ? "unscheduled=true" : `created=${createdAt}`}`;
 
 /** The flags of `restic backup` that describe a snapshot. */
-export const snapshotFlags = (snapshot: BackupSnapshot): string[] => {
+export const snapshotFlags = (snapshot: BackupSnapshot, isUnscheduled = false): string[] => {
   const { volume, owners, node, bytes, image, imageIds } = snapshot;
   const tags = [
     // Earlier versions would list an image as a state, so it lacks the tag by which they know their snapshots.
-    image ? `tswarm-images=${snapshot.clusterId},series=${snapshot.series},image=${image}` : seriesTags(snapshot),
+    image
+      ? `tswarm-images=${snapshot.clusterId},series=${snapshot.series},image=${image}`
+      : seriesTags(snapshot, isUnscheduled),
     ...(volume === "" ? [] : [`volume=${volume}`]),
     ...owners.map((owner) => `owner=${ownerName(owner)}`),
     ...(snapshot.followsLoss ? ["follows-loss=true"] : []),

@@ -15,19 +15,24 @@ import { changeCheck, isDamaged } from "./damage.ts";
 import { forgetUnusedImages } from "./save-images.ts";
 
 const STATE_RETENTION = Retention.fromPartial({ last: 10, daily: 7, weekly: 4, monthly: 12 });
+const UNSCHEDULED_RETENTION = Retention.fromPartial({ last: 10, hourly: 24, daily: 7 });
 /** Pruning reads the whole index, and keeps backups waiting. */
 const DAY_MS = 86_400_000;
 
 /** A minute, and an hour more for each day. So it outgrows any upload that ends, but not one that hangs. */
 const patienceAfter = (urgentMs: number): number => 60_000 + urgentMs / 24;
 
-/** The arguments of restic. Undefined if all snapshots stay. */
-const forgetCommand = (tx: ReadTx, series: BackupSeries): string[] | undefined => {
-  if (tx.cluster()?.spec?.backup?.keepsAll) return undefined;
-  const keep = series.id === STATE_SERIES ? STATE_RETENTION : policyOf(tx, policiesIn(tx), series)?.policy.keep;
-  const rules = retentionRules(keep).map(([key, count]) => `--keep-${key}=${count}`);
-  if (rules.length === 0 || series.last === undefined) return undefined;
-  return ["forget", "--json", "--group-by=", `--tag=${seriesTags(series.last)}`, ...rules];
+/** The arguments for each run of restic. None if all snapshots stay. */
+const forgetCommands = (tx: ReadTx, series: BackupSeries): string[][] => {
+  const { id, last, schedule } = series;
+  if (tx.cluster()?.spec?.backup?.keepsAll || last === undefined) return [];
+  const keeping = (keep: Retention | undefined, tags = seriesTags(last)): string[][] => {
+    const rules = retentionRules(keep).map(([key, count]) => `--keep-${key}=${count}`);
+    return rules.length === 0 ? [] : [["forget", "--json", "--group-by=", `--tag=${tags}`, ...rules]];
+  };
+  if (id !== STATE_SERIES) return keeping(policyOf(tx, policiesIn(tx), series)?.policy.keep);
+  const unscheduled = schedule === "" ? [] : keeping(UNSCHEDULED_RETENTION, seriesTags(last, true));
+  return [...keeping(STATE_RETENTION), ...unscheduled];
 };
 
 /** Returns whether it has removed a snapshot. */
@@ -58,14 +63,14 @@ export const createCleanup = (): ((state: ReadTx, now: number) => Job[]) => {
     const run = async (context: JobContext): Promise<void> => {
       const { signal, clock } = context;
       const commands = due.flatMap((series) => {
-        const args = forgetCommand(state, series);
-        return args ? { id: series.id, args } : [];
+        const runs = forgetCommands(state, series);
+        return runs.length > 0 ? { id: series.id, runs } : [];
       });
       if (commands.length === 0) return write(context, (tx) => end(tx));
       await requireRemovableLocks(repositoryOf(state), { signal });
-      for (const { id, args } of commands)
+      for (const { id, runs } of commands)
         try {
-          if (await forget(state, args, signal)) pruning.isNeeded = true;
+          for (const args of runs) if (await forget(state, args, signal)) pruning.isNeeded = true;
           if (id === STATE_SERIES && pruning.isNeeded) await forgetUnusedImages(state, signal);
         } catch (error) {
           errors.set(id, TswarmError.from(error).message);

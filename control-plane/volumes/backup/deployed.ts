@@ -1,5 +1,6 @@
 import { sha256 } from "#base/node/sha256.ts";
-import type { ReadTx } from "#control-plane/state/types.ts";
+import { sameData } from "#base/same-data.ts";
+import type { ReadTx, StateEvent } from "#control-plane/state/types.ts";
 import { ServiceSpec } from "#proto/gen/types.ts";
 
 const specDigest = (spec: ServiceSpec): string =>
@@ -17,4 +18,14 @@ export const deployedDigest = (tx: Pick<ReadTx, "all" | "cluster">): string => {
     ...[...tx.all("revision")].map(({ id }) => id),
   ];
   return sha256(Buffer.from(parts.sort().join())).toString("hex", 0, 8);
+};
+
+/** Whether the event may change `deployedDigest`. */
+export const changesDeployed = ({ table, action, object, previous }: StateEvent): boolean => {
+  if (table === "cluster") return object.joinTokenManager !== previous?.joinTokenManager;
+  if (table !== "service" && table !== "file" && table !== "revision") return false;
+  if (action === "remove" || previous === undefined) return true;
+  if (table !== "service") return table === "file" && !sameData(object.retired, previous.retired);
+  if (object.pendingDelete !== previous.pendingDelete) return true;
+  return !sameData({ ...object.spec, replicas: 0 }, { ...previous.spec, replicas: 0 });
 };

@@ -14,21 +14,24 @@ import { verifyingIn } from "./check-job.ts";
 import { saveState } from "./save-state.ts";
 import { saveVolume } from "./save-volume.ts";
 import { awaitBackupTurn, backupDelay, type Waited } from "./turn.ts";
+import type { UnsavedChanges } from "./unsaved-changes.ts";
 import { requireRestorable } from "./verify.ts";
 
 /** An attempt ends when these settings are corrected. Keys are logged, and the command may contain a password. */
 const versionOf = (policy: BackupPolicy | undefined): number =>
   crc32(JSON.stringify([policy?.consistent, policy?.before]));
 
-export const saveJobs = (tx: ReadTx, now: number, waited: Waited): Job[] => {
+export const saveJobs = (tx: ReadTx, now: number, waited: Waited, changes: UnsavedChanges): Job[] => {
   for (const id of waited.keys()) if (tx.get("backup", id) === undefined) waited.delete(id);
   const policies = policiesIn(tx);
   const restored = new Set([...tx.all("restore")].filter(isUnfinished).map(({ series }) => series));
   return [...tx.all("backup")].flatMap((series): Job | [] => {
     const { id, repository, answered, original } = series;
     const { nodeId, requested } = original ?? series;
-    const at = nextAttempt(series);
-    if (at === undefined || restored.has(id)) return [];
+    const plannedAt = nextAttempt(series);
+    if (plannedAt === undefined || restored.has(id)) return [];
+    const at = id === STATE_SERIES ? Math.min(plannedAt, changes.dueAt(series, now)) : plannedAt;
+    const isUnscheduled = at < plannedAt && now < plannedAt;
     const attempt = (ended: number) => ({ requested, beganAt: now, now: ended });
     const found = policyOf(tx, policies, series);
     // The replicas of a service are not paused or stopped together.
@@ -45,12 +48,16 @@ export const saveJobs = (tx: ReadTx, now: number, waited: Waited): Job[] => {
       },
       isOutdated: () => tx.get("backup", id)?.answered !== answered,
       async run(context) {
-        const snapshot = await (id === STATE_SERIES ? saveState(context) : saveVolume(context, series));
+        if (id === STATE_SERIES) changes.noteBackup();
+        const snapshot = await (id === STATE_SERIES ? saveState(context, isUnscheduled) : saveVolume(context, series));
         if (snapshot === undefined) return;
         await requireRestorable(verifyingIn(context), snapshot);
         waited.delete(id);
         await write(context, (tx, ctx) =>
-          changeSeries(tx, id, (known) => afterSuccess(known, attempt(ctx.now), snapshot)),
+          changeSeries(tx, id, (known) => ({
+            ...afterSuccess(known, attempt(ctx.now), snapshot),
+            ...(isUnscheduled && { dueAt: known.dueAt }),
+          })),
         );
       },
       fail(tx, ended, error) {

@@ -16,6 +16,7 @@ import { saveImages } from "./save-images.ts";
 const saveStateFile = async (
   { replicated: { state }, log, clock, signal }: JobContext,
   images: readonly SavedImage[],
+  isUnscheduled: boolean,
 ): Promise<BackupSnapshot> => {
   const repository = repositoryOf(state);
   const deployed = deployedDigest(state);
@@ -31,16 +32,16 @@ const saveStateFile = async (
   const about = { series: STATE_SERIES, node, bytes, at: clock.now(), clusterId: state.cluster()!.id };
   const imageIds = images.flatMap(({ digest }) => imageId(digest) || []).join(" ");
   const snapshot = BackupSnapshot.fromPartial({ ...about, imageIds, deployed });
-  const args = [...snapshotFlags(snapshot), "--stdin", `--stdin-filename=${STATE_FILE}`];
+  const args = [...snapshotFlags(snapshot, isUnscheduled), "--stdin", `--stdin-filename=${STATE_FILE}`];
   return { ...snapshot, id: await saveSnapshot(repository, args, { signal, input: pieces }) };
 };
 
 /** An image that can't be saved is recorded with its error, and does not fail the backup of the state. */
-export const saveState = async (context: JobContext): Promise<BackupSnapshot> => {
+export const saveState = async (context: JobContext, isUnscheduled: boolean): Promise<BackupSnapshot> => {
   const { state } = context.replicated;
   await openRepository(repositoryOf(state));
   const needed = state.cluster()!.spec!.backup?.withoutImages ? [] : neededImages(state);
-  const last = await saveStateFile(context, needed);
+  const last = await saveStateFile(context, needed, isUnscheduled);
   const images = await saveImages(context, needed);
   await write(context, (tx) =>
     changeSeries(tx, STATE_SERIES, (series) => ({ ...series, last, images, needsCleanup: true })),

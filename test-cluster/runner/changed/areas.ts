@@ -74,7 +74,7 @@ const CONTROL_PLANE = [
      node-agent/volumes/backup/** node-agent/streams/backups.ts node-agent/runtime/hold.ts node-agent/reconcile/hold-writers.ts
      tsctl/backup/** tsctl/volume/restore-snapshot.ts tsctl/cluster/restore-{volumes,repository}.ts
      tsctl/host/{restore,await-recovery,steps}.ts node-agent/images/restore-images.ts node-agent/api/restore-calls.ts`,
-    "e2e/{backups,disaster,host-restore,saved-images,stored-repositories,held-tasks}.long",
+    "e2e/{backups,changed-state,disaster,host-restore,saved-images,stored-repositories,held-tasks}.long",
   ),
   area(
     `base/linux/restic*.ts base/restic-messages.ts control-plane/volumes/repository.ts tsctl/backup/{status,verify}.ts
