@@ -157,6 +157,12 @@ export const afterFailure = (
   return { ...series, answered, failure: { ...failure, retryAt }, budgetWait: undefined, original: undefined };
 };
 
+/** Whether the state has a schedule, and its last backup has succeeded. */
+export const isStateSaved = (tx: Pick<ReadTx, "get">): boolean => {
+  const series = tx.get("backup", STATE_SERIES);
+  return series?.last !== undefined && series.schedule !== "" && !isFailing(series);
+};
+
 export const troubledSeries = (tx: Pick<ReadTx, "all">, now: number): BackupSeries[] =>
   [...tx.all("backup")].filter(
     (series) =>

@@ -14,7 +14,7 @@ import type { State } from "#control-plane/state/types.ts";
 import { encodeState } from "#control-plane/store/backup-file/encode-state.ts";
 import type { ReplicatedLog } from "#control-plane/store/log/log.ts";
 import type { Peer } from "#control-plane/store/log/raft/peers.ts";
-import { troubledSeries } from "#control-plane/volumes/series.ts";
+import { isStateSaved, troubledSeries } from "#control-plane/volumes/series.ts";
 import { volumeTroubles } from "#control-plane/volumes/troubles.ts";
 import { Datastore } from "#proto/gen/datastore.ts";
 import { type EventBusStatus, QuorumDefinition, type QuorumMember } from "#proto/gen/quorum.ts";
@@ -110,7 +110,7 @@ export const createQuorumService = (options: QuorumOptions): Handlers<QuorumDefi
         ...asked.map((p) => ask(p.addr, p.raftId).catch(() => [])),
       ]);
       const cluster = state.cluster();
-      const view = quorumView(own, new Map(answers.flat()), nameOf, datastore);
+      const view = quorumView(own, new Map(answers.flat()), nameOf, datastore, isStateSaved(state));
       const unfinished = [...rotationWarnings(state), ...versionWarnings(state)];
       if (datastore) unfinished.push(...datastoreAdvice(datastore, cluster, view.voters, clock.now()));
       return {

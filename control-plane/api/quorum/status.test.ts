@@ -35,6 +35,13 @@ describe("quorum status", () => {
     }
   });
 
+  it("advises backups to a single manager only if it has none", () => {
+    const advice = (isSaved) =>
+      quorumView(report(1, "leader", [peer(1)]), new Map(), String, undefined, isSaved).advice;
+    expect(advice(false).join()).to.include("make backups");
+    expect(advice(true).join()).to.include("Promote").and.not.to.include("make backups");
+  });
+
   it("needs one manager with a datastore, and names the reason of those that can't use it", () => {
     const etcd = DatastoreStatus.fromPartial({ members: [{ address: "e:2379", error: "no answer" }] });
     const alone = (own: QuorumMember) => quorumView(own, new Map(), () => "", etcd);

@@ -44,12 +44,14 @@ const isOrAre = (count: number): string => (count === 1 ? "is" : "are");
  * @param others reports of the managers that it could reach, by raft id
  * @param nameOf returns the name of a node; "" when it is unknown
  * @param datastore with one, a single manager that can use it is enough
+ * @param isSaved whether scheduled backups of the state work
  */
 export const quorumView = (
   own: QuorumMember,
   others: ReadonlyMap<number, QuorumMember>,
   nameOf: (nodeId: string) => string,
   datastore?: DatastoreStatus,
+  isSaved = false,
 ): QuorumView => {
   const reports = new Map([...others, [own.raftId, own]]);
   // Two managers may report that they lead. The one with the lower term was deposed and has not noticed yet.
@@ -91,7 +93,7 @@ export const quorumView = (
     canLose: Math.max(0, reachableVoters - needed),
     ...(datastore && { datastore }),
   };
-  const all = warningsOf(view, own);
+  const all = warningsOf(view, own, isSaved);
   return {
     ...view,
     warnings: all.map((warning) => (typeof warning === "string" ? warning : warning.advice)),
@@ -163,7 +165,13 @@ const datastoreWarnings = ({ members, leaderNodeId }: Facts, own: QuorumMember, 
   return [...warnings, ...stateWarnings(members, own)];
 };
 
-const warningsOf = (view: Facts, own: QuorumMember): Warning[] => {
+const onlyManagerText = (isSaved: boolean): string =>
+  isSaved
+    ? "this is the only manager: if its disk is lost, you must restore the cluster from its backup. Promote two more nodes."
+    : "this is the only manager: if its disk is lost, so is the cluster. " +
+      "Promote two more nodes, and make backups (`tsctl cluster backup`).";
+
+const warningsOf = (view: Facts, own: QuorumMember, isSaved: boolean): Warning[] => {
   const { members, voters, reachableVoters, needed, canLose, leaderNodeId } = view;
   if (own.role === "removed" && view.datastore)
     return [
@@ -192,8 +200,7 @@ const warningsOf = (view: Facts, own: QuorumMember): Warning[] => {
   if (canLose === 0) {
     const text =
       voters === 1
-        ? "this is the only manager: if its disk is lost, so is the cluster. " +
-          "Promote two more nodes, and make backups (`tsctl cluster backup`)."
+        ? onlyManagerText(isSaved)
         : "the cluster can't tolerate the loss of another manager: " +
           `${reachableVoters} of ${voters} can be reached, and ${needed} are needed.`;
     warnings.push(reachableVoters === voters ? { advice: text } : text);
