@@ -1,6 +1,8 @@
 import { type Command, Option } from "commander";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { RestoreRepository, RestoreResponse, RestoreStart } from "#proto/gen/node.ts";
+import { isUnfinished } from "#proto/model/backup.ts";
+import { explainOlderState, printChosen } from "#tsctl/backup/chosen-snapshots.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { checkBackup, describeBackup, keyOfBackup } from "#tsctl/cluster/backup-file.ts";
 import {
@@ -68,6 +70,9 @@ const awaitData = async (cli: Cli, repository: RestoreRepository): Promise<void>
   if (recovery === undefined)
     warn(cli, "the agent has an earlier version, which restores no images, and always the latest volumes");
   else {
+    const restores = (await (await cli.control()).listBackups({})).restores.filter(isUnfinished);
+    printChosen(cli, recovery, restores);
+    explainOlderState(cli, recovery, restores);
     const missing = await completeImages([cli], repository, recovery);
     printRecovery(cli, recovery, missing);
     warn(cli, ...missing.map(missingImageText));

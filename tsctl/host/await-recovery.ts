@@ -16,6 +16,7 @@ import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { stableSpecOf } from "#proto/model/revision.ts";
 import { undoneWarnings } from "#proto/model/undone-migration.ts";
 import { usedImages } from "#proto/model/used-images.ts";
+import { explainOlderState, printChosen } from "#tsctl/backup/chosen-snapshots.ts";
 import { followRestores } from "#tsctl/backup/follow-restores.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { missingImageText, printRecovery } from "#tsctl/cluster/restore-repository.ts";
@@ -61,6 +62,15 @@ const awaitNodes = async (cli: Cli, ids: readonly string[], signal: AbortSignal)
 const hasFailed = ({ phase }: VolumeRestore): boolean => phase === RestorePhase.RESTORE_FAILED;
 const lacksSnapshot = (restore: VolumeRestore): boolean => hasNoBackup(restore) && isUnfinished(restore);
 
+const readRestores = async (cli: Cli): Promise<VolumeRestore[]> => {
+  const control = await cli.control();
+  const all = (await control.listBackups({})).restores.sort((a, b) => b.meta!.createdAt - a.meta!.createdAt);
+  // The user may have replaced a restore by that of another snapshot.
+  return [...Map.groupBy(all, ({ series }) => series).values()]
+    .filter((same) => same.some(({ isRecovery }) => isRecovery))
+    .map((same) => same.find((each) => !hasFailed(each)) ?? same[0]!);
+};
+
 const awaitRestores = async (
   cli: Cli,
   startsEmpty: boolean,
@@ -68,11 +78,7 @@ const awaitRestores = async (
 ): Promise<VolumeRestore[] | undefined> => {
   if (signal.aborted) return undefined;
   const control = await cli.control();
-  const all = (await control.listBackups({})).restores.sort((a, b) => b.meta!.createdAt - a.meta!.createdAt);
-  // The user may have replaced a restore by that of another snapshot.
-  const restores = [...Map.groupBy(all, ({ series }) => series).values()]
-    .filter((same) => same.some(({ isRecovery }) => isRecovery))
-    .map((same) => same.find((each) => !hasFailed(each)) ?? same[0]!);
+  const restores = await readRestores(cli);
   if (startsEmpty)
     for (const name of new Set(restores.filter(lacksSnapshot).map(({ volume }) => volume)))
       await control.restoreVolume({ name, snapshot: "", node: "", cancel: true, force: false });
@@ -110,6 +116,7 @@ export const awaitRecovery = async (
   again = "the same command",
 ): Promise<void> => {
   const began = cli.monotonic();
+  printChosen(cli, recovery, await readRestores(cli));
   const waiting = startWaiting(cli, { timeout });
   cli.out.write("Waiting for the nodes. Former ones have 30 s to return.\n");
   // Otherwise a volume may have a snapshot after all.
@@ -135,6 +142,7 @@ export const awaitRecovery = async (
       .map(({ series, message }) => `${seriesText(series)} is not restored: ${message}`),
   ];
   warn(cli, ...down.filter(({ missingSince }) => missingSince !== undefined).map(formerNodeText));
+  if (problems.length === 0) explainOlderState(cli, recovery, restores);
   const leftMs = timeout === undefined ? SERVICES_MS : Math.max(began + timeout - cli.monotonic(), 1);
   const outcome = problems.length === 0 ? await followServices(cli, services, { timeout: leftMs }) : "failed";
 
