@@ -1,9 +1,10 @@
 // `tsctl volume restore --snapshot` and `--cancel`.
 
 import { TswarmError } from "#base/errors.ts";
-import { RestartCondition, RestorePhase, type Service } from "#proto/gen/types.ts";
+import { RestartCondition, RestorePhase, type Service, type VolumeRestore } from "#proto/gen/types.ts";
 import { BY_TIME, isUnfinished, seriesText } from "#proto/model/backup.ts";
-import { objectName } from "#proto/model/object-names.ts";
+import { isLost } from "#proto/model/node.ts";
+import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { isInProgress, isJob, isPaused } from "#proto/model/service.ts";
 import { undoneBy, undoneWarnings } from "#proto/model/undone-migration.ts";
 import { followRestores } from "#tsctl/backup/follow-restores.ts";
@@ -27,6 +28,16 @@ export type SnapshotOptions = TimeoutOption & {
 const staysStopped = ({ spec }: Service): boolean =>
   !isJob(spec) && spec?.task?.restart?.condition === RestartCondition.RESTART_NONE;
 
+const printKept = async (cli: Cli, { keptAs, replacedNodeIds }: VolumeRestore): Promise<void> => {
+  const { nodes } = await (await cli.control()).listNodes({ filters: [] });
+  const down = nodes.flatMap(({ node }) => (node && replacedNodeIds.includes(node.id) && isLost(node) ? node : []));
+  for (const name of down.map(nodeName))
+    writeLine(cli.err, `The former files are on ${name}, which is down. If it returns, it keeps them as ${keptAs}`);
+  if (down.length > 0) return;
+  writeLine(cli.err, `The former files are kept. To delete them: tsctl volume rm ${keptAs}`);
+  writeLine(cli.err, `To go back: tsctl backup now ${keptAs}, and restore that snapshot with --force`);
+};
+
 /** Resolves when the services with the volume run again, if their restart condition allows that. */
 export const restoreSnapshot = async (cli: Cli, name: string, options: SnapshotOptions): Promise<void> => {
   const { snapshot = "", cancel = false, force = false, detach, timeout } = options;
@@ -45,10 +56,7 @@ export const restoreSnapshot = async (cli: Cli, name: string, options: SnapshotO
     return void waiting.reportEarlyEnd(`the restore of ${name}`, "tsctl events --filter type=restore");
   if (ended.phase === RestorePhase.RESTORE_FAILED || isUnfinished(ended))
     throw new TswarmError("conflict", `the restore of ${name} has failed: ${ended.message}`);
-  if (ended.keptAs !== "") {
-    writeLine(cli.err, `The former files are kept. To delete them: tsctl volume rm ${ended.keptAs}`);
-    writeLine(cli.err, `To go back: tsctl backup now ${ended.keptAs}, and restore that snapshot with --force`);
-  }
+  if (ended.keptAs !== "") await printKept(cli, ended);
   const { services } = await control.listServices({ filters: [] });
   for (const { service } of services)
     if (service && ended.series in undoneBy(service)) warn(cli, ...undoneWarnings(service));
