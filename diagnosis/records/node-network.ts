@@ -1,5 +1,6 @@
 // How other nodes reach a node: the part of its record about NAT, sites and tunnels.
 import type { Node } from "#proto/gen/types.ts";
+import { sshDestination } from "#proto/model/ssh-label.ts";
 import { harmfulTranslation, isExposed, tunnelPeerOf } from "#specs/network/tunnels.ts";
 
 const obstacleOf = ({ tunnel, description }: Node): string => {
@@ -13,9 +14,12 @@ export const nodeNetworkOf = (node: Node) => {
   const peer = tunnelPeerOf(node);
   const translation = !node.tunnel?.carriesOverlays && harmfulTranslation(node, node.status?.addr ?? "");
   const isPlain = !node.tunnel?.carriesOverlays && isExposed(node.status?.addr ?? "");
+  const ssh = sshDestination(node);
   const silentNodes = node.description?.tunnel?.silentNodes ?? [];
   return {
     ...(node.spec?.site && { site: node.spec.site }),
+    /** The destination for `ssh`, if its label has one. */
+    ...(ssh && { ssh }),
     /** Set while the cluster has tunnels. */
     ...(peer && { tunnel: { ...peer, silentNodes, obstacle: obstacleOf(node) } }),
     /** Set if it has no tunnel, and connects from another public address than it advertises. */

@@ -10,8 +10,8 @@ import type { QuorumManager, QuorumStatusResponse } from "#proto/gen/quorum.ts";
 import { type Node, type Task, TaskState } from "#proto/gen/types.ts";
 import { isReady, nodeRole } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
+import { SSH_LABEL } from "#proto/model/ssh-label.ts";
 import { isBehindNat } from "#proto/model/tunnel.ts";
-import { SSH_LABEL } from "#tsctl/host/ssh-host.ts";
 
 export type ClusterState = { readonly nodes: readonly Node[]; readonly quorum: QuorumStatusResponse };
 

@@ -1,6 +1,7 @@
 import { Option } from "commander";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { ClusterSpec } from "#proto/gen/types.ts";
+import { SSH_LABEL } from "#proto/model/ssh-label.ts";
 import { checkSite } from "#specs/node.ts";
 import type { Cli, NodeLocal, RemoteHost, Verb } from "#tsctl/cli.ts";
 import { clusterSpec } from "#tsctl/cluster/spec.ts";
@@ -11,7 +12,7 @@ import { closeFirewalls, openFirewalls } from "#tsctl/host/firewalls.ts";
 import { untilInterrupted } from "#tsctl/host/interrupt.ts";
 import { membershipOf, requireSameCluster } from "#tsctl/host/membership.ts";
 import { readPackageData } from "#tsctl/host/package-file.ts";
-import { SSH_LABEL, sshHost } from "#tsctl/host/ssh-host.ts";
+import { sshHost } from "#tsctl/host/ssh-host.ts";
 import {
   type InstallOptions,
   installIfNeeded,

@@ -1,8 +1,5 @@
 // How tsctl reaches the host of a node over SSH.
 import { isSshHost } from "#tsctl/context.ts";
 
-/** The label of a node that says how `tsctl host add` has reached it: [user@]host[:port]. */
-export const SSH_LABEL = "tswarm.ssh";
-
 /** Accepts what users pass to `ssh`, such as "root@192.0.2.1". */
 export const sshHost = (given: string): string => (isSshHost(given) ? given : `ssh://${given}`);

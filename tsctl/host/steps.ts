@@ -3,6 +3,7 @@
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { compareVersions } from "#base/version.ts";
 import { specName } from "#proto/model/object-names.ts";
+import { SSH_LABEL } from "#proto/model/ssh-label.ts";
 import { isExposed } from "#specs/network/tunnels.ts";
 import type { Cli, RemoteHost } from "#tsctl/cli.ts";
 import { isSshHost, type Resolved } from "#tsctl/context.ts";
@@ -11,7 +12,6 @@ import { checkedAddress, checkOverlayPort, unreachableManagers } from "#tsctl/ho
 import type { Progress } from "#tsctl/host/firewalls.ts";
 import { install, installationOf, type Unlock, unlockOf } from "#tsctl/host/install.ts";
 import { packageOfHost, readPackage } from "#tsctl/host/package-file.ts";
-import { SSH_LABEL } from "#tsctl/host/ssh-host.ts";
 import { changeNode } from "#tsctl/node/change.ts";
 import { requireTunnel } from "#tsctl/node/tunnel.ts";
 

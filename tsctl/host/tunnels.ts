@@ -3,10 +3,11 @@
 import { TswarmError } from "#base/errors.ts";
 import { isReady } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
+import { SSH_LABEL } from "#proto/model/ssh-label.ts";
 import type { Cli, RemoteHost } from "#tsctl/cli.ts";
 import { openForTunnels, type Progress } from "#tsctl/host/firewalls.ts";
 import { installPrograms } from "#tsctl/host/install.ts";
-import { SSH_LABEL, sshHost } from "#tsctl/host/ssh-host.ts";
+import { sshHost } from "#tsctl/host/ssh-host.ts";
 import { measureTunnels } from "#tsctl/node/tunnel.ts";
 
 const FIND_MODULE = "if [ -d /sys/module/wireguard ] || modprobe wireguard 2>/dev/null; then echo found; fi";

@@ -51,11 +51,9 @@ const resolverDead = declareKind({
     const rest = others.length === 0 ? "" : `. Queries to ${someOf(others, 2)} fail too`;
     return `The DNS server ${first} of ${owner ? "the option --dns" : "the node's /etc/resolv.conf"} ${found}${rest}`;
   },
-  remedy({ resolvers, owner, isService, address, nodeRef }) {
+  remedy({ resolvers, owner, isService, ssh }) {
     if (isService) return commandLine`tsctl service update --dns-rm ${resolvers[0]!} ${owner}`;
-    return owner
-      ? commandLine`tsctl inspect ${owner}`
-      : commandLine`ssh root@${address || nodeRef} cat /etc/resolv.conf`;
+    return owner ? commandLine`tsctl inspect ${owner}` : commandLine`ssh ${ssh} cat /etc/resolv.conf`;
   },
   find: (cluster) => resolverFaults(cluster, false),
   join: (faults) => joined(faults, "users", ({ resolvers, owner }) => `${resolvers} ${owner === ""}`),

@@ -32,17 +32,25 @@ const waitingFor = ({ id }: Node, { services }: Cluster): string[] =>
     .filter(({ tasks }) => tasks.some((task) => isWithoutNode(task) && task.formerNode === id))
     .map(({ name }) => name);
 
-export const NODE = { node: "node2", nodeRef: "node2", address: "192.0.2.2" };
+export const NODE = { node: "node2", nodeRef: "node2", address: "192.0.2.2", ssh: "root@192.0.2.2" };
 
-export const onNode = <A>(
-  { id, name, ref, address, tunnel }: Node,
-  since: number,
-  args: A,
-): Fault<typeof NODE & A> => ({
-  args: { node: name, nodeRef: ref, address: tunnel?.lanAddr ?? address, ...args },
+/** Where the user is, the address of a node behind NAT may lead to another machine. */
+const sshOf = ({ ssh, ref, address, tunnel, translation }: Node): string => {
+  const isBehindNat = Boolean(tunnel?.lanAddr) || translation?.isForwarded === false;
+  return ssh ?? `root@${isBehindNat ? ref : address || ref}`;
+};
+
+export const onNode = <A>(node: Node, since: number, args: A): Fault<typeof NODE & A> => ({
+  args: {
+    node: node.name,
+    nodeRef: node.ref,
+    address: node.tunnel?.lanAddr ?? node.address,
+    ssh: sshOf(node),
+    ...args,
+  },
   since,
-  about: ["nodes", name],
-  concerns: [id],
+  about: ["nodes", node.name],
+  concerns: [node.id],
 });
 
 /** The key of the finding about this node's firewall, which that about silent nodes includes. */
@@ -99,9 +107,9 @@ export const nodeDown = declareKind({
       restoresText(restores),
       warnings.length === 0 ? "" : `. ${nodes.length > 1 ? "One" : "It"} is a manager: ${warningsText(warnings)}`,
     ].join(""),
-  remedy: ({ address, nodeRef, manager }) =>
+  remedy: ({ ssh, manager }) =>
     manager === ""
-      ? commandLine`ssh root@${address || nodeRef} systemctl status tswarm-agent`
+      ? commandLine`ssh ${ssh} systemctl status tswarm-agent`
       : commandLine`tsctl net doctor --node ${manager}`,
   find: (cluster) =>
     cluster.nodes.filter(isDown).map((node) => {
@@ -127,8 +135,7 @@ export const nodeDown = declareKind({
     }),
 });
 
-export const journal = ({ address, nodeRef }: typeof NODE): string =>
-  commandLine`ssh root@${address || nodeRef} journalctl -u tswarm-agent -n 50`;
+export const journal = ({ ssh }: typeof NODE): string => commandLine`ssh ${ssh} journalctl -u tswarm-agent -n 50`;
 
 const nodeDegraded = declareKind({
   code: "node_degraded",
