@@ -341,7 +341,7 @@ export class SimHost {
     const prober = simulatedProber(this, this.#hosts, clock);
     const containers = { list: (_ref: string) => ({ tasks: [...runner.holders()] }) };
     const disk = { images, containers } as unknown as StreamContext["disk"];
-    const context: Partial<StreamContext> = { prober, images, supplyImage, runtime, disk, tasks: runner };
+    const context: Partial<StreamContext> = { prober, images, supplyImage, runtime, disk, tags, tasks: runner };
     instance.session = startSession({
       clock,
       random,

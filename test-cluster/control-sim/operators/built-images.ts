@@ -24,10 +24,12 @@ export class BuiltImages {
   }
 
   /** Of builds that overlap each other or the deployment, any may be the latest. */
-  #latestFor({ beganAt, answeredAt }: Logged): string[] {
+  #latestFor({ beganAt, answeredAt, isInDoubt }: Logged): string[] {
+    const isCertain = Number.isFinite(answeredAt) && !isInDoubt;
+    const countsFrom = (build: Logged): number => (build.isPostponed && isCertain ? build.endedAt : build.answeredAt);
     const builds = this.#log.all.filter((other) => other.request.builds !== undefined && other.beganAt < answeredAt);
     const isReplaced = (build: Logged): boolean =>
-      builds.some((later) => later.beganAt >= build.answeredAt && later.answeredAt <= beganAt);
+      builds.some((later) => later.beganAt >= build.answeredAt && countsFrom(later) <= beganAt);
     return builds.filter((build) => !isReplaced(build)).map(({ request }) => request.builds!);
   }
 }

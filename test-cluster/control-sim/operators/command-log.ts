@@ -16,6 +16,10 @@ export type Logged = {
   /** When it has ended with an answer. Infinite until then, because a request without one may still take effect. */
   answeredAt: number;
   endedAt: number;
+  /** A build whose name was not recorded at once. */
+  isPostponed?: boolean;
+  /** A deployment that has warned of a manager which may have such a build. */
+  isInDoubt?: boolean;
 };
 
 /** No fault holds a request back for longer. */
@@ -37,6 +41,8 @@ export class CommandLog {
     return ({ code, out, err }) => {
       logged.endedAt = this.#time.now;
       const isPostponed = err.includes("have not recorded this yet");
+      logged.isPostponed = isPostponed;
+      logged.isInDoubt = err.includes("without a leader, deploy again");
       if ((code === 0 || out !== "") && !isPostponed) logged.answeredAt = logged.endedAt;
     };
   }

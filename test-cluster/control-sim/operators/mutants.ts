@@ -86,7 +86,7 @@ export const MUTANTS: readonly OperatorMutant[] = [
     file: "control-plane/orchestrator/rollout/openings.ts",
     from: '!isExplicit || change === "rollback");',
     to: '!isExplicit && change !== "rollback");',
-    seed: 13,
+    seed: 9,
   },
   {
     name: "G6: a deployment does not repeat a failed migration",

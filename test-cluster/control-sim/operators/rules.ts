@@ -41,7 +41,7 @@ const PLACEMENT_MS = 15_000;
 /** A task that is created so soon after a rotation may have been planned before it. */
 const IN_FLIGHT_MS = 1_000;
 
-const WARNING = /allow[-_]from/;
+const WARNING = /this \w+ removes .*allow_from/;
 
 /** A command that has not ended. */
 export type Running = {
@@ -54,7 +54,12 @@ export type Running = {
 };
 
 /** A policy was lifted while these commands ran, and none of them has warned of it. */
-type Opening = { readonly service: string; readonly release: string; readonly suspects: Set<Running> };
+type Opening = {
+  readonly service: string;
+  readonly release: string;
+  readonly isRecorded: boolean;
+  readonly suspects: Set<Running>;
+};
 
 type Home = { readonly volume: string; readonly task: Task; readonly host: SimHost };
 
@@ -68,7 +73,7 @@ export class OperatorRules {
   readonly #violate: (rule: Rule, detail: string) => void;
   readonly #commands = new Set<Running>();
   readonly #openings = new Set<Opening>();
-  /** The releases whose deployment has ended without an answer. It may take effect, and can't show a warning. */
+  /** The releases whose deployment has ended without an answer. It may take effect, and then only its release has the warning. */
   readonly #unanswered = new Set<string>();
   readonly #secrets: SecretValues;
   readonly #approvals: Approvals;
@@ -245,7 +250,8 @@ export class OperatorRules {
     const isAutomatic = updateStatus?.state === UpdateState.UPDATE_ROLLBACK_STARTED;
     if (isAutomatic && WARNING.test(updateStatus.message)) return;
     const release = spec!.task!.container!.env.RELEASE!;
-    const opening = { service: spec!.annotations!.name, release, suspects: new Set(this.#commands) };
+    const isRecorded = this.#state.releasesOf("shop")[0]?.openings.some((text) => text.includes("allow_from")) ?? false;
+    const opening = { service: spec!.annotations!.name, release, isRecorded, suspects: new Set(this.#commands) };
     this.#openings.add(opening);
     this.#judge(opening);
   }
@@ -253,7 +259,8 @@ export class OperatorRules {
   #judge(opening: Opening): void {
     if (opening.suspects.size > 0) return;
     this.#openings.delete(opening);
-    if (!this.#unanswered.has(opening.release)) this.#violate("open", `${opening.service} has lost allow_from`);
+    if (!this.#unanswered.has(opening.release) || !opening.isRecorded)
+      this.#violate("open", `${opening.service} has lost allow_from`);
   }
 
   /** The managers can only know what nodes have reported, so this rule judges by the state. */
