@@ -16,6 +16,7 @@ import { stableRevisionOf } from "#proto/model/revision.ts";
 import { usedImages } from "#proto/model/used-images.ts";
 import { isMigration } from "./migrations.ts";
 import { refuseLeftBehind, restoreNetwork } from "./networks.ts";
+import { restoreConfigs } from "./restore-configs.ts";
 import { refuseRouteConflicts } from "./routes/checks.ts";
 import { updateService } from "./services.ts";
 import { actionOf } from "./stacks.ts";
@@ -154,6 +155,7 @@ export const rollBackStack = function* (
     });
     refuseLeftBehind(tx, one.network);
   }
+  yield* forEachInSteps(Object.keys(services), (id) => restoreConfigs(tx, tx.get("service", id)));
   const release = tx.get("release", releaseId);
   if (release?.services.length) tx.put("release", { ...release, status: "rolled back" });
   return { actions, warnings: [...warnings, ...openingWarnings("rollback", openings()), ...resets()] };

@@ -100,6 +100,18 @@ describe("the releases of a stack", () => {
     expect([seen(), statuses()[2]]).to.eql(["a", "2 rolled back"]);
   });
 
+  it("take their config along when their deployment is undone", async () => {
+    await deploy("a", withFiles("good"));
+    const { releaseId, actions } = await deploy("bad", withFiles("rejected"));
+    const { id, specVersion } = actions.at(-1);
+    api.rollBackStack({ networks: [], services: { [id]: specVersion }, releaseId }, CALL);
+    settle();
+    expect([files()[0], String(c.state.fileByName("config", "conf").spec.data)]).to.eql(["good", "good"]);
+    expect((await deploy("a", withFiles("good"))).actions.map(({ action }) => action)).to.eql(
+      Array(3).fill("unchanged"),
+    );
+  });
+
   it("have failed if a rollback leaves a secret with two values, until it is rotated", async () => {
     const others = [service("db", "a", withFiles("a").web)];
     await deploy("a", { ...withFiles("a", "old"), others });
