@@ -48,9 +48,9 @@ export const MUTANTS: readonly OperatorMutant[] = [
   {
     name: "G2: a task starts before its new volume is reported",
     file: "node-agent/description/reported-volumes.ts",
-    from: "await reported;",
-    to: "void reported;",
-    seed: 28,
+    from: "{ ...volumes, prepare, stopping }",
+    to: "{ ...volumes, isUnreported: () => false, stopping }",
+    seed: 137,
   },
   {
     name: "G2: a task runs on a node that has only one of its volumes",
