@@ -1,14 +1,15 @@
 // Leaves backends out of the node view that this node knows to be dead. The managers remove them too, but only after a
 // round trip, and not at all while none of them answers.
+
 import { isDeepStrictEqual } from "node:util";
 import type { PathTarget } from "#node-agent/networking/path-states.ts";
-import { backendsKey, ingressOf, type View } from "#node-agent/session/view.ts";
+import { ingressOf, type View } from "#node-agent/session/view.ts";
 import { acceptsWhileStarting } from "#node-agent/task/drain.ts";
 import type { Backend, PublishedService, ServiceEndpoint } from "#proto/gen/dispatcher.ts";
 import { HealthState, type Task, TaskState, type TaskStatus } from "#proto/gen/types.ts";
 import { isOfCanary } from "#proto/model/canary.ts";
 import { isStartingUp } from "#proto/model/task.ts";
-import { endpointKey, fullKey } from "#proto/node-view/keys.ts";
+import { backendsKey, endpointKey, fullKey } from "#proto/node-view/keys.ts";
 
 /** Whether a task of this node accepts connections. As for the managers, the health of a standalone container is ignored. */
 export const isServing = ({ serviceId }: Task, status: TaskStatus | undefined, whileStarting = false): boolean =>

@@ -8,12 +8,13 @@ import type { DnsBackend, DnsService } from "#net/model/dns.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { vpnDomain, vpnSearchDomain } from "#net/model/vpn.ts";
 import { PROTOCOLS } from "#node-agent/networking/desired-networks.ts";
-import { backendsKey, type View } from "#node-agent/session/view.ts";
+import type { View } from "#node-agent/session/view.ts";
 import type { Backend, ServiceEndpoint } from "#proto/gen/dispatcher.ts";
 import type { Network, NetworkAttachment, Task } from "#proto/gen/types.ts";
 import { isOfCanary } from "#proto/model/canary.ts";
 import { shortContainerId } from "#proto/model/container-id.ts";
 import { specName } from "#proto/model/object-names.ts";
+import { backendsKey } from "#proto/node-view/keys.ts";
 
 export type ZoneView = Pick<View, "networks" | "services" | "tasks" | "backends" | "unready">;
 

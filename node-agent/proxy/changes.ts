@@ -3,11 +3,11 @@
 import { attempt } from "#base/attempt.ts";
 import { contains, familyOf } from "#net/model/cidr.ts";
 import type { ProxiedService, ProxyChanges, ProxySettings } from "#node-agent/proxy/haproxy/types.ts";
-import { backendsKey, type View } from "#node-agent/session/view.ts";
+import type { View } from "#node-agent/session/view.ts";
 import type { Backend } from "#proto/gen/dispatcher.ts";
 import type { RoutedService } from "#proto/gen/route_view.ts";
 import { isOfCanary } from "#proto/model/canary.ts";
-import { fullKey, routesKey, TRUSTED_KEY } from "#proto/node-view/keys.ts";
+import { backendsKey, fullKey, routesKey, TRUSTED_KEY } from "#proto/node-view/keys.ts";
 
 /** Views share what has not changed, so references are compared. */
 const changedKeys = <K>(before: ReadonlyMap<K, unknown>, after: ReadonlyMap<K, unknown>): K[] => {

@@ -36,7 +36,7 @@ export const createClients = ({ clock, logger, sockets, statuses, imageOf, view 
       // A node that shuts down without managers gets no such confirmation.
       const isDrained = view().drained.has(task.id) || entry.haveManagersAnswered === false;
       if (isDrained) entry.removalMs ??= since;
-      const limitMs = drainLimitMs(task, entry.removalMs);
+      const limitMs = drainLimitMs(task, view(), entry.removalMs);
       const left = limitMs - since;
       const isUnlisted = isDrained && since - entry.removalMs! >= dnsCacheMs(task, view());
       const connections = isUnlisted || left <= CHECK_MS ? await sockets.connections(entry.status.pid) : 0;

@@ -24,7 +24,7 @@ import type { Task } from "#proto/gen/types.ts";
 /** The parts of the node view that the runner needs. */
 export type AssignedView = Pick<
   View,
-  "tasks" | "services" | "published" | "routes" | "drained" | "files" | "networks" | "isSaved"
+  "tasks" | "services" | "published" | "routes" | "backends" | "drained" | "files" | "networks" | "isSaved"
 >;
 
 export type TaskContext = {

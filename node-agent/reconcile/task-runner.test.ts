@@ -653,8 +653,14 @@ describe("task runner", () => {
       await settle();
       const services = new Map([["service/n/s", ServiceEndpoint.fromPartial({ ...service, ...endpoint })]]);
       const networks = new Map([["n", { spec: { driver: "overlay" } }]]);
+      const backends = new Map([["n/s", new Map(endpoint.backends?.map((backend) => [backend.taskId, backend]))]]);
       for (let ms = 0; ms < 60_000; ms += 100) {
-        runner.assign({ ...served(serving("a", TASK_SHUTDOWN, drainMs), ms >= removalMs), services, networks });
+        runner.assign({
+          ...served(serving("a", TASK_SHUTDOWN, drainMs), ms >= removalMs),
+          services,
+          networks,
+          backends,
+        });
         await settle();
         if (stopped("a")) return { ms, warnings: warnings.length, interrupted: runner.interruptedConnections() };
         host.pass(100);
@@ -669,8 +675,11 @@ describe("task runner", () => {
     ])
       it(`stops a task with connections ${what}`, async () => {
         host.connections = 1;
-        expect(await drain(drainMs, removalMs)).to.eql({ ms, warnings, interrupted: 1 });
+        expect(await drain(drainMs, removalMs, { backends })).to.eql({ ms, warnings, interrupted: 1 });
       });
+
+    it("does not prolong the outage of a last backend for a node that never removes it", async () =>
+      expect(await drain(700, Infinity)).to.include({ ms: 700 }));
 
     const backends = [{ taskId: "b" }];
     for (const [what, drainMs, endpoint, ms] of [

@@ -26,6 +26,7 @@ import type { RoutedService, ServedCertificate } from "#proto/gen/route_view.ts"
 import type { TunnelPeer, TunnelSettings } from "#proto/gen/tunnel.ts";
 import type { Network, Task } from "#proto/gen/types.ts";
 import type { ViewKey } from "#proto/node-view/keys.ts";
+import { backendsKey } from "#proto/node-view/keys.ts";
 import { changesOf } from "#proto/node-view/network-items.ts";
 
 /** Immutable. A map that a message does not change is the same object in the next view. */
@@ -180,8 +181,6 @@ export const applyAssignments = (view: View, message: Assignments): View => {
 
 export const ingressOf = ({ networks }: Pick<View, "networks">): Network | undefined =>
   networks.values().find(({ spec }) => spec?.ingress);
-
-export const backendsKey = (networkId: string, serviceId: string): string => `${networkId}/${serviceId}`;
 
 const bySlot = (a: Backend, b: Backend): number => a.slot - b.slot || (a.taskId < b.taskId ? -1 : 1);
 

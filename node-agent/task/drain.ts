@@ -5,26 +5,25 @@ import type { Drained, PublishedService, ServiceEndpoint } from "#proto/gen/disp
 import type { RoutedService } from "#proto/gen/route_view.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { isStandalone } from "#proto/model/task.ts";
-import { format1PublishKey, fullKey, publishKey, routesKey, serviceKey, type ViewKey } from "#proto/node-view/keys.ts";
+import {
+  backendsKey,
+  format1PublishKey,
+  fullKey,
+  publishKey,
+  routesKey,
+  serviceKey,
+  type ViewKey,
+} from "#proto/node-view/keys.ts";
 
 export const DEFAULT_DRAIN_MS = 10_000;
-
-/**
- * The longest time that a task is drained. A short drain timeout begins when all nodes have removed the backend, because a
- * busy node sends it new requests until then. That prolongs no drain beyond the default.
- * @param removalMs how long the removal has taken. Undefined: it is not confirmed yet
- */
-export const drainLimitMs = (task: Task, removalMs = Number.POSITIVE_INFINITY): number => {
-  const timeoutMs = task.spec?.drainMs ?? DEFAULT_DRAIN_MS;
-  if (timeoutMs === 0 || timeoutMs >= DEFAULT_DRAIN_MS) return timeoutMs;
-  return Math.min(removalMs + timeoutMs, DEFAULT_DRAIN_MS);
-};
 
 /** The parts of the node view that say who may connect to a task. */
 type Services = {
   readonly services: ReadonlyMap<ViewKey<"service">, ServiceEndpoint>;
   readonly published: ReadonlyMap<ViewKey<"publish">, PublishedService>;
   readonly routes: ReadonlyMap<ViewKey<"routes">, RoutedService>;
+  /** By `backendsKey`, then by task id. */
+  readonly backends: ReadonlyMap<string, ReadonlyMap<string, unknown>>;
   /** By task id. */
   readonly drained: ReadonlyMap<string, Drained>;
 };
@@ -61,6 +60,25 @@ export const hasClients = (task: Task, { services, published, routes, drained }:
 export const acceptsWhileStarting = ({ serviceId, attachments }: Task, { services }: Services): boolean =>
   attachments.some(({ networkId }) => services.get(fullKey(networkId, serviceKey(serviceId)))?.acceptsWhileStarting);
 
+const hasOtherBackend = ({ id, serviceId, attachments }: Task, { backends }: Services): boolean =>
+  attachments.some(({ networkId }) =>
+    backends
+      .get(backendsKey(networkId, serviceId))
+      ?.keys()
+      .some((other) => other !== id),
+  );
+
+/**
+ * The longest time that a task is drained. A short drain timeout begins when all nodes have removed the backend, because a
+ * busy node sends it new requests until then. That prolongs no drain beyond the default, and no outage.
+ * @param removalMs how long the removal has taken. Undefined: it is not confirmed yet
+ */
+export const drainLimitMs = (task: Task, services: Services, removalMs = Number.POSITIVE_INFINITY): number => {
+  const timeoutMs = task.spec?.drainMs ?? DEFAULT_DRAIN_MS;
+  if (timeoutMs === 0 || timeoutMs >= DEFAULT_DRAIN_MS || !hasOtherBackend(task, services)) return timeoutMs;
+  return Math.min(removalMs + timeoutMs, DEFAULT_DRAIN_MS);
+};
+
 /** Whether to drain a task that should stop, `sinceMs` after it was asked to. */
 export const shouldDrain = (
   task: Task,
@@ -70,5 +88,5 @@ export const shouldDrain = (
   removalMs?: number,
 ): boolean =>
   (state === TaskState.TASK_RUNNING || (state === TaskState.TASK_STARTING && acceptsWhileStarting(task, services))) &&
-  sinceMs < drainLimitMs(task, removalMs) &&
+  sinceMs < drainLimitMs(task, services, removalMs) &&
   hasClients(task, services);

@@ -71,3 +71,6 @@ export const hasKind = <Kind extends ItemKind>(key: ViewKey, kind: Kind): key is
 
 /** An item with a typed key. */
 export type ViewItem = Assignment & { readonly key: ViewKey };
+
+/** Agents group the endpoints of their view by this key. */
+export const backendsKey = (networkId: string, serviceId: string): string => `${networkId}/${serviceId}`;

@@ -5,7 +5,7 @@ import type { Queue } from "#base/queue.ts";
 import { sameData } from "#base/same-data.ts";
 import { matchesWildcard } from "#base/text/wildcard.ts";
 import type { ServedRequest } from "#node-agent/proxy/haproxy/types.ts";
-import { backendsKey, emptyView, ingressOf, type View } from "#node-agent/session/view.ts";
+import { emptyView, ingressOf, type View } from "#node-agent/session/view.ts";
 import type { AgentFrame } from "#proto/gen/dispatcher.ts";
 import type { RoutedService } from "#proto/gen/route_view.ts";
 import {
@@ -18,6 +18,7 @@ import {
 import { isOfCanary } from "#proto/model/canary.ts";
 import { wildcardOf } from "#proto/model/certificate.ts";
 import { isSampledStatus, matchesStatus, REQUEST_LOG } from "#proto/model/requests.ts";
+import { backendsKey } from "#proto/node-view/keys.ts";
 import { createForwarder, type Forwarder, type ForwardOptions } from "./forward.ts";
 import { RequestHistory } from "./request-history.ts";
 import { RouteStats } from "./route-stats.ts";
