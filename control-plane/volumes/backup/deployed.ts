@@ -3,10 +3,12 @@ import { sameData } from "#base/same-data.ts";
 import type { ReadTx, StateEvent } from "#control-plane/state/types.ts";
 import { ServiceSpec } from "#proto/gen/types.ts";
 
-const specDigest = (spec: ServiceSpec): string =>
-  sha256(ServiceSpec.encode({ ...spec, replicas: 0 }).finish()).toString("hex");
+/** A recovery must not bring a service back as stopped. The exact number of replicas matters less. */
+const unscaled = (spec: ServiceSpec): ServiceSpec => ({ ...spec, replicas: Math.min(spec.replicas, 1) });
 
-/** Changes with each release, update, secret and config, but not with scaling or the runs of jobs. */
+const specDigest = (spec: ServiceSpec): string => sha256(ServiceSpec.encode(unscaled(spec)).finish()).toString("hex");
+
+/** Changes with each release, update, secret and config, but not with scaling above 0 or the runs of jobs. */
 export const deployedDigest = (tx: Pick<ReadTx, "all" | "cluster">): string => {
   const parts = [
     // Viewers see the digest, and must not be able to test guesses of variables.
@@ -27,5 +29,5 @@ export const changesDeployed = ({ table, action, object, previous }: StateEvent)
   if (action === "remove" || previous === undefined) return true;
   if (table !== "service") return table === "file" && !sameData(object.retired, previous.retired);
   if (object.pendingDelete !== previous.pendingDelete) return true;
-  return !sameData({ ...object.spec, replicas: 0 }, { ...previous.spec, replicas: 0 });
+  return !sameData(unscaled(object.spec!), unscaled(previous.spec!));
 };

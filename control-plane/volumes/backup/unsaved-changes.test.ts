@@ -81,6 +81,13 @@ describe("the next backup of the state", () => {
     expect(due()).to.equal(0);
   });
 
+  it("notices that a service is stopped or started", () => {
+    changeService({ spec: { ...c.service("db").spec, replicas: 0 } });
+    expect(due()).not.to.equal("scheduled");
+    saveVolume();
+    expect(due()).to.equal(0);
+  });
+
   it("backs off after failures", () => {
     addSecret();
     const delays = [1, 2, 3].map(() => {
