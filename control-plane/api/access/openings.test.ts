@@ -97,6 +97,27 @@ describe("openings beyond the spec of one service", () => {
     });
   });
 
+  describe("of a host whose paths lead to several services", () => {
+    const routes = (...list) => `x-ports: [${list.map((more) => `{ host: a.org, port: 80, ${more} }`)}]`;
+    const ADMIN = "path: /admin, allow_from: [10.0.0.0/8]";
+
+    it("warns if a restricted path falls to another service", async () => {
+      await deploy({ web: routes(""), db: routes(ADMIN) });
+      expect(await deploy({ web: routes(""), db: "" })).to.contain("removes allow_from of route a.org/admin");
+    });
+
+    it("warns if another service takes a part of it", async () => {
+      await deploy({ db: routes(ADMIN) });
+      const warnings = await deploy({ db: routes(ADMIN), web: routes("path: /admin/api") });
+      expect(warnings).to.contain("removes allow_from of route a.org/admin/api");
+    });
+
+    it("is silent if it moves with its restriction", async () => {
+      await deploy({ web: routes("", ADMIN) });
+      expect(await deploy({ web: routes(""), db: routes(ADMIN) })).to.equal("");
+    });
+  });
+
   it("repeats the warnings with a deployment, for a day", async () => {
     await deploy({ db: CLOSED });
     await deploy({ db: "" });

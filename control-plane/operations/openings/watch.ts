@@ -2,19 +2,19 @@
 import {
   networkOpenings,
   type Opening,
+  openingsBesideRoutes,
   openingTexts,
   type Protection,
   protectionOf,
+  routeOpenings,
   serviceOpenings,
 } from "#control-plane/orchestrator/rollout/openings.ts";
 import { isIrreversible, rollbackTarget } from "#control-plane/orchestrator/rollout/stable-revision.ts";
 import { updateStateOf } from "#control-plane/orchestrator/rollout/status.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import type { Route } from "#proto/gen/route.ts";
-import { FailureAction, type Service, UpdateState } from "#proto/gen/types.ts";
+import { FailureAction, type Service, type ServiceSpec, UpdateState } from "#proto/gen/types.ts";
 import { hasCanary, isCanaryDue } from "#proto/model/canary.ts";
-import { specName } from "#proto/model/object-names.ts";
-import { routeKey } from "#proto/model/route.ts";
+import { specName, stackOf } from "#proto/model/object-names.ts";
 import { type FormerOf, matchOpenings } from "./matches.ts";
 import { candidatesFor, predecessorFinder } from "./predecessors.ts";
 
@@ -27,11 +27,14 @@ type Watched = {
   readonly isWhole?: boolean;
 };
 
-/** A route keeps its restrictions when it moves to another service. */
-const withMovedRoutes = (before: Protection, after: Protection, former: ReadonlyMap<string, Route>): Protection => {
-  const moved = after.spec.routes.flatMap((route) => former.get(routeKey(route)) ?? []);
-  const restricted = moved.filter(({ allowFrom, basicAuth }) => allowFrom.length > 0 || basicAuth);
-  return { ...before, spec: { ...before.spec, routes: [...new Set([...before.spec.routes, ...restricted])] } };
+const isPresent = ({ pendingDelete }: { readonly pendingDelete: boolean }): boolean => !pendingDelete;
+
+/** The services of a stack may divide the paths of a host among them, so their routes are compared together. */
+const specsAround = (tx: ReadTx, { services: names, stack = "" }: Watched): ServiceSpec[] => {
+  const named = names.flatMap((name) => tx.serviceByName(name) ?? []);
+  const stacks = [...new Set([stack, ...named.map(stackOf)])].filter((name) => name !== "");
+  const services = new Set([...named, ...stacks.flatMap((name) => tx.servicesOfStack(name))]);
+  return [...services].filter(isPresent).map(({ spec }) => spec!);
 };
 
 const inPlaceOf = (before: Protection, after: Protection): Protection => {
@@ -47,15 +50,13 @@ const inPlaceOf = (before: Protection, after: Protection): Protection => {
  */
 export const watchOpenings = (tx: ReadTx, watched: Watched): ((created?: Service) => Opening[]) => {
   const { stack = "", isWhole = false } = watched;
-  const isPresent = ({ pendingDelete }: { readonly pendingDelete: boolean }): boolean => !pendingDelete;
   const networks = watched.networks.flatMap((name) => tx.networkByName(name) ?? []).filter(isPresent);
   const services = watched.services.map((name) => {
     const service = tx.serviceByName(name);
     return { name, own: service && isPresent(service) ? protectionOf(tx, service.spec!) : undefined };
   });
   const candidates = candidatesFor(tx, watched.services, stack, isWhole);
-  const all = [...candidates.map(({ protection }) => protection), ...services.flatMap(({ own }) => own ?? [])];
-  const routes = new Map(all.flatMap(({ spec }) => spec.routes.map((route) => [routeKey(route), route])));
+  const formerSpecs = [...specsAround(tx, watched), ...candidates.map(({ protection }) => protection.spec)];
   return (created) => {
     const predecessorOf = predecessorFinder(tx, candidates);
     const changed = new Map(services.map(({ name, own }) => [tx.serviceByName(name)?.id ?? "", own]));
@@ -65,15 +66,15 @@ export const watchOpenings = (tx: ReadTx, watched: Watched): ((created?: Service
     const openingsOf = ({ id, spec }: Service): Opening[] => {
       const after = protectionOf(tx, spec!);
       const before = changed.get(id) ?? predecessorOf(spec!);
-      const compared = before ?? { ...after, spec: { ...spec!, routes: [] } };
       return [
-        ...serviceOpenings(withMovedRoutes(compared, after, routes), inPlaceOf(compared, after)),
+        ...(before ? openingsBesideRoutes(before, inPlaceOf(before, after)) : []),
         ...matchOpenings(tx, before?.workload, after.workload, formerOf),
       ];
     };
     return [
       ...networks.flatMap((before) => networkOpenings(before, tx.networkByName(specName(before.spec))!)),
       ...[...changed.keys()].flatMap((id) => tx.get("service", id) ?? []).flatMap(openingsOf),
+      ...routeOpenings(formerSpecs, specsAround(tx, watched)),
     ];
   };
 };

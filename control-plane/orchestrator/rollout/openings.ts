@@ -98,13 +98,15 @@ const routeFinder = (routes: readonly Route[]): ((place: Route) => Route | undef
 const sourcesOf = ({ allowFrom }: Route): PolicyRule[] => allowFrom.map((peer) => ({ peer, ports: [] }));
 
 /** The removal of a restricted route opens its path if a shorter path or a wildcard takes over. */
-const routeOpenings = ({ spec: before }: Protection, { spec: after }: Protection): Opening[] => {
-  const [findOld, findNext] = [routeFinder(before.routes), routeFinder(after.routes)];
-  return [...before.routes, ...after.routes].flatMap((place) => {
+export const routeOpenings = (before: readonly ServiceSpec[], after: readonly ServiceSpec[]): Opening[] => {
+  const former = before.flatMap(({ routes }) => routes);
+  const owners = new Map(after.flatMap((spec) => spec.routes.map((route) => [route, specName(spec)])));
+  const [findOld, findNext] = [routeFinder(former), routeFinder([...owners.keys()])];
+  return [...former, ...owners.keys()].flatMap((place) => {
     const [old, next] = [findOld(place), findNext(place)];
     const route = `route ${routeKey(place)}`;
     if (next === undefined || next.redirect) return [];
-    if (old === undefined || old.redirect) return [grants(`${route} to ${specName(after)}`)];
+    if (old === undefined || old.redirect) return [grants(`${route} to ${owners.get(next)}`)];
     const ofOptions = [
       old.scheme !== "http" && next.scheme === "http" && removes(`HTTPS of ${route}`),
       Boolean(old.basicAuth) && !next.basicAuth && removes(`basic_auth of ${route}`),
@@ -185,10 +187,13 @@ const attachmentOpenings = (before: Protection, { workload, isInternal }: Protec
   ),
 ];
 
-export const serviceOpenings = (before: Protection, after: Protection): Opening[] =>
-  [policyOpenings, routeOpenings, portOpenings, attachmentOpenings, containerOpenings].flatMap((compare) =>
-    compare(before, after),
-  );
+export const openingsBesideRoutes = (before: Protection, after: Protection): Opening[] =>
+  [policyOpenings, portOpenings, attachmentOpenings, containerOpenings].flatMap((compare) => compare(before, after));
+
+export const serviceOpenings = (before: Protection, after: Protection): Opening[] => [
+  ...openingsBesideRoutes(before, after),
+  ...routeOpenings([before.spec], [after.spec]),
+];
 
 const networkRestrictionsOf = (network: Network): string[] =>
   namesOf({
