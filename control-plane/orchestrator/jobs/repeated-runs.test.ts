@@ -129,8 +129,9 @@ describe("tasks that run again", () => {
         const dependsOn = [{ service: "db" }];
         c.create("backup", { serviceMode: ServiceMode.REPLICATED_JOB, schedule: { cron: "* * * * *" }, dependsOn });
         c.create("web", { task: { restart: { condition: RestartCondition.RESTART_ON_FAILURE } }, dependsOn });
+        c.create("api", { task: { restart: { condition: RestartCondition.RESTART_NONE } }, dependsOn });
         c.settle();
-        expect([c.tasks("backup").length, c.tasks("web").length]).to.eql([1, 1]);
+        expect(["backup", "web", "api"].map((name) => c.tasks(name).length)).to.eql([1, 1, 1]);
         expect(deploy("2")).to.equal(2);
       });
 

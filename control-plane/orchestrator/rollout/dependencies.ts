@@ -37,11 +37,11 @@ const hasHadMigration = (tx: ReadTx, dependent: Service, migration: Service): bo
   return migration.completedBefore === true && !dependent.completedBefore && !dependent.awaitsMigration;
 };
 
-/** A server may be restarted on failure too, so such a service must have completed before, or be expected to. */
+/** A server may have the same restart condition, so such a service must have completed before, or be expected to. */
 const runsOncePerRelease = (tx: ReadTx, service: Service): boolean => {
   const { id, spec } = service;
   if (isJob(spec)) return spec!.schedule === undefined;
-  if (spec?.task?.restart?.condition !== RestartCondition.RESTART_ON_FAILURE) return runsOnce(spec?.task);
+  if (spec?.task?.restart?.condition !== RestartCondition.RESTART_ON_FAILURE && !runsOnce(spec?.task)) return false;
   if (tx.tasksOfService(id).some((task) => observed(task) === TaskState.TASK_COMPLETE)) return true;
   const dependencies = tx.servicesOfStack(stackOf(service)).flatMap((other) => other.spec!.dependsOn);
   return dependencies.some(({ service: name, completed }) => completed && name === objectName(service));
