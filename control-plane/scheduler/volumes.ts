@@ -19,6 +19,7 @@ import {
   observed,
   writtenVolumes,
 } from "#proto/model/task.ts";
+import { MAX_OWNERS } from "#proto/model/volume-records.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { sharedVolumes } from "#specs/same-node.ts";
 import { expandText, newBudget } from "#specs/templates.ts";
@@ -59,6 +60,9 @@ export const volumesOfService = ({ spec }: Pick<Service, "spec">): string[] =>
 export const hasOneCopy = (service: Service | undefined): boolean =>
   !isGlobal(service?.spec) && ((service?.spec?.replicas ?? 1) <= 1 || sharedVolumes(service?.spec?.task).length > 0);
 
+/** Further replicas may share the copy without being recorded. */
+const isFull = (owners: readonly VolumeOwner[]): boolean => owners.length >= MAX_OWNERS;
+
 /**
  * Whether a copy with these owners belongs only to other replicas of the task's service. Agents record all replicas that share
  * a copy by its label as slot 1.
@@ -66,7 +70,7 @@ export const hasOneCopy = (service: Service | undefined): boolean =>
 export const isOtherReplica = (owners: readonly VolumeOwner[], task: Task): boolean => {
   const slots = owners.filter(({ service }) => service === task.serviceName).map(({ slot }) => slot);
   const isShared = sharedVolumes(task.spec).length > 0 && slots.includes(1);
-  return isReplica(task) && slots.length > 0 && !slots.includes(task.slot) && !isShared;
+  return isReplica(task) && slots.length > 0 && !slots.includes(task.slot) && !isShared && !isFull(owners);
 };
 
 /** Checks whether the task uses volumes with names. Such tasks are placed one by one. */
@@ -323,10 +327,13 @@ export const nodesWithData = <C extends Candidate>(
   const byClaim = Map.groupBy(complete, claim);
   const having = (kind: Claim): C[] => byClaim.get(kind) ?? [];
   const hadData = hasHadData(task, replicas, names);
+  const mayBeUnrecorded = ({ node }: C): boolean =>
+    names.values().some((name) => isFull(volumeOn(tx, node, name)?.owners ?? []));
   const choices = [
     having("own"),
     having("shared").filter((holder) => hadData || isLost(holder.node) || fits(holder)),
     [...having("same slot"), ...having("free")].filter(isUnused),
+    hadData ? having("foreign").filter(mayBeUnrecorded) : [],
     needed.some(isFed) ? complete : [],
     // Readers are no owners, so nothing says which copy they have shared.
     hadData && [...names].every(reads) ? complete.filter(fits) : [],

@@ -5,6 +5,7 @@ import { MoveVolumeRequest, RestoreVolumeRequest, Volume } from "#proto/gen/cont
 import { BackupSnapshot, NodeAvailability, NodeState, ServiceMode } from "#proto/gen/types.ts";
 import { seriesOf } from "#proto/model/backup.ts";
 import { isLive, writtenVolumes } from "#proto/model/task.ts";
+import { MAX_OWNERS } from "#proto/model/volume-records.ts";
 import { sharedVolumes } from "#specs/same-node.ts";
 import { moveVolume } from "./move/begin.ts";
 import { stopTasks, switchCopies } from "./move/phases.ts";
@@ -32,6 +33,9 @@ const USERS = {
   "readers alone": { first: { web: mounting(READ, 3) } },
 };
 
+/** If the node is removed first, nothing records the loss of the further replicas, and they keep their new volumes. */
+const UNRECORDED = { "more replicas than a volume has owners": { first: { web: mounting(PLAIN, MAX_OWNERS + 2) } } };
+
 let c: ReturnType<typeof savedCluster>;
 let snapshot: BackupSnapshot;
 const OTHERS = ["n2", "n3", "n4"];
@@ -55,7 +59,8 @@ const ownersOn = (id) =>
   liveTasks()
     .filter(({ nodeId, spec }) => nodeId === id && writtenVolumes(spec).length > 0)
     .filter(({ slot, spec }) => slot === 1 || sharedVolumes(spec).length === 0)
-    .map(({ serviceName, slot }) => ({ volume: "data", service: serviceName, slot }));
+    .map(({ serviceName, slot }) => ({ volume: "data", service: serviceName, slot }))
+    .slice(0, MAX_OWNERS);
 
 const start = (services) => {
   c = savedCluster(4);
@@ -126,7 +131,8 @@ const arrive = () => {
 
 for (const [way, begin] of Object.entries(WAYS))
   describe(`a shared volume in ${way}`, () => {
-    for (const [users, { first, later }] of Object.entries(USERS))
+    const cases = way.includes("after the removal") ? USERS : { ...USERS, ...UNRECORDED };
+    for (const [users, { first, later }] of Object.entries(cases))
       it(`is awaited and followed by ${users}`, () => {
         start(first);
         begin();
