@@ -97,17 +97,21 @@ const routeFinder = (routes: readonly Route[]): ((place: Route) => Route | undef
 
 const sourcesOf = ({ allowFrom }: Route): PolicyRule[] => allowFrom.map((peer) => ({ peer, ports: [] }));
 
+const ownersOf = (specs: readonly ServiceSpec[]): Map<Route, string> =>
+  new Map(specs.flatMap((spec) => spec.routes.map((route) => [route, specName(spec)])));
+
 /** The removal of a restricted route opens its path if a shorter path or a wildcard takes over. */
 export const routeOpenings = (before: readonly ServiceSpec[], after: readonly ServiceSpec[]): Opening[] => {
-  const former = before.flatMap(({ routes }) => routes);
-  const owners = new Map(after.flatMap((spec) => spec.routes.map((route) => [route, specName(spec)])));
-  const [findOld, findNext] = [routeFinder(former), routeFinder([...owners.keys()])];
-  return [...former, ...owners.keys()].flatMap((place) => {
+  const [former, owners] = [ownersOf(before), ownersOf(after)];
+  const [findOld, findNext] = [routeFinder([...former.keys()]), routeFinder([...owners.keys()])];
+  return [...owners.keys(), ...former.keys()].flatMap((place) => {
     const [old, next] = [findOld(place), findNext(place)];
     const route = `route ${routeKey(place)}`;
     if (next === undefined || next.redirect) return [];
-    if (old === undefined || old.redirect) return [grants(`${route} to ${owners.get(next)}`)];
+    const added = grants(`${route} to ${owners.get(next)}`);
+    if (old === undefined || old.redirect) return [added];
     const ofOptions = [
+      former.get(old) !== owners.get(next) && added,
       old.scheme !== "http" && next.scheme === "http" && removes(`HTTPS of ${route}`),
       Boolean(old.basicAuth) && !next.basicAuth && removes(`basic_auth of ${route}`),
       Boolean(old.basicAuth && next.basicAuth) &&
