@@ -9,6 +9,7 @@ import { withFullPeers } from "#control-plane/operations/policy/peers.ts";
 import { policyWarnings } from "#control-plane/operations/policy/warnings.ts";
 import { checkVersion, store } from "#control-plane/operations/references.ts";
 import { rescheduled } from "#control-plane/orchestrator/jobs/job-runs.ts";
+import { discountEarlierRuns } from "#control-plane/orchestrator/jobs/retry-failed.ts";
 import {
   completionsAfterRollback,
   completionsAfterUpdate,
@@ -455,6 +456,7 @@ export const updateService = (
     updated,
     !((input.rollback || input.restored) && changed) && !sameData(enforced(updated), enforced(service)),
   );
+  if (changed && !input.rollback && !input.restored && isRotation(service, spec)) discountEarlierRuns(tx, updated);
   const completions = input.rollback
     ? completionsAfterRollback(tx, service)
     : completionsAfterUpdate(tx, service, updated, isRotation(service, spec));

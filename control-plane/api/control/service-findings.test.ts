@@ -49,6 +49,55 @@ describe("services and their findings", () => {
     api = serviceHandlers(access, {}, { now: () => c.ctx.now }, async () => new Map());
   });
 
+  for (const [kind, serviceMode] of Object.entries({
+    migration: ServiceMode.REPLICATED,
+    job: ServiceMode.REPLICATED_JOB,
+  }))
+    describe(`of a ${kind} that returns to a spec with which it has completed`, () => {
+      const version = (number) => {
+        const container = { env: { number }, secrets: [{ name: "key", target: "key" }] };
+        return { serviceMode, task: { container, restart: { condition: RestartCondition.RESTART_NONE } } };
+      };
+      const runsAfter = (fate, change) => {
+        c.cluster.fate = () => fate;
+        const known = c.tasks("m").map(({ id }) => id);
+        change();
+        c.settle();
+        return c.tasks("m").filter(({ id }) => !known.includes(id)).length;
+      };
+      beforeEach(() => {
+        const spec = SharedFileSpec.fromPartial({ annotations: { name: "key" }, secret: true, data: Buffer.from("a") });
+        c.run((tx) => ops.createFile(tx, c.ctx, { spec }));
+        c.cluster.fate = () => "complete";
+        c.create("m", version("1"));
+        c.settle();
+      });
+
+      for (const fate of ["complete", "fail"])
+        it(`show a new run if a rotation that lets it ${fate} is taken back`, () => {
+          runsAfter(fate, () => c.rotate("key", "b"));
+          expect([runsAfter("complete", () => c.rotate("key", "a")), codes()]).to.eql([1, []]);
+        });
+
+      it("show a new run if only another service has failed with the rotation", () => {
+        c.cluster.fate = () => "run";
+        c.create("web", { task: { container: version("1").task.container } });
+        c.settle();
+        const rotate = (value, fateOfWeb) => {
+          c.cluster.fate = ({ serviceName }) => (serviceName === "m" ? "complete" : fateOfWeb);
+          c.rotate("key", value);
+        };
+        runsAfter("complete", () => rotate("b", "fail"));
+        expect(runsAfter("complete", () => rotate("a", "run"))).to.equal(1);
+      });
+
+      it("no longer have the failure that was rolled back", () => {
+        runsAfter("fail", () => c.update("m", version("2")));
+        runsAfter("complete", () => c.rollBack("m"));
+        expect(codes()).to.eql([]);
+      });
+    });
+
   it("advise a rollback only while it would be accepted", () => {
     const spec = SharedFileSpec.fromPartial({ annotations: { name: "key" }, secret: true, data: Buffer.from("x") });
     const createSecret = () => c.run((tx) => ops.createFile(tx, c.ctx, { spec }));

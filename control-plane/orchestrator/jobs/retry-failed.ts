@@ -1,7 +1,7 @@
 // Lets a user repeat what has failed for good, such as a migration, without replacing the tasks that run or have succeeded.
 
 import { hasFailed } from "#control-plane/orchestrator/rollout/dependencies.ts";
-import { isFinal, RETRIED, slotsOf } from "#control-plane/orchestrator/slot.ts";
+import { isCurrent, isFinal, RETRIED, runsOnce, slotsOf } from "#control-plane/orchestrator/slot.ts";
 import type { Tx } from "#control-plane/state/types.ts";
 import type { Service } from "#proto/gen/types.ts";
 import { isSkipped } from "#proto/model/service.ts";
@@ -19,4 +19,14 @@ export const retryFailed = (tx: Tx, service: Service): boolean => {
     changeTask(tx, stop(task, RETRIED));
   }
   return failed.length > 0;
+};
+
+/** A secret can return to a value with which a job has run. That run no longer counts, because a later one may have undone it. */
+export const discountEarlierRuns = (tx: Tx, service: Service): void => {
+  if (service.runs !== undefined || !runsOnce(service.spec?.task)) return;
+  const stopReason = { ...RETRIED, text: "a secret has changed" };
+  const earlier = tx.tasksOfService(service.id).filter((task) => task.specVersion < service.specVersion);
+  for (const task of earlier)
+    if (hasEnded(task) && !isFinal(task) && isCurrent({ tx, service }, task))
+      changeTask(tx, amend(task, { stopReason }));
 };

@@ -1,16 +1,17 @@
 // Replaces outdated tasks. ../rollout/update.ts decides whether the update goes on, and with which slots.
 
-import { type Task, UpdateOrder } from "#proto/gen/types.ts";
+import { type Task, TaskState, UpdateOrder } from "#proto/gen/types.ts";
 import { isJob } from "#proto/model/service.ts";
-import { isLive, isRecovering, isRunning, isWorking } from "#proto/model/task.ts";
+import { isLive, isRecovering, isRunning, isWorking, observed } from "#proto/model/task.ts";
 import { withoutLiveSettings } from "#specs/policy/live-settings.ts";
 import type { Terms } from "../budget.ts";
 import type { ClassifiedSlot } from "../classify.ts";
 import type { View } from "../pass.ts";
 import { type Batch, imageWaitOf, isPendingReplacement } from "../rollout/batch.ts";
+import { hasSucceeded } from "../rollout/completed-before.ts";
 import { batchSize, updateConfigOf, updateReasonOf } from "../rollout/status.ts";
-import { isFinal, isOccupied, isOutdated, sameSpec } from "../slot.ts";
-import { amend, type TaskChange } from "../steps.ts";
+import { isFinal, isOccupied, isOutdated, runsOnce, sameSpec } from "../slot.ts";
+import { amend, stop, type TaskChange } from "../steps.ts";
 import type { Wish } from "./wish.ts";
 
 /**
@@ -31,12 +32,22 @@ const termsOf = ({ service }: View, batch: Batch, evicted: ReadonlySet<Classifie
 const hasToAdopt = ({ service }: View, task: Task): boolean =>
   isLive(task) && task.specVersion !== service.specVersion && !sameSpec(task.spec, service.spec?.task);
 
+/** A rollback can return to a run that has completed. No new task then turns the failed one into history. */
+const overtakenFailures = (slot: ClassifiedSlot): Task[] =>
+  slot.finished && hasSucceeded(slot) && !isOutdated(slot)
+    ? slot.tasks.filter(
+        (task) => isFinal(task) && !slot.current.includes(task) && observed(task) !== TaskState.TASK_COMPLETE,
+      )
+    : [];
+
 /** @param evicted the slots that other changes want to stop */
 export function* update(view: View, batch: Batch, evicted: ReadonlySet<ClassifiedSlot>): Iterable<Wish | TaskChange> {
   const { service } = view;
+  const reason = updateReasonOf(service);
+  if (runsOnce(service.spec?.task))
+    for (const task of view.slots().values().flatMap(overtakenFailures)) yield stop(task, reason);
   // Updated jobs run again (see scale.ts).
   if (isJob(service.spec)) return;
-  const reason = updateReasonOf(service);
   const common = { kind: "wish", reason, terms: termsOf(view, batch, evicted), hasOwnPace: true } as const;
   const isStartFirst = updateConfigOf(service).order === UpdateOrder.START_FIRST;
   const outdatedIn = (slot: ClassifiedSlot): Task[] =>
