@@ -91,6 +91,20 @@ describe("services and their findings", () => {
         expect(runsAfter("complete", () => rotate("a", "run"))).to.equal(1);
       });
 
+      it("still keep a wrong secret from its dependents after a failed version was rolled back", () => {
+        c.cluster.fate = () => "run";
+        const dependsOn = [{ service: "m", completed: true }];
+        c.create("web", { dependsOn, task: { container: version("1").task.container } });
+        c.settle();
+        const [{ id }] = c.running("web");
+        c.cluster.fate = (task) => (task.id === id ? "run" : "fail");
+        for (const change of [() => c.update("m", version("2")), () => c.rollBack("m"), () => c.rotate("key", "b")]) {
+          change();
+          c.settle();
+        }
+        expect(c.running("web").map((task) => task.id)).to.eql([id]);
+      });
+
       it("no longer have the failure that was rolled back", () => {
         runsAfter("fail", () => c.update("m", version("2")));
         runsAfter("complete", () => c.rollBack("m"));

@@ -4,9 +4,9 @@
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Service, type ServiceSpec, type Task, TaskState } from "#proto/gen/types.ts";
 import { isSkipped } from "#proto/model/service.ts";
-import { observed } from "#proto/model/task.ts";
+import { byAge, observed } from "#proto/model/task.ts";
 import { wantedSlots } from "../modes.ts";
-import { type Slot, slotsOf } from "../slot.ts";
+import { isCurrent, type Slot, slotsOf } from "../slot.ts";
 import { undoesOnlySecrets } from "./stable-revision.ts";
 
 type Completions = Pick<Service, "previousCompleted" | "completedBefore" | "awaitsMigration">;
@@ -21,6 +21,12 @@ const hasCompleted = (tx: ReadTx, service: Service): boolean => {
   if (service.runs !== undefined || !tasks.some(isComplete)) return false;
   const slots = [...slotsOf({ tx, service }, tasks).values()];
   return slots.filter(hasSucceeded).length >= Math.max(1, wantedSlots(tx, service, slots));
+};
+
+/** No other version has completed since this one. A later failure then has another cause than the schema, such as a wrong password. */
+const hasCompletedLast = (tx: ReadTx, service: Service): boolean => {
+  const [last] = tx.tasksOfService(service.id).filter(isComplete).sort(byAge);
+  return last !== undefined && isCurrent({ tx, service }, last);
 };
 
 /** `Service.awaitsMigration` of a new release. */
@@ -41,9 +47,7 @@ export const completionsAfterUpdate = (
 ): Completions => {
   const isSameVersion = after.specVersion === before.specVersion;
   const isDone = hasCompleted(tx, before);
-  // If it has succeeded again, a later failure has another cause, such as a wrong password.
-  const isRerun = (task: Task): boolean => task.specVersion === before.specVersion && isComplete(task);
-  const isSameWork = isSameVersion || (isRotation && !(isDone && tx.tasksOfService(before.id).some(isRerun)));
+  const isSameWork = isSameVersion || (isRotation && !(isDone && hasCompletedLast(tx, before)));
   return {
     previousCompleted: after.previousSpec === before.spec ? isDone || before.completedBefore : before.previousCompleted,
     completedBefore: isSameWork ? before.completedBefore : undefined,
