@@ -167,7 +167,7 @@ describe("tunnels between nodes", function () {
 
   it("are not the way in for the clients outside that net why imitates", () => {
     for (const target of ["http://cache.test", "node3:8090", "node4:8090"]) {
-      const output = outputOf(`net why outside ${target}`);
+      const output = outputOf(`net why --timeout 60s outside ${target}`);
       expect(output, output).to.contain("if its packets get as far as");
     }
     at("service rm cache");
