@@ -49,7 +49,8 @@ const updateDelay = (tx: ReadTx, now: number, hold: Hold, service: Service): Del
 export const delayOf = (tx: ReadTx, now: number, hold: Hold): Delay | undefined => {
   const serviceIds = serviceIdsOf(hold);
   const services = serviceIds.flatMap((id) => tx.get("service", id) ?? []);
-  const updated = services.find((service) => isInProgress(updateStateOf(service)));
+  const awaitsWork = ({ id }: Service): boolean => hold.stranded?.some(({ serviceId }) => serviceId === id) ?? false;
+  const updated = services.find((service) => isInProgress(updateStateOf(service)) && !awaitsWork(service));
   // An update would judge the held replacements as its own. A restore goes on, because the update may need its data.
   if (updated !== undefined && hold.code !== "restore") return updateDelay(tx, now, hold, updated);
   const refusal = refusalToStop(tx, now, hold.tasks, hold);

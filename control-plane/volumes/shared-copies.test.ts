@@ -154,6 +154,28 @@ for (const [way, begin] of Object.entries(WAYS))
     });
   });
 
+describe("the move of a shared volume from a drained node", () => {
+  for (const [kind, mount] of Object.entries({ "with the label": SHARED, "without the label": PLAIN }))
+    for (const isUpdated of [false, true])
+      it(`does not wait for a replica that waits for it, ${kind}${isUpdated ? ", during an update" : ""}`, () => {
+        const web = mounting(mount, 2);
+        start({ web });
+        if (isUpdated) {
+          c.update("web", { ...web, task: { ...web.task, forceUpdate: 1 } });
+          c.cluster.control();
+        }
+        change("n1", "spec", { availability: NodeAvailability.DRAIN });
+        c.settle();
+        expect(usedNodes()).to.have.members(["", "n1"]);
+        WAYS["a move"]();
+        expect(recordOf("move").message).to.equal("");
+        arrive();
+        c.settle();
+        const tasks = c.running("web").map(({ nodeId, spec }) => [nodeId, spec.forceUpdate]);
+        expect(tasks).to.eql(Array(2).fill([destination(), Number(isUpdated)]));
+      });
+});
+
 describe("the node that is chosen for a volume", () => {
   for (const [way, hidden, expected] of [
     ["the recovery of a cluster", ["n2"], "n3"],

@@ -19,6 +19,8 @@ export type VolumeWork = {
   readonly volume: string;
   /** The tasks are not replaced. Their node stops the containers, and starts them again without the managers. */
   readonly isInPlace?: boolean;
+  /** Tasks that can only start after this work, so it must not wait for them. */
+  readonly stranded?: readonly Task[];
 };
 
 export type Stopped = { readonly old: Task; readonly replacement: Task | undefined };
@@ -34,6 +36,12 @@ const KINDS: Readonly<Record<VolumeWork["code"], { readonly participle: string; 
   },
 };
 
+const termsOf = ({ code, stranded = [] }: VolumeWork): Terms => {
+  const { terms } = KINDS[code];
+  const ids = new Set(stranded.map(({ id }) => id));
+  return ids.size === 0 ? terms : { ...terms, ignores: ({ slot }) => slot.live.some(({ id }) => ids.has(id)) };
+};
+
 const liveByService = (tasks: readonly Task[]): Map<string, Task[]> =>
   Map.groupBy(tasks.filter(isLive), ({ serviceId }) => serviceId);
 
@@ -46,7 +54,7 @@ export const refusalToStop = (
 ): Refusal | undefined => {
   const refusals = [...liveByService(tasks)].flatMap(([id, own]) => {
     const service = tx.get("service", id)!;
-    return askBudget({ tx, ctx: { now }, service }, own, work.code, KINDS[work.code].terms) ?? [];
+    return askBudget({ tx, ctx: { now }, service }, own, work.code, termsOf(work)) ?? [];
   });
   return refusals.find(({ isLasting }) => isLasting) ?? refusals[0];
 };

@@ -1,6 +1,7 @@
 // The changes of a move's phase. Each reads the state anew, so it can be repeated by any leader.
 
 import { updateConfigOf } from "#control-plane/orchestrator/rollout/status.ts";
+import { isActive } from "#control-plane/scheduler/filters.ts";
 import { hasAllVolumes, keepsNewCopy, movedVolumesOn } from "#control-plane/scheduler/moving-volumes.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type Delay, delayOf, type Hold, holdTasks, withWait } from "#control-plane/volumes/hold.ts";
@@ -80,11 +81,17 @@ export const afterLoss = (tx: ReadTx, move: VolumeMove): VolumeMove | undefined 
   return undefined;
 };
 
-const moveHold = (tx: ReadTx, move: VolumeMove): Hold => ({
-  code: "volume_move",
-  volume: move.volumes[0]!,
-  tasks: followersOf(tx, move).filter(isAssigned),
-});
+const moveHold = (tx: ReadTx, move: VolumeMove): Hold => {
+  const followers = followersOf(tx, move);
+  const source = tx.get("node", move.fromNodeId);
+  const isClosed = source !== undefined && !isActive(source);
+  return {
+    code: "volume_move",
+    volume: move.volumes[0]!,
+    tasks: followers.filter(isAssigned),
+    stranded: isClosed ? followers.filter((task) => !isAssigned(task)) : [],
+  };
+};
 
 /** Undefined if it is the move's turn, or if it will fail anyway. */
 export const moveDelay = (tx: ReadTx, now: number, move: VolumeMove): Delay | undefined => {
