@@ -89,9 +89,12 @@ export const rotateData = (tx: Tx, ctx: WriteContext, old: SharedFile, data: Buf
   if (isSame && old.former === undefined) return old;
   const kept = Object.values(validVersions(tx, old, formerUsersOf(tx, old)));
   const replaced = [...new Set([...kept, old.id])].map((id) => tx.get("file", id)!.spec!.data);
-  const digests = replaced.filter((value) => !value.equals(data)).map((value) => sha256(value));
+  const present = sha256(data);
+  const digests = [...old.rotatedDigests, ...replaced.map((value) => sha256(value))].filter(
+    (digest) => !digest.equals(present),
+  );
   const isDeployed = old.spec!.secret && stackOf(old) !== "";
-  const rotatedDigests = isDeployed ? [...old.rotatedDigests, ...digests].slice(-MOST_DIGESTS) : [];
+  const rotatedDigests = isDeployed ? digests.slice(-MOST_DIGESTS) : [];
   const rotated = { ...old, rotatedDigests, former: undefined };
   return isSame ? store(tx, "file", rotated) : replaceFile(tx, ctx, rotated, { ...old.spec!, data });
 };

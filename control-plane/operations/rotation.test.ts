@@ -202,6 +202,17 @@ describe("a secret that was rotated or removed", () => {
       expect(deploy("one", "2")).to.equal("");
     });
 
+    it("can be deployed again after a rotation has brought it back", () => {
+      deploy("one");
+      for (const value of ["two", "one"]) c.rotate("s_key", value);
+      deploy("wrong");
+      c.settle();
+      expect(deploy("one")).to.equal("");
+      c.settle();
+      expect(seen()).to.deep.equal(["1 one"]);
+      expect(deploy("two")).to.include("keeps its rotated value");
+    });
+
     it("takes the stack to no earlier release when its deployment is undone", () => {
       for (const [value, version] of [
         ["one", "1"],
