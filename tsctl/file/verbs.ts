@@ -169,9 +169,9 @@ const rotate =
           }
           return users;
         };
+        const following = { ...options, unplaced, ignoresEarlierRollback: true };
         // Scripts read the lines above, so the progress goes elsewhere.
-        if ((await followServices({ ...cli, out: cli.err }, await readUsers(), { ...options, unplaced })) !== "stable")
-          return;
+        if ((await followServices({ ...cli, out: cli.err }, await readUsers(), following)) !== "stable") return;
         await waitForRoutes(cli, await readUsers(routedIds));
         const isOther = ({ id, name }: FileReference): boolean =>
           isSameName(name, specName(file!.spec)) && id !== file!.id;

@@ -144,7 +144,10 @@ export const awaitRecovery = async (
   warn(cli, ...down.filter(({ missingSince }) => missingSince !== undefined).map(formerNodeText));
   if (problems.length === 0) explainOlderState(cli, recovery, restores);
   const leftMs = timeout === undefined ? SERVICES_MS : Math.max(began + timeout - cli.monotonic(), 1);
-  const outcome = problems.length === 0 ? await followServices(cli, services, { timeout: leftMs }) : "failed";
+  const outcome =
+    problems.length === 0
+      ? await followServices(cli, services, { timeout: leftMs, ignoresEarlierRollback: true })
+      : "failed";
 
   printRecovery(cli, recovery, missing);
   printVolumes(cli, restores);

@@ -28,6 +28,8 @@ export type FollowOptions = TimeoutOption & {
 type Excuses = {
   /** By the id of a service: so many of its replicas are not waited for. */
   readonly unplaced?: ReadonlyMap<string, number> | undefined;
+  /** An automatic rollback from before the command is no failure. */
+  readonly ignoresEarlierRollback?: boolean;
 };
 
 /** A rollout that is not over before the timeout counts as failed. "overtaken": another change has replaced the command's own. */
@@ -39,6 +41,7 @@ type Followed = {
   readonly asked: Asked;
   readonly unplaced: number;
   readonly awaitsStops: boolean;
+  readonly ignoresEarlierRollback: boolean;
   /** The settings in which it was no longer as asked when its rollout was over. */
   overtaken?: readonly string[];
   /** The version of its spec at that time. */
@@ -113,10 +116,12 @@ const resumesByItself = async (cli: Cli, { id, rollout }: Followed): Promise<boo
 
 const compareWithAsked = async (cli: Cli, service: Followed): Promise<void> => {
   const { asked, id } = service;
-  if (!asked.isWhole && asked.changes.length === 0) return;
+  const hasAsked = asked.isWhole || asked.changes.length > 0;
+  const mayBeEarlier = service.ignoresEarlierRollback && service.rollout?.phase === RolloutPhase.ROLLOUT_ROLLED_BACK;
+  if (!hasAsked && !mayBeEarlier) return;
   const now = await readService(cli, id);
   service.specVersion = now?.specVersion;
-  if (!isUndone(service)) service.overtaken = now && overtakenIn(asked, now);
+  if (hasAsked && !isUndone(service)) service.overtaken = now && overtakenIn(asked, now);
 };
 
 /** An automatic rollback has ended the rollout, and it did not just restore what the command has asked for. */
@@ -234,6 +239,7 @@ export const followChanged = async (
       asked,
       unplaced: options.unplaced?.get(asked.service.id) ?? 0,
       awaitsStops: options.stopped === true,
+      ignoresEarlierRollback: options.ignoresEarlierRollback === true,
       leftMs: 0,
       over: false,
     }),

@@ -1,8 +1,33 @@
 import { expect } from "chai";
-import { NodeState, RestorePhase, VolumeRestore } from "#proto/gen/types.ts";
+import { RolloutPhase, ServiceRollout } from "#proto/gen/control.ts";
+import { NodeState, RestorePhase, Service, VolumeRestore } from "#proto/gen/types.ts";
 import { FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 describe("tsctl volume restore --snapshot", () => {
+  for (const [when, specVersion, code] of [
+    ["before", 3, 0],
+    ["during", 4, 1],
+  ])
+    it(`exits with ${code} if an update was rolled back ${when} the command`, async () => {
+      const service = Service.fromPartial({ id: "s", specVersion: 3, spec: { annotations: { name: "db" } } });
+      const restore = VolumeRestore.fromPartial({ id: "r", phase: RestorePhase.RESTORE_CLEANING, serviceIds: ["s"] });
+      const list = async () => ({ backups: [], restores: [restore] });
+      const control = {
+        restoreVolume: list,
+        listBackups: list,
+        listServices: async () => ({ services: [{ service }] }),
+        getService: async () => ({ service: { ...service, specVersion } }),
+        async *watch() {
+          yield { version: 1, events: [] };
+        },
+        async *followService() {
+          yield ServiceRollout.fromPartial({ phase: RolloutPhase.ROLLOUT_ROLLED_BACK });
+        },
+      };
+      const result = await tsctl(new FakeCluster(), "volume restore --snapshot latest data".split(" "), { control });
+      expect([result.code, result.err.includes("was rolled back")]).to.eql([code, code === 1]);
+    });
+
   it("says if the former files are on a node that is down", async () => {
     const cluster = new FakeCluster();
     const [node] = cluster.nodes;

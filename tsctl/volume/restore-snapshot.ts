@@ -76,6 +76,7 @@ export const restoreSnapshot = async (cli: Cli, name: string, options: SnapshotO
       cli.err,
       `The files are restored, but an earlier update of ${service} stays paused. To repeat it: tsctl service update --force ${service}`,
     );
-  if (restarted.length > 0) await followServices(cli, restarted, { timeout, quiet: true });
+  if (restarted.length > 0)
+    await followServices(cli, restarted, { timeout, quiet: true, ignoresEarlierRollback: true });
   writeLine(cli.out, name);
 };
