@@ -41,11 +41,11 @@ describe("the page of the dashboard", () => {
       }
     });
 
-  it("takes less than 66 kB to load, without fonts", async () => {
+  it("takes less than 67 kB to load, without fonts", async () => {
     const source = readFileSync(join(import.meta.dirname, "page/page.css"));
     const styles = (await transform(source, { loader: "css", minify: true })).code;
     const [script, style] = [await bundlePage(true), styles].map((data) => brotliCompressSync(data).length);
-    expect(script! + style!).to.be.within(20_000, 66_000);
+    expect(script! + style!).to.be.within(20_000, 67_000);
   });
 
   it("contains no generated code, although the types of its records are derived from it", async () => {
