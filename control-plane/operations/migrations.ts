@@ -1,19 +1,13 @@
 import { abandonMigration, resumeMigration } from "#control-plane/orchestrator/rollout/abandoned-migrations.ts";
 import { isForcedAgain } from "#control-plane/orchestrator/rollout/dependencies.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
-import { RestartCondition, type Service, type ServiceSpec, TaskState } from "#proto/gen/types.ts";
+import { type Service, TaskState } from "#proto/gen/types.ts";
 import { isScaledToZero } from "#proto/model/revision.ts";
-import { isJob, isSkipped } from "#proto/model/service.ts";
+import { isJob, isSkipped, mayBeMigration } from "#proto/model/service.ts";
 import { isLive, isRunning, observed } from "#proto/model/task.ts";
 
 export const hasRunningTask = (tx: ReadTx, serviceId: string): boolean =>
   tx.tasksOfService(serviceId).some((task) => isLive(task) && isRunning(task));
-
-/** Its tasks are not started again after they have succeeded, by a restart or by a schedule. */
-export const mayBeMigration = ({ task, schedule }: ServiceSpec): boolean =>
-  schedule === undefined &&
-  (task?.restart?.condition === RestartCondition.RESTART_NONE ||
-    task?.restart?.condition === RestartCondition.RESTART_ON_FAILURE);
 
 /**
  * Whether the service does its work once for each version. Servers may have the same restart conditions, so a service that is

@@ -29,7 +29,7 @@ import { hasRunningTask, isMigration } from "./migrations.ts";
 const stateOf = ({ updateStatus }: Service): UpdateState => updateStatus?.state ?? UpdateState.UPDATE_STATE_UNSPECIFIED;
 
 /** The current spec is a release that was not rolled out completely. */
-const isUnproven = (service: Service): boolean => hasCandidate(service) && !service.rotated;
+export const isUnproven = (service: Service): boolean => hasCandidate(service) && !service.rotated;
 
 export const isRotation = ({ spec }: Service, next: ServiceSpec): boolean =>
   !sameData(next, spec) && sameData(withoutSecretVersions(next), withoutSecretVersions(spec!));

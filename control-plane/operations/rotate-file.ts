@@ -6,11 +6,12 @@ import { formerSecretsOf } from "#control-plane/scheduler/present-secrets.ts";
 import type { FileKind, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { FileReference, Service, ServiceSpec, SharedFile } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
-import { hasCandidate, stableSpecOf } from "#proto/model/revision.ts";
+import { stableSpecOf } from "#proto/model/revision.ts";
 import { isSkipped } from "#proto/model/service.ts";
 import { isShipped } from "#proto/model/shipped-files.ts";
 import { isLive } from "#proto/model/task.ts";
 import { referencesTo, resolveFile, rotateData, usersOf } from "./files.ts";
+import { beginInterimRotation, heldUsersOf, interimWarnings } from "./interim-rotation.ts";
 import { isPaused } from "./rollback.ts";
 import { moveRouteSecrets } from "./routes/certificates.ts";
 import { updateService } from "./services.ts";
@@ -55,17 +56,6 @@ const unguardedWarnings = (tx: Tx, secret: SharedFile, rotated: readonly Service
     );
   });
 
-/** A rotation is part of the candidate, so it reaches no replica while that is held back. */
-const heldBackWarning = (service: Service): string => {
-  const name = objectName(service);
-  return (
-    `${name} keeps the former value while its update waits for ${service.waitsFor}. ` +
-    `To give the new value to the version that runs: tsctl service rollback ${name}`
-  );
-};
-
-const isBlockedRelease = (service: Service): boolean => service.blocked && hasCandidate(service) && !service.rotated;
-
 const refuseShipped = (tx: Tx, file: SharedFile): void => {
   const shipped = usersOf(tx, file)
     .flatMap(({ spec }) => referencesTo(spec, file))
@@ -96,6 +86,7 @@ export const rotateFile = function* (
     (isPaused(service) &&
       tx.tasksOfService(service.id).some((task) => isLive(task) && hasFormer({ ...service.spec!, task: task.spec })));
   const behind = users.filter(isBehind);
+  const held = file.spec!.secret ? heldUsersOf(tx, file) : [];
   yield* forEachInSteps(behind, (service) => {
     const update = { id: service.id, version: service.meta?.version ?? 0, spec: withVersion(service.spec!, file) };
     // Only the secret has kept a failed canary from being rolled back, and the replicas have the present value again.
@@ -105,14 +96,16 @@ export const rotateFile = function* (
     const updated = updateService(tx, ctx, { ...update, rollback: false });
     if (isSkipped(service)) tx.put("service", skipped(updated));
   });
+  for (const { id } of held) beginInterimRotation(tx, ctx, id, file);
+  const changed = [...behind.filter((service) => !isSkipped(service)), ...held, ...routed];
   return {
     file,
-    services: [...new Set([...behind.filter((service) => !isSkipped(service)), ...routed].map(objectName))],
-    userIds: users.map(({ id }) => id),
+    services: [...new Set(changed.map(objectName))],
+    userIds: [...new Set([...users, ...held].map(({ id }) => id))],
     routedIds: tx.servicesByRouteSecret(file.id).map(({ id }) => id),
     warnings: [
       ...behind.filter(isSkipped).map(objectName).map(notRunWarning),
-      ...(file.spec!.secret ? behind.filter(isBlockedRelease).map(heldBackWarning) : []),
+      ...held.flatMap(interimWarnings),
       ...(file.spec!.secret ? unguardedWarnings(tx, file, behind) : []),
       ...(file.spec!.secret ? variableWarnings(tx, objectName(file)) : []),
     ],

@@ -4,7 +4,7 @@ import { checkPins } from "#control-plane/allocator/pins.ts";
 import { addressWarnings, allocateServicePorts, listenersIn, needsIngress } from "#control-plane/allocator/ports.ts";
 import { allocateVips } from "#control-plane/allocator/vips.ts";
 import { generatedName } from "#control-plane/operations/container/generated-name.ts";
-import { mayBeMigration, recordForDependents } from "#control-plane/operations/migrations.ts";
+import { recordForDependents } from "#control-plane/operations/migrations.ts";
 import { checkServiceEnforceable, enforcementWarnings } from "#control-plane/operations/policy/enforceable.ts";
 import { withFullPeers } from "#control-plane/operations/policy/peers.ts";
 import { policyWarnings } from "#control-plane/operations/policy/warnings.ts";
@@ -42,7 +42,7 @@ import {
 } from "#proto/gen/types.ts";
 import { nodeNameOr, specName } from "#proto/model/object-names.ts";
 import { coded, nameTaken } from "#proto/model/reasons.ts";
-import { isJob } from "#proto/model/service.ts";
+import { isJob, mayBeMigration } from "#proto/model/service.ts";
 import { observed } from "#proto/model/task.ts";
 import { withPlainName } from "#proto/model/used-images.ts";
 import { checkSysctlsOnDrivers } from "#specs/container/container.ts";

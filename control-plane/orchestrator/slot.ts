@@ -92,7 +92,7 @@ export const sameSpec = (spec: TaskSpec | undefined, wanted: TaskSpec | undefine
  * The spec with those wanted versions of secrets and configs that a running container can take over. The same object if
  * there are none.
  */
-const withNewFiles = (spec: TaskSpec, wanted: TaskSpec): TaskSpec => {
+export const withNewFiles = (spec: TaskSpec, wanted: TaskSpec): TaskSpec => {
   const { secrets, configs } = spec.container!;
   const isNew = (file: FileReference, next: FileReference | undefined): next is FileReference =>
     file.signal !== "" && next !== undefined && next.id !== file.id;

@@ -196,6 +196,7 @@ const FAULTS: Readonly<Record<string, Changes>> = {
       "service-2": sampleService({ name: "service-2", secretVersions: { key: "b" } }),
     },
   },
+  rotation_paused: service({ pausedRotation: { secret: "shop_key", error: "web.1 has failed", since: NOW } }),
   secret_removed: service({ removedSecret: "shop_key", stack: "shop" }),
   canary_undecided: service({ undecidedCanary: "node-1 sends no measurements" }),
   load_missing: service({ missingLoad: "node-1 sends no measurements" }),

@@ -39,7 +39,7 @@ const SUBJECTS: Readonly<Record<string, string>> = {
   address: "floating_address_not_held floating_address_conflict floating_address_hook_failed",
   service: `update_paused task_pending task_rejected task_failing service_stuck data_lost run_skipped canary_undecided pings_lost
     isolation_broken route_rejected route_without_backends route_denied route_backends_failing route_requests_failing
-    task_not_stopping task_stuck health_check_failing process_killed files_not_replaced`,
+    task_not_stopping task_stuck health_check_failing process_killed files_not_replaced rotation_paused`,
   "service subject": "change_blocked",
   subject: "backup_failed backup_late backup_damaged restore_waits",
   hosts: "certificate_failing certificate_expired certificate_expiring",

@@ -248,6 +248,14 @@ export const serviceRecord = (service: Service, view: ServiceView) => ({
   ...(separatesWriters(service.spec?.task) && { separatesWriters: true }),
   /** Its update is held back, and its stable revision needs this secret. */
   ...(view.rollout?.removedSecret && { removedSecret: view.rollout.removedSecret }),
+  /** Set if its replicas get no rotated secret while its update waits. `since` is in ms. */
+  ...(service.interimRotation?.failure && {
+    pausedRotation: {
+      error: service.interimRotation.failure,
+      since: service.interimRotation.startedAt,
+      secret: service.interimRotation.secret,
+    },
+  }),
   /** Why its update can't be rolled back now, and what helps. */
   ...(view.rollbackRefusal && { rollbackRefusal: view.rollbackRefusal }),
   /** Set if the node with these volumes was removed. `at` is in ms. */

@@ -678,7 +678,15 @@ export interface ServiceRollout {
     | number
     | undefined;
   /** former tasks that may still run, also on a silent node. Only from FollowService */
-  stopping?: number | undefined;
+  stopping?:
+    | number
+    | undefined;
+  /** the update waits for a migration, and the replicas are getting a rotated secret meanwhile */
+  isRotating?:
+    | boolean
+    | undefined;
+  /** why that is paused */
+  rotationFailure?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -8360,6 +8368,12 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
     if (message.stopping !== undefined) {
       writer.uint32(272).uint64(message.stopping);
     }
+    if (message.isRotating !== undefined) {
+      writer.uint32(280).bool(message.isRotating);
+    }
+    if (message.rotationFailure !== undefined) {
+      writer.uint32(290).string(message.rotationFailure);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -8528,6 +8542,22 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
             message.stopping = longToNumber(reader.uint64());
             continue;
           }
+          case 35: {
+            if (tag !== 280) {
+              break;
+            }
+
+            message.isRotating = reader.bool();
+            continue;
+          }
+          case 36: {
+            if (tag !== 290) {
+              break;
+            }
+
+            message.rotationFailure = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8575,6 +8605,8 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
     message.removedSecret = object.removedSecret ?? undefined;
     message.outdated = object.outdated ?? undefined;
     message.stopping = object.stopping ?? undefined;
+    message.isRotating = object.isRotating ?? undefined;
+    message.rotationFailure = object.rotationFailure ?? undefined;
     return message;
   },
 };

@@ -1603,6 +1603,22 @@ export interface Service {
   awaitedCopies?: AwaitedCopies | undefined;
   awaitedUpdates?: AwaitedUpdates | undefined;
   abandonedMigrations?: AbandonedMigrations | undefined;
+  interimRotation?:
+    | InterimRotation
+    | undefined;
+  /** migrations: `spec` had not completed before its secrets were rotated */
+  rotatedBeforeCompletion?: boolean | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** While an update waits for a migration, the replicas get rotated secrets with the versions that they have. */
+export interface InterimRotation {
+  /** ms */
+  startedAt: number;
+  /** why it is paused */
+  failure: string;
+  /** the name of the secret that was rotated last */
+  secret: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -14605,6 +14621,12 @@ export const Service: MessageFns<Service> = {
     if (message.abandonedMigrations !== undefined) {
       AbandonedMigrations.encode(message.abandonedMigrations, writer.uint32(578).fork()).join();
     }
+    if (message.interimRotation !== undefined) {
+      InterimRotation.encode(message.interimRotation, writer.uint32(586).fork()).join();
+    }
+    if (message.rotatedBeforeCompletion !== undefined) {
+      writer.uint32(592).bool(message.rotatedBeforeCompletion);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -14861,6 +14883,22 @@ export const Service: MessageFns<Service> = {
             message.abandonedMigrations = AbandonedMigrations.decode(reader, reader.uint32());
             continue;
           }
+          case 73: {
+            if (tag !== 586) {
+              break;
+            }
+
+            message.interimRotation = InterimRotation.decode(reader, reader.uint32());
+            continue;
+          }
+          case 74: {
+            if (tag !== 592) {
+              break;
+            }
+
+            message.rotatedBeforeCompletion = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -14941,6 +14979,109 @@ export const Service: MessageFns<Service> = {
     message.abandonedMigrations = (object.abandonedMigrations !== undefined && object.abandonedMigrations !== null)
       ? AbandonedMigrations.fromPartial(object.abandonedMigrations)
       : undefined;
+    message.interimRotation = (object.interimRotation !== undefined && object.interimRotation !== null)
+      ? InterimRotation.fromPartial(object.interimRotation)
+      : undefined;
+    message.rotatedBeforeCompletion = object.rotatedBeforeCompletion ?? undefined;
+    return message;
+  },
+};
+
+function createBaseInterimRotation(): InterimRotation {
+  return { startedAt: 0, failure: "", secret: "" };
+}
+
+export const InterimRotation: MessageFns<InterimRotation> = {
+  encode(message: InterimRotation, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.startedAt !== 0) {
+      writer.uint32(8).uint64(message.startedAt);
+    }
+    if (message.failure !== "") {
+      writer.uint32(18).string(message.failure);
+    }
+    if (message.secret !== "") {
+      writer.uint32(26).string(message.secret);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): InterimRotation {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseInterimRotation();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.startedAt = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.failure = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.secret = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<InterimRotation>): InterimRotation {
+    return InterimRotation.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<InterimRotation>): InterimRotation {
+    const message = createBaseInterimRotation();
+    message.startedAt = object.startedAt ?? 0;
+    message.failure = object.failure ?? "";
+    message.secret = object.secret ?? "";
     return message;
   },
 };

@@ -1,6 +1,13 @@
 // Questions about services. The answers are Docker's words.
 import type { ServiceView } from "#proto/gen/control.ts";
-import { type Network, type Service, ServiceMode, UpdateState } from "#proto/gen/types.ts";
+import {
+  type Network,
+  RestartCondition,
+  type Service,
+  ServiceMode,
+  type ServiceSpec,
+  UpdateState,
+} from "#proto/gen/types.ts";
 import { wordFor } from "./enum-word.ts";
 
 export const SERVICE_MODES: Readonly<Record<string, ServiceMode>> = {
@@ -64,3 +71,9 @@ export const ANY_INGRESS = "ingress";
 /** Whether only the service's own stack finds it by its short name on this network. */
 export const hasPrivateName = (service: Service | undefined, network: Network | undefined): boolean =>
   service?.privateNameNetworks.includes(network?.spec?.ingress ? ANY_INGRESS : (network?.id ?? "")) ?? false;
+
+/** Its tasks are not started again after they have succeeded, by a restart or by a schedule. */
+export const mayBeMigration = ({ task, schedule }: ServiceSpec): boolean =>
+  schedule === undefined &&
+  (task?.restart?.condition === RestartCondition.RESTART_NONE ||
+    task?.restart?.condition === RestartCondition.RESTART_ON_FAILURE);

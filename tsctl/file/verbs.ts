@@ -169,7 +169,7 @@ const rotate =
           }
           return users;
         };
-        const following = { ...options, unplaced, ignoresEarlierRollback: true };
+        const following = { ...options, unplaced, ignoresEarlierRollback: true, awaitsRotation: secret };
         // Scripts read the lines above, so the progress goes elsewhere.
         if ((await followServices({ ...cli, out: cli.err }, await readUsers(), following)) !== "stable") return;
         await waitForRoutes(cli, await readUsers(routedIds));

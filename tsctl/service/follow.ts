@@ -33,6 +33,8 @@ type Excuses = {
   readonly ignoresEarlierRollback?: boolean;
   /** If an update was paused before the command, tasks of any version will do. */
   readonly acceptsEarlierPause?: boolean;
+  /** A blocked update is over only when its replicas have got the rotated secrets. */
+  readonly awaitsRotation?: boolean;
 };
 
 /** A rollout that is not over before the timeout counts as failed. "overtaken": another change has replaced the command's own. */
@@ -44,6 +46,7 @@ type Followed = {
   readonly asked: Asked;
   readonly unplaced: number;
   readonly awaitsStops: boolean;
+  readonly awaitsRotation: boolean;
   readonly ignoresEarlierRollback: boolean;
   /** As in FollowServiceRequest. */
   readonly acceptedPause: number | undefined;
@@ -65,6 +68,9 @@ type Followed = {
 const isScaledBesideCanary = ({ asked, rollout }: Followed): boolean =>
   asked.isScaling === true && rollout?.isCanary === true && rollout.running === rollout.desired;
 
+const isRotationOver = ({ isRotating, rotationFailure }: ServiceRollout, isWorking: boolean): boolean =>
+  rotationFailure !== undefined || !(isWorking || isRotating);
+
 const pausedVersionOf = ({ updateStatus, specVersion }: Service): number | undefined =>
   updateStatus && isPaused(updateStatus.state) ? specVersion : undefined;
 
@@ -82,7 +88,8 @@ const followOne = async (cli: Cli, service: Followed, changed: () => void, signa
     const until = cli.monotonic() + rollout.stableInMs;
     while (!replaced.aborted) {
       service.leftMs = Math.max(0, until - cli.monotonic());
-      const isOver = rollout.phase !== RolloutPhase.ROLLOUT_WORKING || isScaledBesideCanary(service);
+      const isWorking = rollout.phase === RolloutPhase.ROLLOUT_WORKING && !isScaledBesideCanary(service);
+      const isOver = service.awaitsRotation ? isRotationOver(rollout, isWorking) : !isWorking;
       isFinal = service.leftMs === 0 && (isOver || excused(service) > 0);
       if (isFinal) stop.abort();
       else changed();
@@ -179,6 +186,8 @@ const failureOf = (service: Followed): string | undefined => {
     return `the change of service ${name} was replaced or taken back by another one, in ${overtaken.join(", ")}. See: tsctl service inspect --pretty ${name}`;
   const why = rollout?.message ? `: ${rollout.message}` : "";
   const see = `See: tsctl service ps ${name}`;
+  if (service.awaitsRotation && rollout?.rotationFailure)
+    return `the rotation is paused in service ${name}: ${rollout.rotationFailure}. ${see}. Rotate the secret again, with the right value`;
   switch (rollout?.phase) {
     case RolloutPhase.ROLLOUT_FAILED:
       if (rollout.running === rollout.desired && rollout.updated < rollout.running)
@@ -247,6 +256,7 @@ export const followChanged = async (
       asked,
       unplaced: options.unplaced?.get(asked.service.id) ?? 0,
       awaitsStops: options.stopped === true,
+      awaitsRotation: options.awaitsRotation === true,
       ignoresEarlierRollback: options.ignoresEarlierRollback === true,
       acceptedPause: options.acceptsEarlierPause ? pausedVersionOf(asked.service) : undefined,
       leftMs: 0,

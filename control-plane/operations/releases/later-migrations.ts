@@ -1,12 +1,11 @@
 // What a rollback does about the migrations of the releases that it undoes.
 
-import { mayBeMigration } from "#control-plane/operations/migrations.ts";
 import { slotsOf } from "#control-plane/orchestrator/slot.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Release, Service } from "#proto/gen/types.ts";
 import { objectName, specName } from "#proto/model/object-names.ts";
 import { isScaledToZero } from "#proto/model/revision.ts";
-import { isSkipped } from "#proto/model/service.ts";
+import { isSkipped, mayBeMigration } from "#proto/model/service.ts";
 import { isRunning } from "#proto/model/task.ts";
 
 /** No task of its version runs, but one would start: it waits for a database, a node or its next attempt. */

@@ -3,7 +3,6 @@
 import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { listSome } from "#control-plane/operations/list-some.ts";
-import { mayBeMigration } from "#control-plane/operations/migrations.ts";
 import {
   removedSecretOfService,
   withOwnSecrets,
@@ -14,6 +13,7 @@ import type { DeployStackRequest, RestoreReleaseRequest } from "#proto/gen/contr
 import type { FileReference, PlatformList, Release, Service, ServiceSpec, SharedFileSpec } from "#proto/gen/types.ts";
 import { objectName, STACK_LABEL, specName, stackOf } from "#proto/model/object-names.ts";
 import { recreateSecretCommand } from "#proto/model/recreate-secret.ts";
+import { mayBeMigration } from "#proto/model/service.ts";
 import { migrationsOf } from "./content.ts";
 import { historyOf, isGood } from "./history.ts";
 import { migrationWarnings, pendingMigrations } from "./later-migrations.ts";

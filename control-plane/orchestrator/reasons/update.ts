@@ -1,6 +1,6 @@
 // Replaces outdated tasks. ../rollout/update.ts decides whether the update goes on, and with which slots.
 
-import { type Task, TaskState, UpdateOrder } from "#proto/gen/types.ts";
+import { type Task, type TaskReason, TaskState, UpdateOrder } from "#proto/gen/types.ts";
 import { isJob } from "#proto/model/service.ts";
 import { isLive, isRecovering, isRunning, isWorking, observed } from "#proto/model/task.ts";
 import { withoutLiveSettings } from "#specs/policy/live-settings.ts";
@@ -11,7 +11,7 @@ import { type Batch, imageWaitOf, isPendingReplacement } from "../rollout/batch.
 import { hasSucceeded } from "../rollout/completed-before.ts";
 import { batchSize, updateConfigOf, updateReasonOf } from "../rollout/status.ts";
 import { isFinal, isOccupied, isOutdated, runsOnce, sameSpec } from "../slot.ts";
-import { amend, stop, type TaskChange } from "../steps.ts";
+import { amend, stop, type TaskBase, type TaskChange } from "../steps.ts";
 import type { Wish } from "./wish.ts";
 
 /**
@@ -40,26 +40,25 @@ const overtakenFailures = (slot: ClassifiedSlot): Task[] =>
       )
     : [];
 
-/** @param evicted the slots that other changes want to stop */
-export function* update(view: View, batch: Batch, evicted: ReadonlySet<ClassifiedSlot>): Iterable<Wish | TaskChange> {
-  const { service } = view;
-  const reason = updateReasonOf(service);
-  if (runsOnce(service.spec?.task))
-    for (const task of view.slots().values().flatMap(overtakenFailures)) yield stop(task, reason);
-  // Updated jobs run again (see scale.ts).
-  if (isJob(service.spec)) return;
+type Rollout = {
+  readonly batch: Batch;
+  /** The slots that other changes want to stop. */
+  readonly evicted: ReadonlySet<ClassifiedSlot>;
+  readonly reason: TaskReason;
+  /** Without it, new tasks get the service's spec. */
+  readonly baseOf?: (slot: ClassifiedSlot) => TaskBase;
+};
+
+/** Replaces the outdated tasks of a batch, and of the slots that earlier batches have begun. */
+export function* replaceOutdated(view: View, { batch, evicted, reason, baseOf }: Rollout): Iterable<Wish> {
   const common = { kind: "wish", reason, terms: termsOf(view, batch, evicted), hasOwnPace: true } as const;
-  const isStartFirst = updateConfigOf(service).order === UpdateOrder.START_FIRST;
+  const isStartFirst = updateConfigOf(view.service).order === UpdateOrder.START_FIRST;
   const outdatedIn = (slot: ClassifiedSlot): Task[] =>
     slot.live.filter((task) => !slot.current.includes(task) && !slot.held.includes(task));
 
   // A slot that has its new task already is completed even if the update is paused.
   for (const slot of view.slots().values()) {
-    if (!isOccupied(slot)) continue;
-    for (const task of slot.current)
-      if (hasToAdopt(view, task))
-        yield amend(task, { spec: withoutLiveSettings(service.spec?.task), specVersion: service.specVersion });
-    if (slot.live.length < 2 || isOutdated(slot)) continue;
+    if (slot.live.length < 2 || !isOccupied(slot) || isOutdated(slot)) continue;
     const tasks = outdatedIn(slot);
     if (tasks.length > 0) yield { ...common, slot, tasks, startsFirst: isStartFirst };
   }
@@ -70,8 +69,23 @@ export function* update(view: View, batch: Batch, evicted: ReadonlySet<Classifie
     const startsFirst = isStartFirst && live.some(isWorking);
     const replacesRunning =
       !startsFirst && live.some((task) => isRunning(task) || isRecovering(task) || isPendingReplacement(task));
-    const successor = { replacesRunning, fixedNodeId: slot.tasks[0]!.fixedNodeId };
+    const successor = { from: baseOf?.(slot), replacesRunning, fixedNodeId: slot.tasks[0]!.fixedNodeId };
     yield { ...common, slot, tasks: [...live, ...slot.tasks.filter(isFinal)], startsFirst, successor };
   }
   if (batch.waiting !== undefined) yield { ...common, ...batch.waiting, tasks: outdatedIn(batch.waiting.slot) };
+}
+
+/** @param evicted the slots that other changes want to stop */
+export function* update(view: View, batch: Batch, evicted: ReadonlySet<ClassifiedSlot>): Iterable<Wish | TaskChange> {
+  const { service } = view;
+  const reason = updateReasonOf(service);
+  if (runsOnce(service.spec?.task))
+    for (const task of view.slots().values().flatMap(overtakenFailures)) yield stop(task, reason);
+  // Updated jobs run again (see scale.ts).
+  if (isJob(service.spec)) return;
+  for (const slot of view.slots().values().filter(isOccupied))
+    for (const task of slot.current)
+      if (hasToAdopt(view, task))
+        yield amend(task, { spec: withoutLiveSettings(service.spec?.task), specVersion: service.specVersion });
+  yield* replaceOutdated(view, { batch, evicted, reason });
 }

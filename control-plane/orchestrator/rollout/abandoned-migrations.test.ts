@@ -105,16 +105,6 @@ for (const [kind, serviceMode] of Object.entries(KINDS))
       stack.change("migrate", { replicas: 1 });
       expect(stack.versions()).to.eql(["2"]);
     });
-
-    it("is named by a rotation, whose remedy gives the new value to the former version", () => {
-      const { c, rotate, rollBack, versions } = failed();
-      const { file, warnings } = rotate();
-      const hasNewValue = () => c.running("web")[0].spec.container.secrets[0].id === file.id;
-      expect(warnings.join()).to.match(/^web keeps the former value .*: tsctl service rollback web$/);
-      expect(hasNewValue()).to.equal(false);
-      rollBack("web");
-      expect([versions(), hasNewValue()]).to.eql([["1"], true]);
-    });
   });
 
 describe("an update that waits for a migration", () => {

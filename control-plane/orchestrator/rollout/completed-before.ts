@@ -3,13 +3,16 @@
 
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Service, type ServiceSpec, type Task, TaskState } from "#proto/gen/types.ts";
-import { isSkipped } from "#proto/model/service.ts";
+import { isSkipped, mayBeMigration } from "#proto/model/service.ts";
 import { byAge, observed } from "#proto/model/task.ts";
 import { wantedSlots } from "../modes.ts";
 import { isCurrent, type Slot, slotsOf } from "../slot.ts";
 import { undoesOnlySecrets } from "./stable-revision.ts";
 
-type Completions = Pick<Service, "previousCompleted" | "completedBefore" | "awaitsMigration">;
+type Completions = Pick<
+  Service,
+  "previousCompleted" | "completedBefore" | "awaitsMigration" | "rotatedBeforeCompletion"
+>;
 
 const isComplete = (task: Task): boolean => observed(task) === TaskState.TASK_COMPLETE;
 
@@ -28,6 +31,10 @@ const hasCompletedLast = (tx: ReadTx, service: Service): boolean => {
   const [last] = tx.tasksOfService(service.id).filter(isComplete).sort(byAge);
   return last !== undefined && isCurrent({ tx, service }, last);
 };
+
+/** Only a rotation can have made this migration fail, so its failure tells of a wrong value. */
+export const triesRotations = (tx: ReadTx, migration: Service): boolean =>
+  hasCompleted(tx, migration) || (migration.rotated === true && !migration.rotatedBeforeCompletion);
 
 /** `Service.awaitsMigration` of a new release. */
 export const dependsOnMigration = (spec: ServiceSpec): true | undefined =>
@@ -52,5 +59,7 @@ export const completionsAfterUpdate = (
     previousCompleted: after.previousSpec === before.spec ? isDone || before.completedBefore : before.previousCompleted,
     completedBefore: isSameWork ? before.completedBefore : undefined,
     awaitsMigration: isSameVersion || isRotation ? before.awaitsMigration : dependsOnMigration(after.spec!),
+    rotatedBeforeCompletion:
+      (after.rotated && mayBeMigration(before.spec!) && !triesRotations(tx, before)) || undefined,
   };
 };

@@ -25,6 +25,7 @@ import { byAge, hasExited, isLive, isRunning, isWanted, observed } from "#proto/
 import { PROGRAM_ENDED } from "#proto/model/task-error.ts";
 import { awaitsFiles, filesErrorOf } from "#proto/model/task-files.ts";
 import { progressOf } from "#proto/model/task-progress.ts";
+import { isRotating } from "./interim-rotation.ts";
 import { isHeldBack } from "./stable-revision.ts";
 import { updateConfigOf, updateReasonOf, updateStateOf } from "./status.ts";
 
@@ -72,6 +73,8 @@ export const rolloutOf = (
     phase,
     stableInMs: MAY_CHANGE.includes(phase) ? Math.max(0, newest + updateConfigOf(service).monitorMs - now) : 0,
     isCanary: hasCanary(service) || undefined,
+    isRotating: (isRotating(service) && tasks.length > 0) || undefined,
+    rotationFailure: service.interimRotation?.failure || undefined,
     desired,
     running: slots.filter((slot) => slot.live.some(isRunning)).length,
     outdated: slots.filter(runsOnlyOutdated).length,

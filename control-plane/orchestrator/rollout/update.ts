@@ -34,8 +34,7 @@ type Slots = Pick<Progress, "replicas" | "outdated" | "evicted">;
 
 const imageErrorOf = (view: View, slot: Slot): string | undefined => imageWaitOf(view, slot)?.error;
 
-const progressOf = (view: View, service: Service, { replicas, outdated, evicted }: Slots): Progress => {
-  const { startedAt } = service.updateStatus!;
+export const progressOf = (view: View, startedAt: number, { replicas, outdated, evicted }: Slots): Progress => {
   const failed = [
     ...replicas.filter(({ current }) => current.some((task) => hasFailed(task, startedAt))),
     ...outdated.filter((slot) => imageErrorOf(view, slot) !== undefined),
@@ -85,7 +84,7 @@ const resume = (pass: Pass, slots: Slots): void => {
   if (resumeMessage === undefined) return;
   if (slots.outdated.length > 0) {
     const room = createRoom(tx);
-    const batch = nextBatch(pass, progressOf(pass, service, slots));
+    const batch = nextBatch(pass, progressOf(pass, service.updateStatus!.startedAt, slots));
     pass.awaitRoom(ctx.now + RECHECK_MS);
     if (batch.slots.every((slot) => reserveFor(pass, room, slot) !== undefined)) return;
   }
@@ -113,7 +112,7 @@ const proceed = (pass: Pass, slots: Slots): Batch => {
   const begun = begin(pass);
   // These slots may be on trial. The next run sees them, because the status has changed.
   if (pass.omitted.counts.new > 0) return EMPTY_BATCH;
-  const progress = progressOf(pass, begun, slots);
+  const progress = progressOf(pass, begun.updateStatus!.startedAt, slots);
   const imageError = outdated.map((slot) => imageErrorOf(pass, slot)).find((error) => error !== undefined);
   const failure = failureOf(pass, progress);
   if (failure !== undefined) {

@@ -42,4 +42,19 @@ const secretRemoved = declareKind({
       })),
 });
 
-export const SECRET_KINDS: readonly Kind[] = [secretSplit, secretRemoved];
+const rotationPaused = declareKind({
+  code: "rotation_paused",
+  severity: "wrong",
+  example: { service: "shop_web", secret: "shop_password", error: "shop_web.1 has failed" },
+  title: ({ service, secret }) => `The rotation of secret ${secret} is paused in ${service}`,
+  text: ({ error }) => `${error}. Other replicas keep the former value until you rotate again, with the right one`,
+  remedy: ({ secret }) => commandLine`tsctl secret rotate ${secret} FILE`,
+  find: ({ services }) =>
+    services.flatMap(({ id, name, pausedRotation }) => {
+      if (!pausedRotation) return [];
+      const { secret, error, since } = pausedRotation;
+      return { args: { service: name, secret, error }, since, about: ["services", name], concerns: [id] };
+    }),
+});
+
+export const SECRET_KINDS: readonly Kind[] = [rotationPaused, secretSplit, secretRemoved];

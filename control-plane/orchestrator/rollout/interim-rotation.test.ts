@@ -1,0 +1,175 @@
+import { expect } from "chai";
+import { finish } from "#base/steps.ts";
+import * as ops from "#control-plane/operations/index.ts";
+import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
+import { DeployStackRequest, RolloutPhase } from "#proto/gen/control.ts";
+import { RestartCondition, ServiceMode, UpdateOrder, UpdateState } from "#proto/gen/types.ts";
+import { rolloutOf } from "./progress.ts";
+
+const ONCE = { condition: RestartCondition.RESTART_NONE };
+const MIGRATIONS = {
+  job: { serviceMode: ServiceMode.REPLICATED_JOB, restart: ONCE },
+  service: { restart: ONCE },
+  "service that is retried": { restart: { condition: RestartCondition.RESTART_ON_FAILURE, delayMs: 20_000 } },
+};
+
+/** Version 1 runs with the value "one". Migrations of the version "bad" fail, and so does all that has the value "wrong". */
+const setup = ({ serviceMode, restart }, { order, signal, replicas = 3 } = {}) => {
+  const c = operatedCluster(2);
+  const values = new Map();
+  const secretOf = ({ spec }) => values.get(spec.container.secrets[0]?.id);
+  c.cluster.fate = (task) => {
+    if (secretOf(task) === "wrong") return "reject";
+    if (task.spec.container.env.version === "bad") return "fail";
+    return task.serviceName === "web" ? "run" : "complete";
+  };
+  const deploy = (web, migration, { value, secrets = [{ name: "key", target: "key", signal }] } = {}) => {
+    const services = [
+      c.specOf("web", {
+        replicas,
+        update: { parallelism: 1, monitorMs: 5_000, order },
+        task: { container: { env: { version: web }, secrets }, restart: { delayMs: 20_000 } },
+        dependsOn: [{ service: "migrate", completed: true }],
+      }),
+      c.specOf("migrate", {
+        serviceMode,
+        task: { container: { env: { version: migration }, secrets: [{ name: "key", target: "key" }] }, restart },
+      }),
+    ];
+    const files = value ? [{ annotations: { name: "key" }, secret: true, data: Buffer.from(value) }] : [];
+    c.run((tx) => finish(ops.deployStack(tx, c.ctx, DeployStackRequest.fromPartial({ name: "s", services, files }))));
+    if (value) values.set(c.state.fileByName("secret", "key").id, value);
+    c.settle();
+  };
+  const rotate = (value, ms) => {
+    const rotation = c.rotate("key", value);
+    values.set(rotation.file.id, value);
+    c.settle(ms);
+    return rotation;
+  };
+  deploy("1", "1", { value: "one" });
+  return {
+    c,
+    deploy,
+    rotate,
+    secretOf,
+    /** Such as "1/one": the version and the value of each running task. */
+    running: () => c.running("web").map((task) => `${task.spec.container.env.version}/${secretOf(task)}`),
+    rollout: () => rolloutOf({ tx: c.state, service: c.service("web") }, c.tasks("web"), c.ctx.now),
+  };
+};
+
+const times = (count, text) => Array(count).fill(text);
+
+for (const [kind, migration] of Object.entries(MIGRATIONS))
+  describe(`a rotation beside a migration that is a ${kind}`, () => {
+    for (const [what, version] of [
+      ["a release", "2"],
+      ["nothing", "1"],
+    ])
+      describe(`and has failed, while ${what} waits for it`, () => {
+        const failed = (options) => {
+          const stack = setup(migration, options);
+          stack.deploy(version, "bad");
+          return stack;
+        };
+
+        for (const [name, order, spared] of [
+          ["stop-first", UpdateOrder.STOP_FIRST, 2],
+          ["start-first", UpdateOrder.START_FIRST, 3],
+        ]) {
+          it(`gives each value to the version that runs, with ${name}`, () => {
+            const { c, rotate, running, rollout } = failed({ order });
+            rotate("two", 1_000);
+            expect(running().filter((each) => each === "1/two")).to.have.length(1);
+            expect(rollout().isRotating).to.equal(true);
+            c.settle();
+            expect(running()).to.eql(times(3, "1/two"));
+            expect(rollout()).to.include({ isRotating: undefined, rotationFailure: undefined });
+            rotate("three");
+            expect(running()).to.eql(times(3, "1/three"));
+          });
+
+          it(`stops a wrong value at the first replica until it is corrected, with ${name}`, () => {
+            const { rotate, running, rollout } = failed({ order });
+            rotate("wrong", 600_000);
+            expect(running()).to.eql(times(spared, "1/one"));
+            expect(rollout()).to.include({ isRotating: undefined, rotationFailure: "web.1 has failed" });
+            rotate("two");
+            expect(running()).to.eql(times(3, "1/two"));
+            expect(rollout().rotationFailure).to.equal(undefined);
+          });
+        }
+
+        it("continues when it is repeated", () => {
+          const { c, rotate, running, secretOf } = failed();
+          const { fate } = c.cluster;
+          c.cluster.fate = (task) => (secretOf(task) === "one" ? fate(task) : "fail");
+          rotate("two", 1_000);
+          c.cluster.fate = fate;
+          c.settle();
+          expect(running().sort()).to.eql(["1/one", "1/one", "1/two"]);
+          rotate("two");
+          expect(running()).to.eql(times(3, "1/two"));
+        });
+
+        it("keeps the containers that take the value with a signal", () => {
+          const { c, rotate, running } = failed({ signal: "HUP" });
+          const ids = () => c.running("web").map(({ id }) => id);
+          const before = ids();
+          rotate("two");
+          expect(running()).to.eql(times(3, "1/two"));
+          expect(ids()).to.have.members(before);
+        });
+
+        it("yields to the release of a migration that works", () => {
+          const { c, deploy, rotate, running } = failed();
+          rotate("two", 1_000);
+          deploy("3", "3");
+          expect(running()).to.eql(times(3, "3/two"));
+          expect(c.service("web").updateStatus.state).to.equal(UpdateState.UPDATE_COMPLETED);
+          expect(c.service("web").interimRotation).to.equal(undefined);
+        });
+      });
+
+    it("keeps wrong values from all replicas if the migration had completed", () => {
+      const { rotate, running } = setup(migration);
+      for (const value of ["wrong", "two", "wrong", "wrong"]) rotate(value);
+      expect(running()).to.eql(times(3, "1/two"));
+    });
+  });
+
+describe("a rotation while a release waits for a failed migration", () => {
+  it("says what it does, and leaves the release waiting", () => {
+    const { deploy, rotate, rollout } = setup(MIGRATIONS.job);
+    deploy("2", "bad");
+    expect(rotate("two").warnings).to.eql([
+      "the update of web waits for migrate, which has failed. Meanwhile, the version that runs gets the new value",
+    ]);
+    expect(rollout().phase).to.equal(RolloutPhase.ROLLOUT_BLOCKED);
+  });
+
+  it("reaches the version that runs if the release drops the secret", () => {
+    const { c, deploy, rotate, running } = setup(MIGRATIONS.job);
+    deploy("2", "bad", { secrets: [] });
+    expect(rotate("two").userIds).to.include(c.service("web").id);
+    expect(running()).to.eql(times(3, "1/two"));
+  });
+
+  it("reaches all of many replicas", () => {
+    const { deploy, rotate, running } = setup(MIGRATIONS.job, { replicas: 20 });
+    deploy("2", "bad");
+    rotate("two", 120_000);
+    expect(running()).to.eql(times(20, "1/two"));
+  });
+
+  it("is kept by a rollback after a deployment has brought another value", () => {
+    const { c, deploy, rotate, running } = setup(MIGRATIONS.job);
+    deploy("2", "bad");
+    rotate("two");
+    deploy("2", "bad", { value: "three" });
+    c.rollBack("web");
+    c.settle();
+    expect(running()).to.eql(times(3, "1/two"));
+  });
+});

@@ -1,0 +1,81 @@
+// A rotation is part of the candidate, which may wait for a failed migration for days. Meanwhile, the replicas get the new value
+// with the versions that they have. That is paced like an update, and pauses at the first failure, so a wrong value does not spread.
+
+import { sameData } from "#base/same-data.ts";
+import { withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
+import type { InterimRotation, Service, Task } from "#proto/gen/types.ts";
+import { createdAt, isAssigned, isLive } from "#proto/model/task.ts";
+import type { ClassifiedSlot } from "../classify.ts";
+import type { Pass, View } from "../pass.ts";
+import { byNumber, isOccupied, isOutdated, withNewFiles } from "../slot.ts";
+import { type Batch, EMPTY_BATCH, imageWaitOf, isStable, nextBatch, type Progress } from "./batch.ts";
+import { stableTaskSpec } from "./stable-revision.ts";
+import { updateConfigOf } from "./status.ts";
+import { progressOf } from "./update.ts";
+
+export type RotationStep = {
+  /** In its slots, all tasks are current that need no replacement for the rotation. */
+  readonly view: View;
+  readonly batch: Batch;
+  readonly evicted: ReadonlySet<ClassifiedSlot>;
+};
+
+export const isRotating = ({ interimRotation }: Service): boolean => interimRotation?.failure === "";
+
+export const hasFormerSecret = (tx: ReadTx, { spec }: Task): boolean => withPresentSecrets(tx, spec) !== spec;
+
+/** A running container can take over the secrets with a signal. */
+const needsReplacement = (tx: ReadTx, task: Task): boolean => {
+  const present = withPresentSecrets(tx, task.spec!);
+  if (present === task.spec) return false;
+  return !isLive(task) || !isAssigned(task) || !sameData(withNewFiles(task.spec!, present), present);
+};
+
+const record = ({ tx, service }: Pass, interimRotation: InterimRotation | undefined): undefined => {
+  tx.put("service", { ...tx.get("service", service.id)!, interimRotation });
+};
+
+const failureOf = (view: View, { failed, replicas }: Progress): string | undefined => {
+  const slot = replicas.find(({ number }) => failed.has(number));
+  return slot && (imageWaitOf(view, slot)?.error ?? `${slot.tasks[0]!.name} has failed`);
+};
+
+const isOver = (view: View, { startedAt, replicas }: Progress): boolean => {
+  const isNew = (task: Task): boolean => createdAt(task) >= startedAt && (isAssigned(task) || task.replacesRunning);
+  const isDone = (slot: ClassifiedSlot): boolean =>
+    !isOutdated(slot) &&
+    !slot.live.some((task) => hasFormerSecret(view.tx, task)) &&
+    (!slot.live.some(isNew) || isStable(view, slot, updateConfigOf(view.service).monitorMs));
+  return replicas.every(isDone);
+};
+
+/**
+ * Writes `service.interim_rotation`, and returns what should be done for it now. It writes no task.
+ * @param others the slots that other changes want to stop
+ */
+export const advanceRotation = (pass: Pass, others: ReadonlySet<ClassifiedSlot>): RotationStep | undefined => {
+  const { tx, service } = pass;
+  const status = service.interimRotation;
+  if (status === undefined) return undefined;
+  if (service.waitsFor === "") return record(pass, undefined);
+
+  const slots = new Map<number, ClassifiedSlot>();
+  for (const [number, slot] of pass.slots())
+    slots.set(number, { ...slot, current: slot.tasks.filter((task) => !needsReplacement(tx, task)) });
+  const task = stableTaskSpec(tx, service);
+  const view: View = { ...pass, service: { ...service, spec: { ...service.spec!, task } }, slots: () => slots };
+  const evicted = new Set([...others].map(({ number }) => slots.get(number)!));
+  const step = (batch: Batch): RotationStep => ({ view, batch, evicted });
+  const pause = (failure: string): RotationStep => record(pass, { ...status, failure }) ?? step(EMPTY_BATCH);
+  if (!isRotating(service)) return step(EMPTY_BATCH);
+  if (task === undefined) return pause("the version that runs needs a network or right that was removed");
+
+  const replicas = [...slots.values()].filter(isOccupied).sort(byNumber);
+  const progress = progressOf(view, status.startedAt, { replicas, outdated: replicas.filter(isOutdated), evicted });
+  const failure = failureOf(view, progress);
+  if (failure !== undefined) return pause(failure);
+  if (isOver(view, progress)) return record(pass, undefined);
+  const batch = nextBatch(view, progress);
+  return batch.isStuck ? pause(batch.obstacle!.reason()) : step(batch);
+};
