@@ -1,50 +1,88 @@
 // Which services get a rotated secret although their update waits. orchestrator/rollout/interim-rotation.ts gives it to them.
 
 import { triesRotations } from "#control-plane/orchestrator/rollout/completed-before.ts";
-import { withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
-import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
-import type { Service, SharedFile } from "#proto/gen/types.ts";
+import { isHeldBack } from "#control-plane/orchestrator/rollout/stable-revision.ts";
+import { isFinal } from "#control-plane/orchestrator/slot.ts";
+import { formerSecretsOf, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
+import type { Service, SharedFile, Task } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
-import { stableRevisionOf } from "#proto/model/revision.ts";
+import { hasCandidate, isScaledToZero, stableRevisionOf } from "#proto/model/revision.ts";
 import { isJob } from "#proto/model/service.ts";
-import { isLive } from "#proto/model/task.ts";
+import { isLive, isWorking } from "#proto/model/task.ts";
 import { referencesTo } from "./files.ts";
 import { isMigration } from "./migrations.ts";
 import { isUnproven } from "./rollback.ts";
 
-const hasWaitingRelease = (service: Service): boolean => service.waitsFor !== "" && isUnproven(service);
+/** Those whose failure holds the service back. */
+const migrationsOf = (tx: ReadTx, { spec }: Service): Service[] =>
+  spec!.dependsOn.flatMap(({ service, completed, optional }) =>
+    completed && !optional ? (tx.serviceByName(service) ?? []) : [],
+  );
 
-const needsUnprovenMigration = (tx: ReadTx, { spec }: Service): boolean =>
-  spec!.dependsOn.some(({ service, completed }) => {
-    const migration = completed ? tx.serviceByName(service) : undefined;
-    return migration !== undefined && !triesRotations(tx, migration);
-  });
+/** An update of the service waits whatever the value of the secret is. */
+const needsUnprovenMigration = (tx: ReadTx, service: Service): boolean => {
+  const migrations = new Set(migrationsOf(tx, service));
+  for (const migration of migrations) for (const earlier of migrationsOf(tx, migration)) migrations.add(earlier);
+  return (
+    [service, ...migrations].some(({ abandonedMigrations }) => abandonedMigrations !== undefined) ||
+    migrations.values().some((migration) => !isScaledToZero(migration.spec!) && !triesRotations(tx, migration))
+  );
+};
 
 const isServer = (tx: ReadTx, service: Service): boolean =>
-  !isJob(service.spec) && !stableRevisionOf(service)?.isMigration && !isMigration(tx, service);
+  !isJob(service.spec) && !(stableRevisionOf(service)?.isMigration ?? isMigration(tx, service));
 
-/** The servers with replicas that use the secret, and whose update would wait whatever its value is. Ask before they are updated. */
+const replicasOf = (tx: ReadTx, { id }: Service): Task[] =>
+  tx.tasksOfService(id).filter((task) => isLive(task) || isFinal(task));
+
+/** The servers that need an interim rotation of the secret. Ask before they and their migrations are updated. */
 export const heldUsersOf = (tx: ReadTx, secret: SharedFile): Service[] =>
   [...tx.all("service")].filter((service) => {
-    if (service.pendingDelete || !(hasWaitingRelease(service) || needsUnprovenMigration(tx, service))) return false;
-    const tasks = tx.tasksOfService(service.id).filter(isLive);
-    const versions = tasks.flatMap(({ spec }) => referencesTo({ ...service.spec!, task: spec }, secret));
-    const isDue = versions.some(({ id }) => id !== secret.id || service.interimRotation !== undefined);
+    if (service.pendingDelete || !needsUnprovenMigration(tx, service)) return false;
+    const versions = replicasOf(tx, service).flatMap(({ spec }) =>
+      referencesTo({ ...service.spec!, task: spec }, secret),
+    );
+    const isDue = versions.some(({ id }) => id !== secret.id || service.interimRotation?.failure);
     return isDue && isServer(tx, service);
   });
 
-export const beginInterimRotation = (tx: Tx, { now }: WriteContext, id: string, secret: SharedFile): void => {
-  const service = tx.get("service", id)!;
+/** Slots that an earlier attempt has taken down are not excused. */
+const downSlotsOf = (tx: ReadTx, service: Service): number[] => {
+  if (service.interimRotation?.isOver === false) return service.interimRotation.downSlots;
+  const isUp = (task: Task): boolean => isWorking(task) && task.downSince === undefined;
+  const slots = Map.groupBy(replicasOf(tx, service), ({ slot }) => slot);
+  return [...slots].flatMap(([number, tasks]) => (tasks.some(isUp) ? [] : number));
+};
+
+/** @param secret its name */
+export const withInterimRotation = (tx: ReadTx, service: Service, secret: string, now: number): Service => {
   const former = service.previousSpec;
   // The stable revision keeps this value if a deployment brings another one.
   const previousSpec =
     former && isUnproven(service) ? { ...former, task: withPresentSecrets(tx, former.task) } : former;
-  const interimRotation = { startedAt: now, failure: "", secret: objectName(secret) };
-  tx.put("service", { ...service, previousSpec, interimRotation });
+  const interimRotation = { startedAt: now, failure: "", secret, downSlots: downSlotsOf(tx, service), isOver: false };
+  return { ...service, previousSpec, interimRotation };
+};
+
+/** A rotation that has passed its migrations goes on, even if the release that overtakes it must wait. */
+export const continuingRotation = (tx: ReadTx, before: Service, after: Service): Service => {
+  const isRolling = hasCandidate(before) && !isHeldBack(before) && isServer(tx, before);
+  if (!isRolling || migrationsOf(tx, after).length === 0) return after;
+  const [secret] = replicasOf(tx, before).flatMap(({ spec }) => formerSecretsOf(tx, spec));
+  if (secret === undefined) return after;
+  const interimRotation = {
+    startedAt: before.updateStatus!.startedAt,
+    failure: "",
+    secret,
+    downSlots: [],
+    isOver: false,
+  };
+  return { ...after, interimRotation };
 };
 
 export const interimWarnings = (service: Service): string[] =>
-  hasWaitingRelease(service)
+  service.waitsFor !== "" && isUnproven(service)
     ? [
         `the update of ${objectName(service)} waits for ${service.waitsFor}. Meanwhile, the version that runs gets the new value`,
       ]

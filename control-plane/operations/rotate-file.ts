@@ -11,7 +11,7 @@ import { isSkipped } from "#proto/model/service.ts";
 import { isShipped } from "#proto/model/shipped-files.ts";
 import { isLive } from "#proto/model/task.ts";
 import { referencesTo, resolveFile, rotateData, usersOf } from "./files.ts";
-import { beginInterimRotation, heldUsersOf, interimWarnings } from "./interim-rotation.ts";
+import { heldUsersOf, interimWarnings, withInterimRotation } from "./interim-rotation.ts";
 import { isPaused } from "./rollback.ts";
 import { moveRouteSecrets } from "./routes/certificates.ts";
 import { updateService } from "./services.ts";
@@ -96,7 +96,8 @@ export const rotateFile = function* (
     const updated = updateService(tx, ctx, { ...update, rollback: false });
     if (isSkipped(service)) tx.put("service", skipped(updated));
   });
-  for (const { id } of held) beginInterimRotation(tx, ctx, id, file);
+  for (const { id } of held)
+    tx.put("service", withInterimRotation(tx, tx.get("service", id)!, objectName(file), ctx.now));
   const changed = [...behind.filter((service) => !isSkipped(service)), ...held, ...routed];
   return {
     file,

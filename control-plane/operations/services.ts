@@ -54,6 +54,7 @@ import { avoidWarnings } from "./avoid-warnings.ts";
 import { resolveReferences } from "./files.ts";
 import { openPortWarnings, withHostBinding } from "./host-binding.ts";
 import { imageWarnings, type RegistryAnswers } from "./images.ts";
+import { continuingRotation } from "./interim-rotation.ts";
 import { refusePrivileged } from "./privileged.ts";
 import { resolveNetwork, resolveService } from "./references.ts";
 import type { Restored } from "./releases/restore.ts";
@@ -467,7 +468,8 @@ export const updateService = (
   const completions = input.rollback
     ? completionsAfterRollback(tx, service)
     : completionsAfterUpdate(tx, service, updated, isRotation(service, spec));
-  return store(tx, "service", rescheduled(service, { ...updated, ...completions }, ctx.now));
+  const released = changed && isOtherRelease && !input.rollback ? continuingRotation(tx, service, updated) : updated;
+  return store(tx, "service", rescheduled(service, { ...released, ...completions }, ctx.now));
 };
 
 /**

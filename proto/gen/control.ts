@@ -681,7 +681,7 @@ export interface ServiceRollout {
   stopping?:
     | number
     | undefined;
-  /** the update waits for a migration, and the replicas are getting a rotated secret meanwhile */
+  /** the update waits for a migration, and the replicas are getting a rotated secret meanwhile. False: they have it */
   isRotating?:
     | boolean
     | undefined;

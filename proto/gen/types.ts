@@ -1619,6 +1619,10 @@ export interface InterimRotation {
   failure: string;
   /** the name of the secret that was rotated last */
   secret: string;
+  /** they were down before, so their failures say nothing about the value */
+  downSlots: number[];
+  /** it begins again if a node returns with a former value */
+  isOver: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -14988,7 +14992,7 @@ export const Service: MessageFns<Service> = {
 };
 
 function createBaseInterimRotation(): InterimRotation {
-  return { startedAt: 0, failure: "", secret: "" };
+  return { startedAt: 0, failure: "", secret: "", downSlots: [], isOver: false };
 }
 
 export const InterimRotation: MessageFns<InterimRotation> = {
@@ -15001,6 +15005,16 @@ export const InterimRotation: MessageFns<InterimRotation> = {
     }
     if (message.secret !== "") {
       writer.uint32(26).string(message.secret);
+    }
+    if (message.downSlots.length !== 0) {
+      writer.uint32(34).fork();
+      for (const v of message.downSlots) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    if (message.isOver !== false) {
+      writer.uint32(40).bool(message.isOver);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -15050,6 +15064,32 @@ export const InterimRotation: MessageFns<InterimRotation> = {
             message.secret = reader.string();
             continue;
           }
+          case 4: {
+            if (tag === 32) {
+              message.downSlots.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 34) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.downSlots.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.isOver = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -15082,6 +15122,8 @@ export const InterimRotation: MessageFns<InterimRotation> = {
     message.startedAt = object.startedAt ?? 0;
     message.failure = object.failure ?? "";
     message.secret = object.secret ?? "";
+    message.downSlots = object.downSlots?.map((e) => e) || [];
+    message.isOver = object.isOver ?? false;
     return message;
   },
 };

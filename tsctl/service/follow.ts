@@ -187,7 +187,7 @@ const failureOf = (service: Followed): string | undefined => {
   const why = rollout?.message ? `: ${rollout.message}` : "";
   const see = `See: tsctl service ps ${name}`;
   if (service.awaitsRotation && rollout?.rotationFailure)
-    return `the rotation is paused in service ${name}: ${rollout.rotationFailure}. ${see}. Rotate the secret again, with the right value`;
+    return `the rotation is paused in service ${name}: ${rollout.rotationFailure}. ${see}. Remove the cause, and rotate the secret again`;
   switch (rollout?.phase) {
     case RolloutPhase.ROLLOUT_FAILED:
       if (rollout.running === rollout.desired && rollout.updated < rollout.running)
@@ -198,6 +198,8 @@ const failureOf = (service: Followed): string | undefined => {
     case RolloutPhase.ROLLOUT_ROLLED_BACK:
       return isUndone(service) ? `the update of service ${name} was rolled back${why}. ${see}` : undefined;
     case RolloutPhase.ROLLOUT_BLOCKED:
+      if (service.awaitsRotation && rollout.isRotating === false)
+        return `service ${name} has the new secret, but its update ${rollout.reasons[0]?.error}`;
       return `service ${name} can't start: it ${rollout.reasons[0]?.error}`;
     case RolloutPhase.ROLLOUT_REMOVED:
       return `service ${name} was removed`;

@@ -38,12 +38,15 @@ const hasHadMigration = (tx: ReadTx, dependent: Service, migration: Service): bo
   return migration.completedBefore === true && !dependent.completedBefore && !dependent.awaitsMigration;
 };
 
+const hasAnyCompletion = (tx: ReadTx, { id }: Service): boolean =>
+  tx.tasksOfService(id).some((task) => observed(task) === TaskState.TASK_COMPLETE);
+
 /** A server may have the same restart condition, so such a service must have completed before, or be expected to. */
-const runsOncePerRelease = (tx: ReadTx, service: Service): boolean => {
-  const { id, spec } = service;
+const runsOncePerRelease = (tx: ReadTx, service: Service, hasCompleted = hasAnyCompletion): boolean => {
+  const { spec } = service;
   if (isJob(spec)) return spec!.schedule === undefined;
   if (spec?.task?.restart?.condition !== RestartCondition.RESTART_ON_FAILURE && !runsOnce(spec?.task)) return false;
-  if (tx.tasksOfService(id).some((task) => observed(task) === TaskState.TASK_COMPLETE)) return true;
+  if (hasCompleted(tx, service)) return true;
   const dependencies = tx.servicesOfStack(stackOf(service)).flatMap((other) => other.spec!.dependsOn);
   return dependencies.some(({ service: name, completed }) => completed && name === objectName(service));
 };
@@ -51,9 +54,13 @@ const runsOncePerRelease = (tx: ReadTx, service: Service): boolean => {
 const isRestartPending = (tx: ReadTx, service: Service, task: Task): boolean =>
   task.desiredState < TaskState.TASK_RUNNING && task.attempts > 0 && isCurrent({ tx, service }, task);
 
+/** A server may have exited with 0 once, and its restarts must not wait because of that. */
+const followsCompletion = (_: ReadTx, { previousCompleted, awaitedUpdates }: Service): boolean =>
+  previousCompleted === true && awaitedUpdates !== undefined;
+
 /** Whether one of the tasks is a further attempt of a migration. That is a run too, whereas servers restart without waiting. */
 export const hasPendingRetry = (tx: ReadTx, service: Service, tasks: readonly Task[]): boolean =>
-  tasks.some((task) => isRestartPending(tx, service, task)) && runsOncePerRelease(tx, service);
+  tasks.some((task) => isRestartPending(tx, service, task)) && runsOncePerRelease(tx, service, followsCompletion);
 
 const isOver = ({ tx, tasks }: TaskPass, service: Service): boolean => {
   const slots = [...slotsOf({ tx, service }, tasks()).values()];

@@ -42,6 +42,8 @@ export const haltOrRollBack = (pass: Pick<Pass, "tx" | "ctx">, service: Service,
   if (!rollsBack || previous === undefined) return pause(reason);
   if (isIrreversible(pass.tx, service))
     return pause(`${reason}; no rollback: it would keep the new version of the secret`);
+  if (service.interimRotation?.failure)
+    return pause(`${reason}; no rollback: it would spread the new version of secret ${service.interimRotation.secret}`);
   const removed = removedSecretOfService(pass.tx, previous, service.spec);
   if (removed !== undefined) return pause(`${reason}; no rollback: secret ${removed} was removed`);
   const spared = hasCanary(service) ? pass.tx.tasksOfService(service.id).filter(isRunning) : [];

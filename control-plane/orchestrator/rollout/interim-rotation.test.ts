@@ -3,7 +3,7 @@ import { finish } from "#base/steps.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
 import { DeployStackRequest, RolloutPhase } from "#proto/gen/control.ts";
-import { RestartCondition, ServiceMode, UpdateOrder, UpdateState } from "#proto/gen/types.ts";
+import { FailureAction, NodeState, RestartCondition, ServiceMode, UpdateOrder, UpdateState } from "#proto/gen/types.ts";
 import { rolloutOf } from "./progress.ts";
 
 const ONCE = { condition: RestartCondition.RESTART_NONE };
@@ -14,8 +14,11 @@ const MIGRATIONS = {
 };
 
 /** Version 1 runs with the value "one". Migrations of the version "bad" fail, and so does all that has the value "wrong". */
-const setup = ({ serviceMode, restart }, { order, signal, replicas = 3 } = {}) => {
-  const c = operatedCluster(2);
+const setup = (
+  { serviceMode, restart },
+  { order, signal, replicas = 3, web: settings, update, restart: webRestart, hasSeed } = {},
+) => {
+  const c = operatedCluster(3);
   const values = new Map();
   const secretOf = ({ spec }) => values.get(spec.container.secrets[0]?.id);
   c.cluster.fate = (task) => {
@@ -23,23 +26,30 @@ const setup = ({ serviceMode, restart }, { order, signal, replicas = 3 } = {}) =
     if (task.spec.container.env.version === "bad") return "fail";
     return task.serviceName === "web" ? "run" : "complete";
   };
-  const deploy = (web, migration, { value, secrets = [{ name: "key", target: "key", signal }] } = {}) => {
+  const migrationOf = (name, version, dependsOn) => {
+    const container = { env: { version }, secrets: [{ name: "key", target: "key" }] };
+    return c.specOf(name, { serviceMode, dependsOn, task: { container, restart } });
+  };
+  const deploy = (
+    web,
+    migration,
+    { value, ms, parallelism = 1, secrets = [{ name: "key", target: "key", signal }] } = {},
+  ) => {
     const services = [
       c.specOf("web", {
         replicas,
-        update: { parallelism: 1, monitorMs: 5_000, order },
-        task: { container: { env: { version: web }, secrets }, restart: { delayMs: 20_000 } },
-        dependsOn: [{ service: "migrate", completed: true }],
+        update: { parallelism, monitorMs: 5_000, order, ...update },
+        task: { container: { env: { version: web }, secrets }, restart: { delayMs: 20_000, ...webRestart } },
+        dependsOn: [{ service: hasSeed ? "seed" : "migrate", completed: true }],
+        ...settings,
       }),
-      c.specOf("migrate", {
-        serviceMode,
-        task: { container: { env: { version: migration }, secrets: [{ name: "key", target: "key" }] }, restart },
-      }),
+      migrationOf("migrate", migration),
+      ...(hasSeed ? [migrationOf("seed", "1", [{ service: "migrate", completed: true }])] : []),
     ];
     const files = value ? [{ annotations: { name: "key" }, secret: true, data: Buffer.from(value) }] : [];
     c.run((tx) => finish(ops.deployStack(tx, c.ctx, DeployStackRequest.fromPartial({ name: "s", services, files }))));
     if (value) values.set(c.state.fileByName("secret", "key").id, value);
-    c.settle();
+    c.settle(ms);
   };
   const rotate = (value, ms) => {
     const rotation = c.rotate("key", value);
@@ -85,7 +95,8 @@ for (const [kind, migration] of Object.entries(MIGRATIONS))
             expect(rollout().isRotating).to.equal(true);
             c.settle();
             expect(running()).to.eql(times(3, "1/two"));
-            expect(rollout()).to.include({ isRotating: undefined, rotationFailure: undefined });
+            expect(rollout()).to.include({ rotationFailure: undefined });
+            expect(rollout().isRotating).not.to.equal(true);
             rotate("three");
             expect(running()).to.eql(times(3, "1/three"));
           });
@@ -94,7 +105,7 @@ for (const [kind, migration] of Object.entries(MIGRATIONS))
             const { rotate, running, rollout } = failed({ order });
             rotate("wrong", 600_000);
             expect(running()).to.eql(times(spared, "1/one"));
-            expect(rollout()).to.include({ isRotating: undefined, rotationFailure: "web.1 has failed" });
+            expect(rollout()).to.include({ isRotating: false, rotationFailure: "web.1 has failed" });
             rotate("two");
             expect(running()).to.eql(times(3, "1/two"));
             expect(rollout().rotationFailure).to.equal(undefined);
@@ -163,6 +174,58 @@ describe("a rotation while a release waits for a failed migration", () => {
     expect(running()).to.eql(times(20, "1/two"));
   });
 
+  it("passes a replica in which an earlier release has failed", () => {
+    const { deploy, rotate, running } = setup(MIGRATIONS.job);
+    deploy("bad", "1");
+    deploy("3", "bad");
+    rotate("two");
+    expect(running()).to.eql(times(2, "1/two"));
+  });
+
+  it("takes no further replica with each wrong value", () => {
+    const { deploy, rotate, running } = setup(MIGRATIONS.job);
+    deploy("2", "bad");
+    for (const value of times(3, "wrong")) rotate(value);
+    expect(running()).to.eql(times(2, "1/one"));
+  });
+
+  it("starts a replica again that has given up with a wrong value", () => {
+    const { deploy, rotate, running } = setup(MIGRATIONS.job, { replicas: 1, restart: { maxAttempts: 1 } });
+    deploy("2", "bad");
+    rotate("wrong", 600_000);
+    rotate("two");
+    expect(running()).to.eql(["1/two"]);
+  });
+
+  it("reaches the task of a global service when its node returns", () => {
+    const { c, deploy, rotate, running } = setup(MIGRATIONS.job, {
+      replicas: 0,
+      web: { serviceMode: ServiceMode.GLOBAL },
+    });
+    const setState = (state) => c.changeNode("n3", (node) => ({ ...node, status: { ...node.status, state } }));
+    deploy("2", "bad");
+    setState(NodeState.NODE_DOWN);
+    rotate("two");
+    setState(NodeState.NODE_READY);
+    c.settle();
+    expect(running()).to.eql(times(3, "1/two"));
+  });
+
+  it("has the pace of the version that runs", () => {
+    const { deploy, rotate, running } = setup(MIGRATIONS.job);
+    deploy("2", "bad", { parallelism: 0 });
+    rotate("wrong");
+    expect(running()).to.eql(times(2, "1/one"));
+  });
+
+  it("keeps the deadline's rollback from spreading a wrong value", () => {
+    const update = { deadlineMs: 300_000, failureAction: FailureAction.FAILURE_ROLLBACK };
+    const { deploy, rotate, running } = setup(MIGRATIONS.job, { update });
+    deploy("2", "bad");
+    rotate("wrong", 900_000);
+    expect(running()).to.eql(times(2, "1/one"));
+  });
+
   it("is kept by a rollback after a deployment has brought another value", () => {
     const { c, deploy, rotate, running } = setup(MIGRATIONS.job);
     deploy("2", "bad");
@@ -171,5 +234,64 @@ describe("a rotation while a release waits for a failed migration", () => {
     c.rollBack("web");
     c.settle();
     expect(running()).to.eql(times(3, "1/two"));
+  });
+});
+
+describe("a rotation", () => {
+  const slowly = { update: { delayMs: 30_000 } };
+
+  it("passes a completed migration that waits for a failed one", () => {
+    const { deploy, rotate, running } = setup(MIGRATIONS.job, { hasSeed: true });
+    deploy("1", "bad");
+    rotate("two");
+    expect(running()).to.eql(times(3, "1/two"));
+  });
+
+  it("goes on if a release with a failing migration overtakes it", () => {
+    const { deploy, rotate, running } = setup(MIGRATIONS.job, slowly);
+    rotate("two", 1_000);
+    deploy("2", "bad", { ms: 600_000 });
+    expect(running()).to.eql(times(3, "1/two"));
+  });
+
+  it("that a completed migration has refused reaches no replica during a release, also if it is repeated", () => {
+    const { deploy, rotate, running } = setup(MIGRATIONS.job, slowly);
+    deploy("2", "2", { ms: 1_000 });
+    for (const value of times(2, "wrong")) rotate(value, 300_000);
+    expect(running()).to.have.members(["2/one", "1/one", "1/one"]);
+  });
+
+  it("that a completed migration has refused reaches no replica beside a migration without replicas", () => {
+    const dependsOn = ["migrate", "seed"].map((service) => ({ service, completed: true }));
+    const { c, rotate, running } = setup(MIGRATIONS.job, { hasSeed: true, web: { dependsOn } });
+    c.update("seed", { ...c.service("seed").spec, replicas: 0 });
+    c.settle();
+    rotate("wrong");
+    expect(running()).to.eql(times(3, "1/one"));
+  });
+
+  it("that a completed migration has refused reaches no replica with the next release", () => {
+    const { deploy, rotate, running } = setup(MIGRATIONS.job);
+    rotate("wrong");
+    deploy("2", "2");
+    expect(running()).to.eql(times(3, "1/one"));
+  });
+});
+
+describe("a server whose task has once exited with 0", () => {
+  it("is restarted although its migration has failed", () => {
+    const { c, deploy, running } = setup(MIGRATIONS.job, {
+      restart: { condition: RestartCondition.RESTART_ON_FAILURE },
+    });
+    const { fate } = c.cluster;
+    const end = (tasks, how) => {
+      c.cluster.fate = (task) => (tasks.some(({ id }) => id === task.id) ? how : fate(task));
+      c.settle();
+    };
+    end(c.running("web").slice(0, 1), "complete");
+    deploy("2", "1");
+    deploy("2", "bad");
+    end(c.running("web"), "fail");
+    expect(running()).to.eql(times(3, "2/one"));
   });
 });

@@ -5,6 +5,7 @@ import { sameData } from "#base/same-data.ts";
 import { withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { InterimRotation, Service, Task } from "#proto/gen/types.ts";
+import { stableSpecOf } from "#proto/model/revision.ts";
 import { createdAt, isAssigned, isLive } from "#proto/model/task.ts";
 import type { ClassifiedSlot } from "../classify.ts";
 import type { Pass, View } from "../pass.ts";
@@ -21,7 +22,8 @@ export type RotationStep = {
   readonly evicted: ReadonlySet<ClassifiedSlot>;
 };
 
-export const isRotating = ({ interimRotation }: Service): boolean => interimRotation?.failure === "";
+export const isRotating = ({ interimRotation }: Service): boolean =>
+  interimRotation?.failure === "" && !interimRotation.isOver;
 
 export const hasFormerSecret = (tx: ReadTx, { spec }: Task): boolean => withPresentSecrets(tx, spec) !== spec;
 
@@ -36,18 +38,20 @@ const record = ({ tx, service }: Pass, interimRotation: InterimRotation | undefi
   tx.put("service", { ...tx.get("service", service.id)!, interimRotation });
 };
 
-const failureOf = (view: View, { failed, replicas }: Progress): string | undefined => {
-  const slot = replicas.find(({ number }) => failed.has(number));
+const failureOf = (view: View, { failed, replicas }: Progress, { downSlots }: InterimRotation): string | undefined => {
+  const slot = replicas.find(({ number }) => failed.has(number) && !downSlots.includes(number));
   return slot && (imageWaitOf(view, slot)?.error ?? `${slot.tasks[0]!.name} has failed`);
 };
 
-const isOver = (view: View, { startedAt, replicas }: Progress): boolean => {
+const isBehind = (tx: ReadTx, slot: ClassifiedSlot): boolean =>
+  isOutdated(slot) || slot.live.some((task) => hasFormerSecret(tx, task));
+
+const isOver = (view: View, { startedAt, replicas, failed }: Progress): boolean => {
   const isNew = (task: Task): boolean => createdAt(task) >= startedAt && (isAssigned(task) || task.replacesRunning);
-  const isDone = (slot: ClassifiedSlot): boolean =>
-    !isOutdated(slot) &&
-    !slot.live.some((task) => hasFormerSecret(view.tx, task)) &&
-    (!slot.live.some(isNew) || isStable(view, slot, updateConfigOf(view.service).monitorMs));
-  return replicas.every(isDone);
+  const { monitorMs } = updateConfigOf(view.service);
+  const isOnTrial = (slot: ClassifiedSlot): boolean =>
+    slot.live.some(isNew) && !failed.has(slot.number) && !isStable(view, slot, monitorMs);
+  return !replicas.some((slot) => isBehind(view.tx, slot) || isOnTrial(slot));
 };
 
 /**
@@ -64,18 +68,26 @@ export const advanceRotation = (pass: Pass, others: ReadonlySet<ClassifiedSlot>)
   for (const [number, slot] of pass.slots())
     slots.set(number, { ...slot, current: slot.tasks.filter((task) => !needsReplacement(tx, task)) });
   const task = stableTaskSpec(tx, service);
-  const view: View = { ...pass, service: { ...service, spec: { ...service.spec!, task } }, slots: () => slots };
+  const spec = { ...service.spec!, task, update: stableSpecOf(service)?.update };
+  const view: View = { ...pass, service: { ...service, spec }, slots: () => slots };
   const evicted = new Set([...others].map(({ number }) => slots.get(number)!));
   const step = (batch: Batch): RotationStep => ({ view, batch, evicted });
-  const pause = (failure: string): RotationStep => record(pass, { ...status, failure }) ?? step(EMPTY_BATCH);
-  if (!isRotating(service)) return step(EMPTY_BATCH);
+  const pause = (failure: string): RotationStep => {
+    record(pass, { ...status, failure });
+    return step(EMPTY_BATCH);
+  };
+  const replicas = [...slots.values()].filter(isOccupied).sort(byNumber);
+  if (status.isOver) {
+    const isDue = replicas.some((slot) => isBehind(tx, slot));
+    return isDue ? record(pass, { ...status, startedAt: pass.ctx.now, isOver: false }) : undefined;
+  }
+  if (status.failure !== "") return step(EMPTY_BATCH);
   if (task === undefined) return pause("the version that runs needs a network or right that was removed");
 
-  const replicas = [...slots.values()].filter(isOccupied).sort(byNumber);
   const progress = progressOf(view, status.startedAt, { replicas, outdated: replicas.filter(isOutdated), evicted });
-  const failure = failureOf(view, progress);
+  const failure = failureOf(view, progress, status);
   if (failure !== undefined) return pause(failure);
-  if (isOver(view, progress)) return record(pass, undefined);
+  if (isOver(view, progress)) return record(pass, { ...status, isOver: true });
   const batch = nextBatch(view, progress);
   return batch.isStuck ? pause(batch.obstacle!.reason()) : step(batch);
 };

@@ -47,7 +47,7 @@ const rotationPaused = declareKind({
   severity: "wrong",
   example: { service: "shop_web", secret: "shop_password", error: "shop_web.1 has failed" },
   title: ({ service, secret }) => `The rotation of secret ${secret} is paused in ${service}`,
-  text: ({ error }) => `${error}. Other replicas keep the former value until you rotate again, with the right one`,
+  text: ({ error }) => `${error}. Other replicas keep the former value until you remove the cause and rotate again`,
   remedy: ({ secret }) => commandLine`tsctl secret rotate ${secret} FILE`,
   find: ({ services }) =>
     services.flatMap(({ id, name, pausedRotation }) => {

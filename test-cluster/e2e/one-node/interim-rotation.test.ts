@@ -57,6 +57,7 @@ describe("a rotation while a release waits for a failed migration", function () 
     expect((await ended("status")).text).to.contain("The rotation of secret interim_key is paused in interim_web");
 
     const right = await rotate("two");
+    expect(right.text).to.contain("interim_web has the new secret, but its update waits for interim_migrate");
     expect([right.code, seenBy(1), seenBy(2)]).to.eql([1, "1/two", "1/two"]);
     expect((await ended("status")).text).not.to.contain("The rotation of secret");
   });
