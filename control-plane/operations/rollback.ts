@@ -115,9 +115,18 @@ const scaleWarnings = (tx: ReadTx, service: Service): string[] => {
   ];
 };
 
+export const pausedRotationWarnings = (service: Service): string[] => {
+  const { secret, failure } = service.interimRotation ?? {};
+  if (!failure) return [];
+  return [
+    `the rollback gives the new value of secret ${secret} to the other replicas of ${objectName(service)}, although its rotation is paused. If the value is wrong: tsctl secret rotate ${secret} FILE`,
+  ];
+};
+
 /** What a user may not expect of a rollback of this service. */
 export const rollbackWarnings = (tx: ReadTx, service: Service): string[] => [
   ...keptSecretWarnings(tx, service),
+  ...pausedRotationWarnings(service),
   ...scaleWarnings(tx, service),
 ];
 

@@ -11,7 +11,11 @@ import { policyWarnings } from "#control-plane/operations/policy/warnings.ts";
 import { checkVersion, store } from "#control-plane/operations/references.ts";
 import { rescheduled } from "#control-plane/orchestrator/jobs/job-runs.ts";
 import { discountEarlierRuns } from "#control-plane/orchestrator/jobs/retry-failed.ts";
-import { abandonMigration, resumeMigration } from "#control-plane/orchestrator/rollout/abandoned-migrations.ts";
+import {
+  abandonMigration,
+  endsHold,
+  resumeMigration,
+} from "#control-plane/orchestrator/rollout/abandoned-migrations.ts";
 import {
   completionsAfterRollback,
   completionsAfterUpdate,
@@ -449,7 +453,8 @@ export const updateService = (
     rotated: (!input.rollback && isRotatedAfter(service, spec, changed)) || undefined,
     lostData: changed || (spec.replicas === 0 && service.spec?.replicas !== 0) ? undefined : service.lostData,
     awaitedUpdates: isOtherRelease ? undefined : service.awaitedUpdates,
-    abandonedMigrations: isOtherRelease ? undefined : service.abandonedMigrations,
+    abandonedMigrations:
+      input.isDeployment || input.rollback || endsHold(service, spec) ? undefined : service.abandonedMigrations,
     specVersion: service.specVersion + (changed ? 1 : 0),
     vips: allocateVips(tx, spec, service.vips, input.lastAddresses),
     ...allocateServicePorts(tx, spec, service.ports, service.id),

@@ -434,6 +434,18 @@ describe("the kinds of findings", () => {
     expect(finding.text).to.match(/restarted replicas.*service update --force/);
   });
 
+  it("advise no forced update that would skip a migration, or run nothing", () => {
+    const textWith = (more) =>
+      findingsOf(clusterWith(service({ hasFailed: true, ...more }), FAULTS.task_failing))[0].text;
+    expect(textWith({})).to.contain("--force");
+    expect(textWith({ waits: { completions: ["migrate"] } })).not.to.contain("--force");
+    const paused = { ...update, endedAt: 1, isPaused: true };
+    const [finding] = findingsOf(
+      clusterWith(service({ runsOnce: true, desired: 0, isUpdating: true, update: paused })),
+    );
+    expect(finding.command).to.equal("tsctl service scale service-2=1");
+  });
+
   it("put advice last", () =>
     expect(codesWith(FAULTS.managers_at_risk!, FAULTS.service_starting!, FAULTS.mtu_hole!)).to.eql([
       "mtu_hole",

@@ -686,7 +686,11 @@ export interface ServiceRollout {
     | boolean
     | undefined;
   /** why that is paused */
-  rotationFailure?: string | undefined;
+  rotationFailure?:
+    | string
+    | undefined;
+  /** it waits for other services, as `reasons` says */
+  isWaiting?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -8374,6 +8378,9 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
     if (message.rotationFailure !== undefined) {
       writer.uint32(290).string(message.rotationFailure);
     }
+    if (message.isWaiting !== undefined) {
+      writer.uint32(296).bool(message.isWaiting);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -8558,6 +8565,14 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
             message.rotationFailure = reader.string();
             continue;
           }
+          case 37: {
+            if (tag !== 296) {
+              break;
+            }
+
+            message.isWaiting = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8607,6 +8622,7 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
     message.stopping = object.stopping ?? undefined;
     message.isRotating = object.isRotating ?? undefined;
     message.rotationFailure = object.rotationFailure ?? undefined;
+    message.isWaiting = object.isWaiting ?? undefined;
     return message;
   },
 };

@@ -1,3 +1,5 @@
+import { once } from "node:events";
+import { setImmediate } from "node:timers/promises";
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import { fakeControl } from "#client/testing/fake-control.ts";
@@ -103,6 +105,61 @@ describe("waiting for services", () => {
     expect(ran.out).to.contain("help: See `tsctl describe service web`. Ctrl-C ends only this display\n");
     const bad = await tsctl(undefined, ["service", "wait", "--timeout", "soon", "web"]);
     expect(bad.err).to.contain('--timeout: "soon" is not a duration');
+  });
+
+  describe("whose update waits for a migration", () => {
+    const { ROLLOUT_BLOCKED, ROLLOUT_WORKING } = RolloutPhase;
+    const waiting = { isWaiting: true, desired: 3, running: 3, reasons: [{ error: "waits for migrate" }] };
+    const updateStatus = { state: UpdateState.UPDATE_UPDATING, stable: { specVersion: 1 } };
+    const serviceOf = (id, dependsOn) =>
+      Service.fromPartial({ id, specVersion: 2, updateStatus, spec: { annotations: { name: id }, dependsOn } });
+    const services = {
+      web: serviceOf("web", [{ service: "migrate", completed: true }]),
+      migrate: serviceOf("migrate"),
+    };
+    /** Returns the outcome and the messages. The streams stay open after their last rollout. */
+    const follow = async (rollouts, { isScaling, ...options }) => {
+      const control = {
+        async *followService({ id }, { signal }) {
+          for (const rollout of rollouts[id]) {
+            await setImmediate();
+            if (!signal.aborted) yield ServiceRollout.fromPartial({ ...(id === "web" && waiting), ...rollout });
+          }
+          if (!signal.aborted) await once(signal, "abort");
+        },
+        getService: async ({ ref }) => ({ service: services[ref] }),
+      };
+      const said = [];
+      const cli = {
+        control: async () => control,
+        monotonic: () => 0,
+        sleep: async () => {},
+        interrupt: () => new AbortController().signal,
+        out: {},
+        err: { write: (text) => said.push(text) },
+        exit: () => {},
+      };
+      const asked = Object.keys(rollouts).map((id) => ({ service: services[id], changes: [], isScaling }));
+      return [await followChanged(cli, asked, { quiet: true, ...options }), ...said].join();
+    };
+
+    for (const phase of [ROLLOUT_BLOCKED, ROLLOUT_WORKING]) {
+      it(`succeeds when they are scaled, in phase ${phase}`, async () => {
+        const web = [{ phase, running: 2 }, { phase }];
+        expect(await follow({ web }, { isScaling: true })).to.match(/^stable.*while its update waits for migrate/);
+      });
+
+      it(`ends when they have a rotated secret, in phase ${phase}`, async () => {
+        const web = [true, true, true, false].map((isRotating) => ({ phase, isRotating }));
+        const said = await follow({ web, migrate: [{ phase: ROLLOUT_PAUSED }] }, { awaitsRotation: true });
+        expect(said).to.match(/^failed.*web has the new secret, but its update waits for migrate/s);
+      });
+    }
+
+    it("gives up if the migration's update is paused", async () => {
+      const said = await follow({ web: [{ phase: ROLLOUT_WORKING }], migrate: [{ phase: ROLLOUT_PAUSED }] }, {});
+      expect(said).to.match(/^failed.*web is not stable yet.*migrate is paused/s);
+    });
   });
 
   describe("of a deployment", () => {

@@ -4,7 +4,7 @@
 import { TswarmError, undefinedIfMissing } from "#base/errors.ts";
 import { acrossLeaders, retried, streamEnded } from "#client/retry.ts";
 import { RolloutPhase, type ServiceRollout } from "#proto/gen/control.ts";
-import { RestartCondition, type Service } from "#proto/gen/types.ts";
+import type { Service } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { isPaused } from "#proto/model/service.ts";
 import { withoutTaskPrefix } from "#proto/model/task-error.ts";
@@ -13,6 +13,15 @@ import { escapeLine, warn, writeLine } from "#tsctl/output/control-characters.ts
 import { renderError } from "#tsctl/output/errors.ts";
 import { isVerifying, lineDisplay, progressLines, summaryLine } from "#tsctl/output/progress.ts";
 import { createCrashLoops } from "#tsctl/service/crash-loops.ts";
+import {
+  areStranded,
+  type Followed,
+  failureOf,
+  givenUpOn,
+  isScaledBesideUpdate,
+  isUndone,
+  isWorking,
+} from "#tsctl/service/followed.ts";
 import { type Asked, overtakenIn } from "#tsctl/service/overtaken.ts";
 import { excusedOf } from "#tsctl/service/unplaced.ts";
 import { untilStopped } from "#tsctl/service/until-stopped.ts";
@@ -40,37 +49,6 @@ type Excuses = {
 /** A rollout that is not over before the timeout counts as failed. "overtaken": another change has replaced the command's own. */
 export type FollowOutcome = "stable" | "failed" | "overtaken" | "interrupted";
 
-type Followed = {
-  readonly name: string;
-  readonly id: string;
-  readonly asked: Asked;
-  readonly unplaced: number;
-  readonly awaitsStops: boolean;
-  readonly awaitsRotation: boolean;
-  readonly ignoresEarlierRollback: boolean;
-  /** As in FollowServiceRequest. */
-  readonly acceptedPause: number | undefined;
-  /** The settings in which it was no longer as asked when its rollout was over. */
-  overtaken?: readonly string[];
-  /** The version of its spec at that time. */
-  specVersion?: number | undefined;
-  /** The last message of the leader. */
-  rollout?: ServiceRollout;
-  /** The message of an automatic rollback that was seen. It says what the rollback has opened. */
-  rollbackMessage?: string;
-  /** Its rollout is paused, but continues by itself when the obstacle is gone. */
-  resumes?: boolean;
-  /** The remaining monitor time in ms, during which the new tasks must not fail. */
-  leftMs: number;
-  over: boolean;
-};
-
-const isScaledBesideCanary = ({ asked, rollout }: Followed): boolean =>
-  asked.isScaling === true && rollout?.isCanary === true && rollout.running === rollout.desired;
-
-const isRotationOver = ({ isRotating, rotationFailure }: ServiceRollout, isWorking: boolean): boolean =>
-  rotationFailure !== undefined || !(isWorking || isRotating);
-
 const pausedVersionOf = ({ updateStatus, specVersion }: Service): number | undefined =>
   updateStatus && isPaused(updateStatus.state) ? specVersion : undefined;
 
@@ -88,9 +66,7 @@ const followOne = async (cli: Cli, service: Followed, changed: () => void, signa
     const until = cli.monotonic() + rollout.stableInMs;
     while (!replaced.aborted) {
       service.leftMs = Math.max(0, until - cli.monotonic());
-      const isWorking = rollout.phase === RolloutPhase.ROLLOUT_WORKING && !isScaledBesideCanary(service);
-      const isOver = service.awaitsRotation ? isRotationOver(rollout, isWorking) : !isWorking;
-      isFinal = service.leftMs === 0 && (isOver || excused(service) > 0);
+      isFinal = service.leftMs === 0 && (!isWorking(service, rollout) || excused(service) > 0);
       if (isFinal) stop.abort();
       else changed();
       if (service.leftMs === 0) return;
@@ -139,12 +115,6 @@ const compareWithAsked = async (cli: Cli, service: Followed): Promise<void> => {
   if (hasAsked && !isUndone(service)) service.overtaken = now && overtakenIn(asked, now);
 };
 
-/** An automatic rollback has ended the rollout, and it did not just restore what the command has asked for. */
-const isUndone = ({ rollout, asked, specVersion }: Followed): boolean => {
-  if (rollout?.phase !== RolloutPhase.ROLLOUT_ROLLED_BACK) return false;
-  return asked.changes.length > 0 || specVersion !== asked.service.specVersion;
-};
-
 /**
  * Somebody may have changed a stable service while the command waited for the others. Returns those that are still as asked,
  * but get new tasks.
@@ -160,60 +130,6 @@ const restlessOf = async (cli: Cli, followed: readonly Followed[]): Promise<Foll
 const reportReasons = (cli: Cli, rollout: ServiceRollout | undefined): void => {
   for (const { error, slots } of rollout?.reasons ?? [])
     writeLine(cli.err, `  ${slots} ${slots === 1 ? "task" : "tasks"}: ${withoutTaskPrefix(error)}`);
-};
-
-const ROTATE_AGAIN = "If the new secret is wrong, rotate it again";
-
-/** What to do about a paused rollout. */
-const adviceAfterPause = ({ name, rollout, asked, resumes }: Followed): string => {
-  const byItself = resumes ? "It continues by itself when that obstacle is gone" : undefined;
-  if (rollout?.rollingBack) return byItself ?? `To continue it: tsctl service update ${name}`;
-  // A rollback would run the previous version of a migration.
-  if (asked.service.spec?.task?.restart?.condition === RestartCondition.RESTART_NONE) {
-    const runAgain = `To run it again: tsctl service update --force ${name}`;
-    return byItself ?? (asked.service.rotated ? `${runAgain}. ${ROTATE_AGAIN}` : runAgain);
-  }
-  if (rollout?.suspectSecret) return `${ROTATE_AGAIN}. If the release is wrong: tsctl service rollback ${name}`;
-  if (asked.service.rotated) return byItself ?? ROTATE_AGAIN;
-  const revert = `To revert it: tsctl service rollback ${name}`;
-  return byItself ? `${byItself}. ${revert}` : revert;
-};
-
-/** Why the rollout did not succeed. Undefined if it did. */
-const failureOf = (service: Followed): string | undefined => {
-  const { name, rollout, overtaken } = service;
-  if (overtaken?.length)
-    return `the change of service ${name} was replaced or taken back by another one, in ${overtaken.join(", ")}. See: tsctl service inspect --pretty ${name}`;
-  const why = rollout?.message ? `: ${rollout.message}` : "";
-  const see = `See: tsctl service ps ${name}`;
-  if (service.awaitsRotation && rollout?.rotationFailure)
-    return `the rotation is paused in service ${name}: ${rollout.rotationFailure}. ${see}. Remove the cause, and rotate the secret again`;
-  switch (rollout?.phase) {
-    case RolloutPhase.ROLLOUT_FAILED:
-      if (rollout.running === rollout.desired && rollout.updated < rollout.running)
-        return `service ${name} has tasks that still run with their former secrets or configs. ${see}`;
-      return `service ${name} has failed tasks that are not restarted. ${see}. To run them again: tsctl service update --force ${name}`;
-    case RolloutPhase.ROLLOUT_PAUSED:
-      return `the ${rollout.rollingBack ? "rollback" : "update"} of service ${name} is paused${why}. ${see}. ${adviceAfterPause(service)}`;
-    case RolloutPhase.ROLLOUT_ROLLED_BACK:
-      return isUndone(service) ? `the update of service ${name} was rolled back${why}. ${see}` : undefined;
-    case RolloutPhase.ROLLOUT_BLOCKED:
-      if (service.awaitsRotation && rollout.isRotating === false)
-        return `service ${name} has the new secret, but its update ${rollout.reasons[0]?.error}`;
-      return `service ${name} can't start: it ${rollout.reasons[0]?.error}`;
-    case RolloutPhase.ROLLOUT_REMOVED:
-      return `service ${name} was removed`;
-    default:
-      return undefined;
-  }
-};
-
-/** The error for a service that was not waited for any longer, because those in `crashing` keep failing. */
-const givenUpOn = (service: Followed, crashing: readonly Followed[]): string | undefined => {
-  if (crashing.length === 0) return undefined;
-  const { name } = service;
-  const state = crashing.includes(service) ? "keeps failing, and is still being restarted" : "is not stable yet";
-  return `service ${name} ${state}. See: tsctl describe service ${name}. To wait longer: tsctl service wait --timeout 10m ${name}`;
 };
 
 /** Services that wait for others don't count. */
@@ -277,6 +193,7 @@ export const followChanged = async (
   };
   const crashLoops = createCrashLoops<Followed>();
   let crashing: readonly Followed[] = [];
+  let isStranded = false;
   const changed = (): void => {
     show();
     if (options.timeout !== undefined || waiting.signal.aborted) return;
@@ -284,7 +201,8 @@ export const followChanged = async (
       followed.filter(({ over }) => !over),
       cli.monotonic(),
     );
-    if (crashing.length > 0) waiting.stop();
+    isStranded = areStranded(followed);
+    if (crashing.length > 0 || isStranded) waiting.stop();
   };
   try {
     for (let open = followed; open.length > 0; open = await restlessOf(cli, followed)) {
@@ -296,13 +214,16 @@ export const followChanged = async (
     waiting.stop();
   }
   for (const service of followed) {
-    const failure = service.over ? failureOf(service) : givenUpOn(service, crashing);
+    const failure = service.over ? failureOf(service) : givenUpOn(service, crashing, isStranded || crashing.length > 0);
     const { name, rollbackMessage, over, overtaken, rollout } = service;
     const isInFailure = over && !overtaken?.length && rollout?.message === rollbackMessage;
     if (rollbackMessage !== undefined && !isInFailure)
       warn(cli, `a rollback of service ${name} has begun: ${rollbackMessage}`);
-    if (over && isScaledBesideCanary(service))
-      warn(cli, `service ${name} keeps its stable version until the canary is promoted`);
+    if (over && isScaledBesideUpdate(service))
+      warn(
+        cli,
+        `service ${name} keeps its stable version ${rollout!.isWaiting ? `while its update ${rollout!.reasons[0]?.error}` : "until the canary is promoted"}`,
+      );
     if (over && excused(service) > 0)
       warn(cli, `not waiting for the tasks of ${name} that had no node. See: tsctl service ps ${name}`);
     if (service.over && failure === undefined) continue;

@@ -5,7 +5,7 @@ import { isSameName } from "#base/text/same-name.ts";
 import type { StackAction } from "#proto/gen/control.ts";
 import type { Service } from "#proto/gen/types.ts";
 import { objectName, STACK_LABEL } from "#proto/model/object-names.ts";
-import { stableSpecOf } from "#proto/model/revision.ts";
+import { stableRevisionOf, stableSpecOf } from "#proto/model/revision.ts";
 import { secretVersionsOf } from "#proto/model/secret-versions.ts";
 import { splitSecrets } from "#proto/model/split-secrets.ts";
 import type { Cli } from "#tsctl/cli.ts";
@@ -14,7 +14,9 @@ import { warn } from "#tsctl/output/control-characters.ts";
 const warningAbout = ({ id, name, action }: StackAction, services: readonly Service[]): string[] => {
   const { former, present } = Object.groupBy(services, (service) => {
     const secret = stableSpecOf(service)?.task?.container?.secrets.find((used) => isSameName(used.name, name));
-    if (secret === undefined) return "none";
+    // A migration runs with the value of its present spec, and an unfinished rotation leaves replicas with both values.
+    const isRotating = service.interimRotation?.isOver === false;
+    if (secret === undefined || isRotating || stableRevisionOf(service)?.isMigration) return "none";
     return secret.id === id ? "present" : "former";
   });
   if (former === undefined && (present === undefined || action !== "update")) return [];

@@ -3,6 +3,7 @@
 import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { listSome } from "#control-plane/operations/list-some.ts";
+import { pausedRotationWarnings } from "#control-plane/operations/rollback.ts";
 import {
   removedSecretOfService,
   withOwnSecrets,
@@ -163,6 +164,7 @@ export const deploymentOfRelease = (
       : [`release ${release.number} has not succeeded. Its status is: ${release.status}`]),
     ...migrationWarnings(tx, since, migrationIds, pending),
     ...secretWarnings(tx, release, services),
+    ...members.flatMap(pausedRotationWarnings),
     ...manualChangeWarnings(tx, history[0]!, release),
     ...later.map(
       (name) =>

@@ -4,6 +4,7 @@ import { createFile } from "#control-plane/operations/files.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
 import { FailureAction, RestartCondition, ServiceMode, SharedFileSpec } from "#proto/gen/types.ts";
+import { skippedWarnings } from "./abandoned-migrations.ts";
 
 const KINDS = { job: ServiceMode.REPLICATED_JOB, service: ServiceMode.REPLICATED };
 
@@ -72,6 +73,16 @@ for (const [kind, serviceMode] of Object.entries(KINDS))
           expect(versions()).to.eql(["1", "1"]);
           const waitsFor = `migrate, which was ${way} before it completed`;
           expect(c.service("web")).to.include({ blocked: true, waitsFor });
+        });
+
+        it("keeps it after another setting has changed, and warns of a forced update", () => {
+          const { c, change, versions } = abandoned();
+          change("web", {}, { limits: { memoryBytes: 1e8 } });
+          expect(versions()).to.eql(["1"]);
+          const before = c.service("web");
+          change("web", {}, { forceUpdate: 1 });
+          const warning = `web no longer waits for migrate, which was ${way} before it completed`;
+          expect([skippedWarnings(before, before), skippedWarnings(before, c.service("web"))]).to.eql([[], [warning]]);
         });
 
         for (const [end, act, expected] of [

@@ -2,7 +2,7 @@
 // for it record that it has not completed, because their new versions may need its work.
 
 import type { Tx } from "#control-plane/state/types.ts";
-import type { Service } from "#proto/gen/types.ts";
+import type { Service, ServiceSpec } from "#proto/gen/types.ts";
 import { objectName, stackOf } from "#proto/model/object-names.ts";
 import { isScaledToZero } from "#proto/model/revision.ts";
 import { hasCompleted } from "./completed-before.ts";
@@ -57,3 +57,13 @@ export const resumeMigration = (tx: Tx, migration: Service, only?: Cause): void 
     tx.put("service", { ...dependent, abandonedMigrations });
   }
 };
+
+/** Other changes of the waiting version, such as a new limit, don't release it. */
+export const endsHold = ({ spec }: Service, next: ServiceSpec): boolean =>
+  next.task!.forceUpdate !== spec!.task!.forceUpdate || next.task!.container!.image !== spec!.task!.container!.image;
+
+export const skippedWarnings = (before: Service, after: Service): string[] =>
+  after.spec!.dependsOn.flatMap(({ service }) => {
+    const text = causeOf(after, service) === undefined ? abandonedText(before, service) : undefined;
+    return text === undefined ? [] : `${objectName(after)} no longer waits for ${text}`;
+  });

@@ -1,6 +1,7 @@
 import { expect } from "chai";
 import { finish } from "#base/steps.ts";
 import * as ops from "#control-plane/operations/index.ts";
+import { rollbackWarnings } from "#control-plane/operations/rollback.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
 import { DeployStackRequest, RolloutPhase } from "#proto/gen/control.ts";
 import { FailureAction, NodeState, RestartCondition, ServiceMode, UpdateOrder, UpdateState } from "#proto/gen/types.ts";
@@ -224,6 +225,13 @@ describe("a rotation while a release waits for a failed migration", () => {
     deploy("2", "bad");
     rotate("wrong", 900_000);
     expect(running()).to.eql(times(2, "1/one"));
+  });
+
+  it("is named by a rollback that would spread its wrong value", () => {
+    const { c, deploy, rotate } = setup(MIGRATIONS.job);
+    deploy("2", "bad");
+    rotate("wrong");
+    expect(rollbackWarnings(c.state, c.service("web")).join()).to.contain("although its rotation is paused");
   });
 
   it("is kept by a rollback after a deployment has brought another value", () => {

@@ -73,6 +73,7 @@ export const rolloutOf = (
     phase,
     stableInMs: MAY_CHANGE.includes(phase) ? Math.max(0, newest + updateConfigOf(service).monitorMs - now) : 0,
     isCanary: hasCanary(service) || undefined,
+    isWaiting: service.waitsFor !== "" || undefined,
     isRotating: service.interimRotation && tasks.length > 0 ? isRotating(service) : undefined,
     rotationFailure: service.interimRotation?.failure || undefined,
     desired,

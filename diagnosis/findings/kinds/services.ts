@@ -93,6 +93,7 @@ const updatePaused = declareKind({
     resumes: false as boolean,
     rollbackRefusal: "",
     secret: "",
+    isScaledToZero: false as boolean,
   },
   title: ({ service, isRollback, others }) =>
     `The ${isRollback ? "rollback" : "update"} of ${service} is paused${othersText(others)}`,
@@ -106,12 +107,13 @@ const updatePaused = declareKind({
     const ifRight = shouldRunAgain ? `. If it is right, remove the cause and run \`${runAgain(service)}\`` : "";
     return `${cause}. If the new secret is wrong, rotate it back soon, because restarted replicas get it too${ifRight}`;
   },
-  remedy({ service, isRollback, shouldRunAgain, isRotation, hasSuspectSecret, resumes, rollbackRefusal, secret }) {
+  remedy({ service, isRollback, shouldRunAgain, isRotation, hasSuspectSecret, resumes, rollbackRefusal, ...args }) {
     // Nothing has failed, so neither another attempt nor another secret would help.
     if (resumes && (shouldRunAgain || isRollback || isRotation)) return commandLine`tsctl service ps ${service}`;
-    if (shouldRunAgain && !isRotation) return runAgain(service);
+    if (shouldRunAgain && !isRotation)
+      return args.isScaledToZero ? commandLine`tsctl service scale ${service}=1` : runAgain(service);
     // A rollback would keep the secret, and bring back an earlier release.
-    if (isRotation || hasSuspectSecret) return commandLine`tsctl secret rotate ${secret || "SECRET"} FILE`;
+    if (isRotation || hasSuspectSecret) return commandLine`tsctl secret rotate ${args.secret || "SECRET"} FILE`;
     if (rollbackRefusal) return commandLine`tsctl service ps --no-trunc ${service}`;
     return commandLine`tsctl service ${isRollback ? "update" : "rollback"} ${service}`;
   },
@@ -130,6 +132,7 @@ const updatePaused = declareKind({
         error: message,
         others: 0,
         shouldRunAgain,
+        isScaledToZero: service.desired === 0,
       });
       return { ...fault, breaks: [...fault.breaks!, updateKey(service)] };
     }),
@@ -168,10 +171,13 @@ const byService = <A extends typeof TASKS>(faults: Fault<A>[]): Fault<A>[] =>
     groupsOf(faults, ({ service }) => service).map((same) => merged(same, { ...same[0]!.args, tasks: same.length })),
   );
 
-/** Nothing will start the failed task again. */
+/** Nothing will start the failed task again. A forced update of a service that waits could skip its migration. */
 const isGivenUp =
   ({ records }: Cluster) =>
-  ({ service }: Task) => ({ shouldRunAgain: records.service.get(service)?.hasFailed === true });
+  ({ service }: Task) => {
+    const { hasFailed = false, waits } = records.service.get(service) ?? {};
+    return { shouldRunAgain: hasFailed && waits === undefined };
+  };
 
 export const taskFailing = declareKind({
   code: "task_failing",

@@ -51,6 +51,8 @@ describe("a rotation while a release waits for a failed migration", function () 
     write("interim.key", "one");
     expect([(await deploy(1, "true")).code, (await deploy(2, "false")).code]).to.eql([0, 1]);
 
+    expect((await ended("service scale interim_web=2")).code).to.equal(0);
+
     const wrong = await rotate("wrong");
     expect(wrong.text).to.contain("the rotation is paused in service interim_web: interim_web.1 has failed");
     expect([wrong.code, seenBy(2)]).to.eql([1, "1/one"]);
@@ -60,5 +62,10 @@ describe("a rotation while a release waits for a failed migration", function () 
     expect(right.text).to.contain("interim_web has the new secret, but its update waits for interim_migrate");
     expect([right.code, seenBy(1), seenBy(2)]).to.eql([1, "1/two", "1/two"]);
     expect((await ended("status")).text).not.to.contain("The rotation of secret");
+  });
+
+  it("is named by a rollback of the stack that spreads a wrong value", async () => {
+    await rotate("wrong");
+    expect((await ended("stack rollback --detach interim")).text).to.contain("although its rotation is paused");
   });
 });

@@ -17,6 +17,7 @@ import { rollbackWarnings } from "#control-plane/operations/rollback.ts";
 import { rollbackRefusal } from "#control-plane/operations/rollback-refusal.ts";
 import { lostOptionWarnings } from "#control-plane/operations/routes/checks.ts";
 import { promoteService } from "#control-plane/operations/traffic.ts";
+import { skippedWarnings } from "#control-plane/orchestrator/rollout/abandoned-migrations.ts";
 import { rolloutOf } from "#control-plane/orchestrator/rollout/progress.ts";
 import { isSuspended } from "#control-plane/orchestrator/slot.ts";
 import type { State, Tx, WriteContext } from "#control-plane/state/types.ts";
@@ -129,12 +130,14 @@ export const serviceHandlers = (
           spec,
           answers,
         });
+        const skipped = request.rollback ? [] : skippedWarnings(service, updated);
         const repeated = viaDocker ? repeatFailedOfStack(tx, service, updated) : [];
         // Part of the result, so that a repeated request gets them too.
         return {
           ...updated,
           opened: [
             ...ofRollback,
+            ...skipped,
             ...warningsFor(call, request.rollback ? "rollback" : "update", openings()),
             ...automaticRollbackWarnings(tx, [updated]),
             ...resets(),

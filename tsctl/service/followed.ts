@@ -1,0 +1,125 @@
+// A service that a command waits for: whether the wait is over, and why it has failed. Pure.
+
+import { RolloutPhase, type ServiceRollout } from "#proto/gen/control.ts";
+import { RestartCondition } from "#proto/gen/types.ts";
+import { hasCandidate } from "#proto/model/revision.ts";
+import type { Asked } from "#tsctl/service/overtaken.ts";
+
+export type Followed = {
+  readonly name: string;
+  readonly id: string;
+  readonly asked: Asked;
+  readonly unplaced: number;
+  readonly awaitsStops: boolean;
+  readonly awaitsRotation: boolean;
+  readonly ignoresEarlierRollback: boolean;
+  /** As in FollowServiceRequest. */
+  readonly acceptedPause: number | undefined;
+  /** The settings in which it was no longer as asked when its rollout was over. */
+  overtaken?: readonly string[];
+  /** The version of its spec at that time. */
+  specVersion?: number | undefined;
+  /** The last message of the leader. */
+  rollout?: ServiceRollout;
+  /** The message of an automatic rollback that was seen. It says what the rollback has opened. */
+  rollbackMessage?: string;
+  /** Its rollout is paused, but continues by itself when the obstacle is gone. */
+  resumes?: boolean;
+  /** The remaining monitor time in ms, during which the new tasks must not fail. */
+  leftMs: number;
+  over: boolean;
+};
+
+/** The replicas of the stable version run, while a canary or a migration holds the update back. */
+export const isScaledBesideUpdate = ({ asked, rollout }: Followed): boolean =>
+  asked.isScaling === true &&
+  (rollout?.isCanary === true || (rollout?.isWaiting === true && hasCandidate(asked.service))) &&
+  rollout.running === rollout.desired;
+
+/** The replicas of a blocked update can still be scaled, and get secrets. */
+export const isWorking = (service: Followed, rollout: ServiceRollout): boolean => {
+  if (isScaledBesideUpdate(service)) return false;
+  if (service.awaitsRotation && rollout.rotationFailure !== undefined) return false;
+  const isScaling = service.asked.isScaling === true && hasCandidate(service.asked.service) && rollout.running > 0;
+  if (rollout.phase === RolloutPhase.ROLLOUT_BLOCKED)
+    return isScaling || (service.awaitsRotation && rollout.isRotating === true);
+  return rollout.phase === RolloutPhase.ROLLOUT_WORKING;
+};
+
+/** An automatic rollback has ended the rollout, and it did not just restore what the command has asked for. */
+export const isUndone = ({ rollout, asked, specVersion }: Followed): boolean => {
+  if (rollout?.phase !== RolloutPhase.ROLLOUT_ROLLED_BACK) return false;
+  return asked.changes.length > 0 || specVersion !== asked.service.specVersion;
+};
+
+const ROTATE_AGAIN = "If the new secret is wrong, rotate it again";
+
+/** What to do about a paused rollout. */
+const adviceAfterPause = ({ name, rollout, asked, resumes }: Followed): string => {
+  const byItself = resumes ? "It continues by itself when that obstacle is gone" : undefined;
+  if (rollout?.rollingBack) return byItself ?? `To continue it: tsctl service update ${name}`;
+  // A rollback would run the previous version of a migration.
+  if (asked.service.spec?.task?.restart?.condition === RestartCondition.RESTART_NONE) {
+    const runAgain = `To run it again: tsctl service update --force ${name}`;
+    return byItself ?? (asked.service.rotated ? `${runAgain}. ${ROTATE_AGAIN}` : runAgain);
+  }
+  if (rollout?.suspectSecret) return `${ROTATE_AGAIN}. If the release is wrong: tsctl service rollback ${name}`;
+  if (asked.service.rotated) return byItself ?? ROTATE_AGAIN;
+  const revert = `To revert it: tsctl service rollback ${name}`;
+  return byItself ? `${byItself}. ${revert}` : revert;
+};
+
+const rotatedWhileWaiting = ({ name, rollout, awaitsRotation }: Followed): string | undefined =>
+  awaitsRotation && rollout?.isRotating === false
+    ? `service ${name} has the new secret, but its update ${rollout.reasons[0]?.error}`
+    : undefined;
+
+/** Why the rollout did not succeed. Undefined if it did. */
+export const failureOf = (service: Followed): string | undefined => {
+  const { name, rollout, overtaken } = service;
+  if (overtaken?.length)
+    return `the change of service ${name} was replaced or taken back by another one, in ${overtaken.join(", ")}. See: tsctl service inspect --pretty ${name}`;
+  const why = rollout?.message ? `: ${rollout.message}` : "";
+  const see = `See: tsctl service ps ${name}`;
+  if (service.awaitsRotation && rollout?.rotationFailure)
+    return `the rotation is paused in service ${name}: ${rollout.rotationFailure}. ${see}. Remove the cause, and rotate the secret again`;
+  switch (rollout?.phase) {
+    case RolloutPhase.ROLLOUT_FAILED:
+      if (rollout.running === rollout.desired && rollout.updated < rollout.running)
+        return `service ${name} has tasks that still run with their former secrets or configs. ${see}`;
+      return `service ${name} has failed tasks that are not restarted. ${see}. To run them again: tsctl service update --force ${name}`;
+    case RolloutPhase.ROLLOUT_PAUSED:
+      return `the ${rollout.rollingBack ? "rollback" : "update"} of service ${name} is paused${why}. ${see}. ${adviceAfterPause(service)}`;
+    case RolloutPhase.ROLLOUT_ROLLED_BACK:
+      return isUndone(service) ? `the update of service ${name} was rolled back${why}. ${see}` : undefined;
+    case RolloutPhase.ROLLOUT_BLOCKED:
+      if (isScaledBesideUpdate(service)) return undefined;
+      return rotatedWhileWaiting(service) ?? `service ${name} can't start: it ${rollout.reasons[0]?.error}`;
+    case RolloutPhase.ROLLOUT_REMOVED:
+      return `service ${name} was removed`;
+    default:
+      return undefined;
+  }
+};
+
+/** A migration whose update is paused may be restarted without end, so it does not block the services that wait for it. */
+export const areStranded = (followed: readonly Followed[]): boolean => {
+  const { over = [], open = [] } = Object.groupBy(followed, (service) => (service.over ? "over" : "open"));
+  const paused = over.filter(({ rollout, resumes }) => rollout?.phase === RolloutPhase.ROLLOUT_PAUSED && !resumes);
+  const names = new Set(paused.map(({ name }) => name));
+  const waiting = open.filter(
+    ({ rollout, awaitsRotation }) => rollout?.isWaiting && !(awaitsRotation && rollout.isRotating),
+  );
+  const awaitsPaused = ({ asked }: Followed): boolean =>
+    asked.service.spec!.dependsOn.some(({ service, completed }) => completed && names.has(service));
+  return waiting.length === open.length && waiting.some(awaitsPaused);
+};
+
+/** The error for a service that was not waited for any longer. Those in `crashing` keep failing. */
+export const givenUpOn = (service: Followed, crashing: readonly Followed[], isEarly: boolean): string | undefined => {
+  const rotated = rotatedWhileWaiting(service);
+  if (rotated !== undefined || !isEarly) return rotated;
+  const { name } = service;
+  const state = crashing.includes(service) ? "keeps failing, and is still being restarted" : "is not stable yet";
+  return `service ${name} ${state}. See: tsctl describe service ${name}. To wait longer: tsctl service wait --timeout 10m ${name}`;
+};
