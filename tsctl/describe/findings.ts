@@ -2,6 +2,7 @@
 
 import { TswarmError } from "#base/errors.ts";
 import type { Control } from "#client/connection.ts";
+import { examineNodes } from "#client/streams.ts";
 import { type Finding, findingsAbout, NETWORKING_KINDS } from "#diagnosis/findings/findings.ts";
 import type { DoctorResponse } from "#proto/gen/control.ts";
 import type { Node, Task } from "#proto/gen/types.ts";
@@ -16,7 +17,11 @@ export const examine = async (control: Control, nodes: readonly Node[]): Promise
   const ids = nodes.filter(isReady).map(({ id }) => id);
   if (ids.length === 0) return [];
   const examined: DoctorResponse[] = [];
-  for await (const answer of control.doctor({ node: ids.length === 1 ? ids[0]! : "", repair: false, watch: false }))
+  for await (const answer of examineNodes(control, {
+    node: ids.length === 1 ? ids[0]! : "",
+    repair: false,
+    watch: false,
+  }))
     if (ids.includes(answer.nodeId)) examined.push(answer);
   return examined;
 };

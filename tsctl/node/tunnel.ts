@@ -1,4 +1,5 @@
 import { fieldError } from "#base/errors.ts";
+import { examineNodes } from "#client/streams.ts";
 import { followChanges } from "#client/watch.ts";
 import type { DoctorResponse } from "#proto/gen/control.ts";
 import type { JoinResponse } from "#proto/gen/node.ts";
@@ -31,7 +32,7 @@ export const requireTunnel = (flags: JoinFlags, { tunnel, tunnelError, nodeId }:
 
 /** Afterwards, the managers also know which nodes have WireGuard now. @param node empty: all */
 export const measureTunnels = async (cli: Cli, node = ""): Promise<DoctorResponse[]> =>
-  Array.fromAsync((await cli.control()).doctor({ node, repair: false, watch: false, tunnels: true }));
+  Array.fromAsync(examineNodes(await cli.control(), { node, repair: false, watch: false, tunnels: true }));
 
 /** Waits until a node that was given a tunnel uses it. */
 export const untilTunnelWorks = async (
