@@ -1,6 +1,7 @@
 // Which services get a rotated secret although their update waits. orchestrator/rollout/interim-rotation.ts gives it to them.
 
 import { triesRotations } from "#control-plane/orchestrator/rollout/completed-before.ts";
+import { isExpectedToComplete } from "#control-plane/orchestrator/rollout/dependencies.ts";
 import { isHeldBack } from "#control-plane/orchestrator/rollout/stable-revision.ts";
 import { isFinal } from "#control-plane/orchestrator/slot.ts";
 import { formerSecretsOf, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
@@ -31,7 +32,9 @@ const needsUnprovenMigration = (tx: ReadTx, service: Service): boolean => {
 };
 
 const isServer = (tx: ReadTx, service: Service): boolean =>
-  !isJob(service.spec) && !(stableRevisionOf(service)?.isMigration ?? isMigration(tx, service));
+  !isJob(service.spec) &&
+  !isExpectedToComplete(tx, service) &&
+  !(stableRevisionOf(service)?.isMigration ?? isMigration(tx, service));
 
 const replicasOf = (tx: ReadTx, { id }: Service): Task[] =>
   tx.tasksOfService(id).filter((task) => isLive(task) || isFinal(task));
@@ -67,10 +70,9 @@ export const withInterimRotation = (tx: ReadTx, service: Service, secret: string
 
 /** A rotation that has passed its migrations goes on, even if the release that overtakes it must wait. */
 export const continuingRotation = (tx: ReadTx, before: Service, after: Service): Service => {
-  const isRolling = hasCandidate(before) && !isHeldBack(before) && isServer(tx, before);
-  if (!isRolling || migrationsOf(tx, after).length === 0) return after;
+  if (!hasCandidate(before) || isHeldBack(before) || migrationsOf(tx, after).length === 0) return after;
   const [secret] = replicasOf(tx, before).flatMap(({ spec }) => formerSecretsOf(tx, spec));
-  if (secret === undefined) return after;
+  if (secret === undefined || !isServer(tx, before)) return after;
   const interimRotation = {
     startedAt: before.updateStatus!.startedAt,
     failure: "",

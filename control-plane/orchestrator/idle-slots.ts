@@ -14,7 +14,7 @@ import { type ClassifiedSlot, serves } from "./classify.ts";
 import type { Planned } from "./orchestrate-service.ts";
 import type { IdleKind, OmittedSlots, Pass } from "./pass.ts";
 import { isTied } from "./rollout/batch.ts";
-import { hasFormerSecret, isRotating } from "./rollout/interim-rotation.ts";
+import { isRotating } from "./rollout/interim-rotation.ts";
 import { isUpdating, updateConfigOf } from "./rollout/status.ts";
 import { isPastTrial } from "./rollout/update.ts";
 import { isOccupied, isOutdated, slotsOf } from "./slot.ts";
@@ -36,9 +36,9 @@ const kindOf = (pass: Pass, slot: ClassifiedSlot, isUpToDate: boolean): IdleKind
   if (task?.desiredState !== TaskState.TASK_RUNNING || slot.tasks.length - slot.ended.length > 1) return undefined;
   if (task.isCanary || task.downSince !== undefined) return undefined;
   if (slot.tasks.some(({ id }) => pass.imageWaits?.has(id))) return undefined;
-  const isBehind = isRotating(pass.service) ? hasFormerSecret(pass.tx, task) : isOutdated(slot);
-  if (isTied(task) && isBehind) return undefined;
-  if (serves(slot) && isPastTrial(pass, slot)) return isBehind ? "outdated" : "current";
+  // The kinds don't tell which slots an interim rotation has reached.
+  if (isRotating(pass.service) || (isTied(task) && isOutdated(slot))) return undefined;
+  if (serves(slot) && isPastTrial(pass, slot)) return isOutdated(slot) ? "outdated" : "current";
   return isUpToDate && slot.tasks.length === 1 && task.moveTo === "" ? "new" : undefined;
 };
 

@@ -690,7 +690,11 @@ export interface ServiceRollout {
     | string
     | undefined;
   /** it waits for other services, as `reasons` says */
-  isWaiting?: boolean | undefined;
+  isWaiting?:
+    | boolean
+    | undefined;
+  /** a removed replica with data still runs. Only from FollowService */
+  awaitsRemoval?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -8381,6 +8385,9 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
     if (message.isWaiting !== undefined) {
       writer.uint32(296).bool(message.isWaiting);
     }
+    if (message.awaitsRemoval !== undefined) {
+      writer.uint32(304).bool(message.awaitsRemoval);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -8573,6 +8580,14 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
             message.isWaiting = reader.bool();
             continue;
           }
+          case 38: {
+            if (tag !== 304) {
+              break;
+            }
+
+            message.awaitsRemoval = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8623,6 +8638,7 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
     message.isRotating = object.isRotating ?? undefined;
     message.rotationFailure = object.rotationFailure ?? undefined;
     message.isWaiting = object.isWaiting ?? undefined;
+    message.awaitsRemoval = object.awaitsRemoval ?? undefined;
     return message;
   },
 };

@@ -6,6 +6,7 @@ import { fakeControl } from "#client/testing/fake-control.ts";
 import { RolloutPhase, ServiceRollout } from "#proto/gen/control.ts";
 import { Service, Task, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { followChanged } from "#tsctl/service/follow.ts";
+import { isScaledBesideCanary } from "#tsctl/service/followed.ts";
 import { askedWhole } from "#tsctl/service/overtaken.ts";
 import { FakeCluster, NOW, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
@@ -107,6 +108,15 @@ describe("waiting for services", () => {
     expect(bad.err).to.contain('--timeout: "soon" is not a duration');
   });
 
+  it("waits for a removed replica with data, also beside a canary", () => {
+    const isOver = (awaitsRemoval) =>
+      isScaledBesideCanary({
+        asked: { isScaling: true },
+        rollout: { isCanary: true, running: 1, desired: 1, awaitsRemoval },
+      });
+    expect([isOver(true), isOver(undefined)]).to.eql([false, true]);
+  });
+
   describe("whose update waits for a migration", () => {
     const { ROLLOUT_BLOCKED, ROLLOUT_WORKING } = RolloutPhase;
     const waiting = { isWaiting: true, desired: 3, running: 3, reasons: [{ error: "waits for migrate" }] };
@@ -118,7 +128,7 @@ describe("waiting for services", () => {
       migrate: serviceOf("migrate"),
     };
     /** Returns the outcome and the messages. The streams stay open after their last rollout. */
-    const follow = async (rollouts, { isScaling, ...options }) => {
+    const follow = async (rollouts, options) => {
       const control = {
         async *followService({ id }, { signal }) {
           for (const rollout of rollouts[id]) {
@@ -139,16 +149,11 @@ describe("waiting for services", () => {
         err: { write: (text) => said.push(text) },
         exit: () => {},
       };
-      const asked = Object.keys(rollouts).map((id) => ({ service: services[id], changes: [], isScaling }));
+      const asked = Object.keys(rollouts).map((id) => ({ service: services[id], changes: [] }));
       return [await followChanged(cli, asked, { quiet: true, ...options }), ...said].join();
     };
 
     for (const phase of [ROLLOUT_BLOCKED, ROLLOUT_WORKING]) {
-      it(`succeeds when they are scaled, in phase ${phase}`, async () => {
-        const web = [{ phase, running: 2 }, { phase }];
-        expect(await follow({ web }, { isScaling: true })).to.match(/^stable.*while its update waits for migrate/);
-      });
-
       it(`ends when they have a rotated secret, in phase ${phase}`, async () => {
         const web = [true, true, true, false].map((isRotating) => ({ phase, isRotating }));
         const said = await follow({ web, migrate: [{ phase: ROLLOUT_PAUSED }] }, { awaitsRotation: true });

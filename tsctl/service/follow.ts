@@ -18,7 +18,7 @@ import {
   type Followed,
   failureOf,
   givenUpOn,
-  isScaledBesideUpdate,
+  isScaledBesideCanary,
   isUndone,
   isWorking,
 } from "#tsctl/service/followed.ts";
@@ -219,11 +219,8 @@ export const followChanged = async (
     const isInFailure = over && !overtaken?.length && rollout?.message === rollbackMessage;
     if (rollbackMessage !== undefined && !isInFailure)
       warn(cli, `a rollback of service ${name} has begun: ${rollbackMessage}`);
-    if (over && isScaledBesideUpdate(service))
-      warn(
-        cli,
-        `service ${name} keeps its stable version ${rollout!.isWaiting ? `while its update ${rollout!.reasons[0]?.error}` : "until the canary is promoted"}`,
-      );
+    if (over && isScaledBesideCanary(service))
+      warn(cli, `service ${name} keeps its stable version until the canary is promoted`);
     if (over && excused(service) > 0)
       warn(cli, `not waiting for the tasks of ${name} that had no node. See: tsctl service ps ${name}`);
     if (service.over && failure === undefined) continue;

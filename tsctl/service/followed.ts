@@ -2,7 +2,6 @@
 
 import { RolloutPhase, type ServiceRollout } from "#proto/gen/control.ts";
 import { RestartCondition } from "#proto/gen/types.ts";
-import { hasCandidate } from "#proto/model/revision.ts";
 import type { Asked } from "#tsctl/service/overtaken.ts";
 
 export type Followed = {
@@ -30,20 +29,17 @@ export type Followed = {
   over: boolean;
 };
 
-/** The replicas of the stable version run, while a canary or a migration holds the update back. */
-export const isScaledBesideUpdate = ({ asked, rollout }: Followed): boolean =>
+export const isScaledBesideCanary = ({ asked, rollout }: Followed): boolean =>
   asked.isScaling === true &&
-  (rollout?.isCanary === true || (rollout?.isWaiting === true && hasCandidate(asked.service))) &&
-  rollout.running === rollout.desired;
+  rollout?.isCanary === true &&
+  rollout.running === rollout.desired &&
+  !rollout.awaitsRemoval;
 
-/** The replicas of a blocked update can still be scaled, and get secrets. */
-export const isWorking = (service: Followed, rollout: ServiceRollout): boolean => {
-  if (isScaledBesideUpdate(service)) return false;
-  if (service.awaitsRotation && rollout.rotationFailure !== undefined) return false;
-  const isScaling = service.asked.isScaling === true && hasCandidate(service.asked.service) && rollout.running > 0;
-  if (rollout.phase === RolloutPhase.ROLLOUT_BLOCKED)
-    return isScaling || (service.awaitsRotation && rollout.isRotating === true);
-  return rollout.phase === RolloutPhase.ROLLOUT_WORKING;
+/** The replicas of a blocked update can still get secrets. */
+export const isWorking = (service: Followed, { phase, isRotating, rotationFailure }: ServiceRollout): boolean => {
+  if (isScaledBesideCanary(service) || (service.awaitsRotation && rotationFailure !== undefined)) return false;
+  if (phase === RolloutPhase.ROLLOUT_BLOCKED) return service.awaitsRotation && isRotating === true;
+  return phase === RolloutPhase.ROLLOUT_WORKING;
 };
 
 /** An automatic rollback has ended the rollout, and it did not just restore what the command has asked for. */
@@ -93,7 +89,6 @@ export const failureOf = (service: Followed): string | undefined => {
     case RolloutPhase.ROLLOUT_ROLLED_BACK:
       return isUndone(service) ? `the update of service ${name} was rolled back${why}. ${see}` : undefined;
     case RolloutPhase.ROLLOUT_BLOCKED:
-      if (isScaledBesideUpdate(service)) return undefined;
       return rotatedWhileWaiting(service) ?? `service ${name} can't start: it ${rollout.reasons[0]?.error}`;
     case RolloutPhase.ROLLOUT_REMOVED:
       return `service ${name} was removed`;

@@ -37,8 +37,10 @@ export async function* followService(
     // Users scale a database down in order to copy its files.
     const isAwaited = (task: Task): boolean =>
       task.desiredState === TaskState.TASK_REMOVE && needsPatience(state, task);
-    const isEarly = rollout.phase === RolloutPhase.ROLLOUT_ARRIVED && stopping.some(isAwaited);
-    return { ...rollout, phase: isEarly ? RolloutPhase.ROLLOUT_WORKING : rollout.phase, stopping: stopping.length };
+    const awaitsRemoval = stopping.some(isAwaited) || undefined;
+    const isEarly = rollout.phase === RolloutPhase.ROLLOUT_ARRIVED && awaitsRemoval;
+    const phase = isEarly ? RolloutPhase.ROLLOUT_WORKING : rollout.phase;
+    return { ...rollout, phase, stopping: stopping.length, awaitsRemoval };
   };
   const stop = state.watch(({ events, restored }) => {
     const concerned = events.some(

@@ -109,6 +109,14 @@ for (const [kind, serviceMode] of Object.entries(KINDS))
       expect(stack.versions()).to.eql(["2"]);
     });
 
+    it("holds no later update after the service was set back by hand", () => {
+      const stack = failed();
+      stack["rolled back"]();
+      const { container } = stack.c.service("web").spec.task;
+      for (const version of ["1", "3"]) stack.change("web", {}, { container: { ...container, env: { version } } });
+      expect(stack.versions()).to.eql(["3"]);
+    });
+
     it("goes on if the migration completes after it was scaled up again", () => {
       const stack = failed();
       stack["scaled to 0"]();

@@ -41,14 +41,17 @@ const hasHadMigration = (tx: ReadTx, dependent: Service, migration: Service): bo
 const hasAnyCompletion = (tx: ReadTx, { id }: Service): boolean =>
   tx.tasksOfService(id).some((task) => observed(task) === TaskState.TASK_COMPLETE);
 
+export const isExpectedToComplete = (tx: ReadTx, service: Service): boolean => {
+  const dependencies = tx.servicesOfStack(stackOf(service)).flatMap((other) => other.spec!.dependsOn);
+  return dependencies.some(({ service: name, completed }) => completed && name === objectName(service));
+};
+
 /** A server may have the same restart condition, so such a service must have completed before, or be expected to. */
 const runsOncePerRelease = (tx: ReadTx, service: Service, hasCompleted = hasAnyCompletion): boolean => {
   const { spec } = service;
   if (isJob(spec)) return spec!.schedule === undefined;
   if (spec?.task?.restart?.condition !== RestartCondition.RESTART_ON_FAILURE && !runsOnce(spec?.task)) return false;
-  if (hasCompleted(tx, service)) return true;
-  const dependencies = tx.servicesOfStack(stackOf(service)).flatMap((other) => other.spec!.dependsOn);
-  return dependencies.some(({ service: name, completed }) => completed && name === objectName(service));
+  return hasCompleted(tx, service) || isExpectedToComplete(tx, service);
 };
 
 const isRestartPending = (tx: ReadTx, service: Service, task: Task): boolean =>

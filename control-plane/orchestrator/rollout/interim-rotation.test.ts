@@ -1,8 +1,10 @@
 import { expect } from "chai";
 import { finish } from "#base/steps.ts";
+import { WorkQueue } from "#control-plane/controllers/work-queue.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { rollbackWarnings } from "#control-plane/operations/rollback.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
+import { orchestrate } from "#control-plane/orchestrator/orchestrate.ts";
 import { DeployStackRequest, RolloutPhase } from "#proto/gen/control.ts";
 import { FailureAction, NodeState, RestartCondition, ServiceMode, UpdateOrder, UpdateState } from "#proto/gen/types.ts";
 import { rolloutOf } from "./progress.ts";
@@ -17,7 +19,7 @@ const MIGRATIONS = {
 /** Version 1 runs with the value "one". Migrations of the version "bad" fail, and so does all that has the value "wrong". */
 const setup = (
   { serviceMode, restart },
-  { order, signal, replicas = 3, web: settings, update, restart: webRestart, hasSeed } = {},
+  { order, signal, replicas = 3, web: settings, update, restart: webRestart, hasSeed, seed = "1" } = {},
 ) => {
   const c = operatedCluster(3);
   const values = new Map();
@@ -45,7 +47,7 @@ const setup = (
         ...settings,
       }),
       migrationOf("migrate", migration),
-      ...(hasSeed ? [migrationOf("seed", "1", [{ service: "migrate", completed: true }])] : []),
+      ...(hasSeed ? [migrationOf("seed", web === "1" ? seed : web, [{ service: "migrate", completed: true }])] : []),
     ];
     const files = value ? [{ annotations: { name: "key" }, secret: true, data: Buffer.from(value) }] : [];
     c.run((tx) => finish(ops.deployStack(tx, c.ctx, DeployStackRequest.fromPartial({ name: "s", services, files }))));
@@ -232,6 +234,51 @@ describe("a rotation while a release waits for a failed migration", () => {
     deploy("2", "bad");
     rotate("wrong");
     expect(rollbackWarnings(c.state, c.service("web")).join()).to.contain("although its rotation is paused");
+  });
+
+  it("pauses at the deadline if a new task does not get healthy", () => {
+    const { c, deploy, rotate, rollout } = setup(MIGRATIONS.job, { update: { deadlineMs: 120_000 } });
+    deploy("2", "bad");
+    const { fate } = c.cluster;
+    c.cluster.fate = (task) => (task.createReason.code === "secret" ? "hang" : fate(task));
+    rotate("two", 600_000);
+    expect(rollout().rotationFailure).to.equal("web.1 does not run after 2m");
+  });
+
+  it("runs no former version of a migration that waits itself", () => {
+    const { c, deploy, rotate } = setup(MIGRATIONS.service, { hasSeed: true, seed: "bad" });
+    deploy("2", "bad");
+    const before = c.tasks("seed").map(({ id }) => id);
+    rotate("two");
+    expect(c.tasks("seed").map(({ id }) => id)).to.have.members(before);
+  });
+
+  it("leaves the release waiting if the orchestrator omits idle slots", () => {
+    const update = { monitorMs: 30_000 };
+    const { c, deploy, rotate } = setup(MIGRATIONS.job, { update });
+    update.monitorMs = 5_000;
+    deploy("2", "1", { ms: 1_000 });
+    deploy("2", "bad");
+    const queue = new WorkQueue();
+    const waits = new Set();
+    const decide = () => {
+      queue.next(c.state, c.ctx.now);
+      const tx = c.state.begin();
+      orchestrate(tx, c.ctx, "all", undefined, undefined, queue.idleSlots);
+      waits.add(tx.get("service", c.service("web").id).waitsFor);
+    };
+    c.state.watch((batch) => {
+      queue.stateChanged(batch);
+      decide();
+    });
+    rotate("two", 0);
+    for (let second = 0; second < 200; second++) {
+      c.settle(1_000);
+      decide();
+    }
+    expect([...waits])
+      .to.include("migrate, which has failed")
+      .and.not.include("");
   });
 
   it("is kept by a rollback after a deployment has brought another value", () => {

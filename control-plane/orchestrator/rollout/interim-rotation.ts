@@ -7,6 +7,7 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import type { InterimRotation, Service, Task } from "#proto/gen/types.ts";
 import { stableSpecOf } from "#proto/model/revision.ts";
 import { createdAt, isAssigned, isLive } from "#proto/model/task.ts";
+import { formatDuration } from "#specs/quantities.ts";
 import type { ClassifiedSlot } from "../classify.ts";
 import type { Pass, View } from "../pass.ts";
 import { byNumber, isOccupied, isOutdated, withNewFiles } from "../slot.ts";
@@ -41,6 +42,18 @@ const record = ({ tx, service }: Pass, interimRotation: InterimRotation | undefi
 const failureOf = (view: View, { failed, replicas }: Progress, { downSlots }: InterimRotation): string | undefined => {
   const slot = replicas.find(({ number }) => failed.has(number) && !downSlots.includes(number));
   return slot && (imageWaitOf(view, slot)?.error ?? `${slot.tasks[0]!.name} has failed`);
+};
+
+/** Names a new task that has missed the deadline of updates. Otherwise schedules a run for that time. */
+const lateTaskOf = ({ service, ctx, wake }: View, { startedAt, replicas, failed }: Progress): string | undefined => {
+  const { deadlineMs } = updateConfigOf(service);
+  if (!deadlineMs) return undefined;
+  for (const task of replicas.flatMap(({ number, starting }) => (failed.has(number) ? [] : starting))) {
+    if (createdAt(task) < startedAt) continue;
+    if (createdAt(task) + deadlineMs <= ctx.now) return `${task.name} does not run after ${formatDuration(deadlineMs)}`;
+    wake(createdAt(task) + deadlineMs);
+  }
+  return undefined;
 };
 
 const isBehind = (tx: ReadTx, slot: ClassifiedSlot): boolean =>
@@ -85,7 +98,7 @@ export const advanceRotation = (pass: Pass, others: ReadonlySet<ClassifiedSlot>)
   if (task === undefined) return pause("the version that runs needs a network or right that was removed");
 
   const progress = progressOf(view, status.startedAt, { replicas, outdated: replicas.filter(isOutdated), evicted });
-  const failure = failureOf(view, progress, status);
+  const failure = failureOf(view, progress, status) ?? lateTaskOf(view, progress);
   if (failure !== undefined) return pause(failure);
   if (isOver(view, progress)) return record(pass, { ...status, isOver: true });
   const batch = nextBatch(view, progress);

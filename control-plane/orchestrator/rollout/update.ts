@@ -98,7 +98,7 @@ const resume = (pass: Pass, slots: Slots): void => {
 const complete = (pass: Pass, service: Service): void => {
   const { state, message } = service.updateStatus!;
   const completed = isRollback(state) ? UpdateState.UPDATE_ROLLBACK_COMPLETED : UpdateState.UPDATE_COMPLETED;
-  setStatus(pass, withApproved(pass.tx, service), completed, message);
+  setStatus(pass, { ...withApproved(pass.tx, service), abandonedMigrations: undefined }, completed, message);
 };
 
 /** Says why an update does not end. The message of a rollback says why it began. */

@@ -51,8 +51,6 @@ describe("a rotation while a release waits for a failed migration", function () 
     write("interim.key", "one");
     expect([(await deploy(1, "true")).code, (await deploy(2, "false")).code]).to.eql([0, 1]);
 
-    expect((await ended("service scale interim_web=2")).code).to.equal(0);
-
     const wrong = await rotate("wrong");
     expect(wrong.text).to.contain("the rotation is paused in service interim_web: interim_web.1 has failed");
     expect([wrong.code, seenBy(2)]).to.eql([1, "1/one"]);
