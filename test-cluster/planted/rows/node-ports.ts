@@ -12,6 +12,8 @@ const ONLY_IPV4 = [
   network("--ipv6 -d overlay"),
   server(socat("TCP4-LISTEN:80"), `--node node1 ${IN_LAB} -p 8090:80`),
 ];
+/** An earlier row may have used the default bridge. */
+const UNTIL_BRIDGE_IS_GONE = `for i in $(seq 600); do [ -n "$(ip addr show to 172.17.0.1)" ] || exit 0; sleep 0.1; done; exit 1`;
 const FLUSH_TRANSIT_ROUTES = `routes() { ip route show root 249.0.0.0/8; }; before=$(routes)
   for prefix in $(routes | cut -d" " -f1); do ip route del $prefix; done
   for i in $(seq 100); do [ "$(routes)" = "$before" ] && break; sleep 0.1; done`;
@@ -125,7 +127,7 @@ export const NODE_PORT_ROWS: readonly Row[] = [
   row(
     "an unused bridge's gateway as the host",
     `${CLIENT} 172.17.0.1:8080`,
-    [],
+    [script("node1", UNTIL_BRIDGE_IS_GONE)],
     "vacant_address on node1",
     /gateway of .* bridge/,
     /host-gateway/,
