@@ -73,6 +73,22 @@ const ALTERNATIVE = DnsExchange.fromPartial({
   addresses: ["203.0.113.1"],
 });
 
+/** The embedded resolver stalls for one lookup of web, and its upstream server ends such a query at once with `outcome`. */
+const stalledLookup = (outcome: string, rcode: string): Simulated =>
+  simulated(
+    `an embedded resolver that stalls, while its upstream has ${outcome}`,
+    "lookup: healthy with a missing module",
+    "dns_unanswered in n_client.1",
+    wherever("exchanges", () => {
+      const query = { name: "web", type: "A" };
+      return {
+        exchanges: [DnsExchange.fromPartial({ ...query, server: "127.0.0.11", outcome: "timeout" })],
+        upstreams: [DnsExchange.fromPartial({ ...query, server: "203.0.113.53", outcome, rcode })],
+      };
+    }),
+    wherever("program", ({ program }) => "lookup" in (program as Fields) && { outcome: "timeout", addresses: [] }),
+  );
+
 const RELAY = "198.18.192.3";
 
 const withThirdNode: Edit = ({ calls }) => {
@@ -173,6 +189,8 @@ export const SIMULATED: readonly Simulated[] = [
     "musl_lookup in n_client.1",
     wherever("libc", () => ({ libc: "musl", alternatives: [ALTERNATIVE] })),
   ),
+  stalledLookup("answered", "NXDOMAIN"),
+  stalledLookup("refused", ""),
   simulated(
     "proxies that can't start",
     ROUTE,

@@ -168,8 +168,9 @@ const unknownInCluster = (lookup: dns.Lookup, decisive: DnsExchange): Problem | 
   if (decisive.server !== OWN_DNS) return foreignResolver(lookup, decisive.server, exchangeText(decisive));
   if (decisive.name !== host && !isFinal(decisive))
     return reworded(failed, (why) => `${host} is first tried with ${lookup.searchText}, and ${why}`);
-  // A name that the embedded resolver forwards is unknown to it, whatever happens then.
-  if (decisive.outcome !== "answered" && dns.upstreamsFor(lookup, decisive).length === 0) return failed;
+  // A name that the embedded resolver forwards is unknown to it. Only a silent upstream server delays that answer.
+  const hasWaited = dns.upstreamsFor(lookup, decisive).some(({ outcome }) => outcome === "timeout");
+  if (decisive.outcome !== "answered" && !hasWaited) return dns.exchangeProblem({ ...lookup, upstreams: [] }, decisive);
   const onlyIpv6 = `${host} has no IPv4 address, and ${client.name} has the DNS option no-aaaa`;
   if (lookup.noAaaa && decisive.rcode === "NOERROR")
     return resolverFile.report(lookup.problem(onlyIpv6, "Remove the option"));
