@@ -4,9 +4,9 @@ import { triesRotations } from "#control-plane/orchestrator/rollout/completed-be
 import { isExpectedToComplete } from "#control-plane/orchestrator/rollout/dependencies.ts";
 import { isHeldBack } from "#control-plane/orchestrator/rollout/stable-revision.ts";
 import { isFinal } from "#control-plane/orchestrator/slot.ts";
-import { formerSecretsOf, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
+import { rotatedSecretsOf, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import type { Service, SharedFile, Task } from "#proto/gen/types.ts";
+import type { InterimRotation, Service, SharedFile, Task } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { hasCandidate, isScaledToZero, stableRevisionOf } from "#proto/model/revision.ts";
 import { isJob } from "#proto/model/service.ts";
@@ -46,7 +46,10 @@ export const heldUsersOf = (tx: ReadTx, secret: SharedFile): Service[] =>
     const versions = replicasOf(tx, service).flatMap(({ spec }) =>
       referencesTo({ ...service.spec!, task: spec }, secret),
     );
-    const isDue = versions.some(({ id }) => id !== secret.id || service.interimRotation?.failure);
+    const { failure, secret: blamed } = service.interimRotation ?? {};
+    const isDue = failure
+      ? versions.length > 0 || blamed === objectName(secret)
+      : versions.some(({ id }) => id !== secret.id);
     return isDue && isServer(tx, service);
   });
 
@@ -58,29 +61,26 @@ const downSlotsOf = (tx: ReadTx, service: Service): number[] => {
   return [...slots].flatMap(([number, tasks]) => (tasks.some(isUp) ? [] : number));
 };
 
-/** @param secret its name */
-export const withInterimRotation = (tx: ReadTx, service: Service, secret: string, now: number): Service => {
+type Start = Pick<InterimRotation, "startedAt" | "secret" | "downSlots">;
+
+const rotating = (tx: ReadTx, service: Service, start: Start): Service => {
   const former = service.previousSpec;
   // The stable revision keeps this value if a deployment brings another one.
   const previousSpec =
     former && isUnproven(service) ? { ...former, task: withPresentSecrets(tx, former.task) } : former;
-  const interimRotation = { startedAt: now, failure: "", secret, downSlots: downSlotsOf(tx, service), isOver: false };
-  return { ...service, previousSpec, interimRotation };
+  return { ...service, previousSpec, interimRotation: { ...start, failure: "", isOver: false } };
 };
+
+/** @param secret its name */
+export const withInterimRotation = (tx: ReadTx, service: Service, secret: string, now: number): Service =>
+  rotating(tx, service, { startedAt: now, secret, downSlots: downSlotsOf(tx, service) });
 
 /** A rotation that has passed its migrations goes on, even if the release that overtakes it must wait. */
 export const continuingRotation = (tx: ReadTx, before: Service, after: Service): Service => {
   if (!hasCandidate(before) || isHeldBack(before) || migrationsOf(tx, after).length === 0) return after;
-  const [secret] = replicasOf(tx, before).flatMap(({ spec }) => formerSecretsOf(tx, spec));
+  const [secret] = replicasOf(tx, before).flatMap(({ spec }) => rotatedSecretsOf(tx, spec));
   if (secret === undefined || !isServer(tx, before)) return after;
-  const interimRotation = {
-    startedAt: before.updateStatus!.startedAt,
-    failure: "",
-    secret,
-    downSlots: [],
-    isOver: false,
-  };
-  return { ...after, interimRotation };
+  return rotating(tx, after, { startedAt: before.updateStatus!.startedAt, secret, downSlots: [] });
 };
 
 export const interimWarnings = (service: Service): string[] =>

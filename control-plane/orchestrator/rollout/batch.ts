@@ -1,14 +1,16 @@
 // The next batch of an update: which outdated slots should get their new tasks now. The budget may still hold them back.
 
+import { rotatedSecretsOf } from "#control-plane/scheduler/present-secrets.ts";
 import { createRoom, type Obstacle, type Room } from "#control-plane/scheduler/replacement.ts";
 import { hasVolumes } from "#control-plane/scheduler/volumes.ts";
 import { type Task, UpdateOrder } from "#proto/gen/types.ts";
+import { isRollback } from "#proto/model/service.ts";
 import { isAssigned, isRecovering, isRunning, isWorking } from "#proto/model/task.ts";
 import { absenceOf, plannedReplacement } from "../absence.ts";
 import type { ClassifiedSlot } from "../classify.ts";
 import type { ImageWait, View } from "../pass.ts";
 import { isOutdated, type Slot, settledSince } from "../slot.ts";
-import { batchSize, isUpdateReason, updateConfigOf } from "./status.ts";
+import { batchSize, isUpdateReason, updateConfigOf, updateStateOf } from "./status.ts";
 
 /** Other services of a deployment may release what this one needs. A lack of room halts an update only after this time. */
 const ROOM_MS = 5_000;
@@ -75,6 +77,11 @@ const keepsOld = ({ service }: View, slot: ClassifiedSlot): boolean =>
 export const reserveFor = (view: View, room: Room, slot: ClassifiedSlot): Obstacle | undefined =>
   room.take(view.service, processIn(slot) ?? slot.live[0] ?? slot.tasks[0]!, { keepsOld: keepsOld(view, slot) });
 
+/** A rollback keeps the present secrets, and a rotated one may be what has made the update fail. */
+const bringsRotatedSecret = ({ tx, service }: View, { outdated }: Progress): boolean =>
+  isRollback(updateStateOf(service)) &&
+  outdated.some(({ live }) => live.some(({ spec }) => rotatedSecretsOf(tx, spec).length > 0));
+
 /**
  * How many running slots may begin now, and the slots in progress. There are two limits:
  * - At most `parallelism` slots are in progress. A slot is done when its new task has run for `delay`.
@@ -86,11 +93,11 @@ export const reserveFor = (view: View, room: Room, slot: ClassifiedSlot): Obstac
  */
 const paceOf = (
   view: View,
-  { replicas, failed }: Progress,
+  progress: Progress,
   down: readonly ClassifiedSlot[],
 ): { readonly turns: number; readonly inProgress: readonly ClassifiedSlot[] } => {
+  const { replicas, failed } = progress;
   const config = updateConfigOf(view.service);
-  const size = batchSize(config);
   const updated = replicas.filter((slot) => !isOutdated(slot) && !failed.has(slot.number) && !waitsForNode(slot));
   const inProgress = [
     ...updated.filter((slot) => !isStable(view, slot, config.delayMs)),
@@ -98,6 +105,7 @@ const paceOf = (
   ];
   const unproven = updated.filter((slot) => !isStable(view, slot, config.monitorMs)).length;
   const proven = view.omitted.counts.current + updated.length - unproven;
+  const size = proven === 0 && bringsRotatedSecret(view, progress) ? 1 : batchSize(config);
   const trials = Math.max(size, proven) - unproven - down.length;
   return { turns: Math.max(0, Math.min(size - inProgress.length, trials)), inProgress };
 };

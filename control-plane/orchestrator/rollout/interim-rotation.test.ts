@@ -245,6 +245,30 @@ describe("a rotation while a release waits for a failed migration", () => {
     expect(rollout().rotationFailure).to.equal("web.1 does not run after 2m");
   });
 
+  it("pauses at the deadline again if it is repeated", () => {
+    const { c, deploy, rotate, rollout } = setup(MIGRATIONS.job, { update: { deadlineMs: 120_000 } });
+    deploy("2", "bad");
+    const { fate } = c.cluster;
+    c.cluster.fate = (task) => (task.createReason.code === "secret" ? "hang" : fate(task));
+    for (const value of times(2, "two")) rotate(value, 600_000);
+    expect(rollout().rotationFailure).to.equal("web.1 does not run after 2m");
+  });
+
+  it("is no longer paused if it was corrected without replicas", () => {
+    const { c, deploy, rotate, running, rollout } = setup(MIGRATIONS.job);
+    const scale = (replicas) => {
+      c.update("web", { ...c.service("web").spec, replicas });
+      c.settle();
+    };
+    deploy("2", "bad");
+    rotate("wrong");
+    scale(0);
+    rotate("two");
+    scale(3);
+    expect(running()).to.eql(times(3, "1/two"));
+    expect(rollout().rotationFailure).to.equal(undefined);
+  });
+
   it("runs no former version of a migration that waits itself", () => {
     const { c, deploy, rotate } = setup(MIGRATIONS.service, { hasSeed: true, seed: "bad" });
     deploy("2", "bad");
@@ -330,6 +354,85 @@ describe("a rotation", () => {
     rotate("wrong");
     deploy("2", "2");
     expect(running()).to.eql(times(3, "1/one"));
+  });
+});
+
+describe("a value that a deployment with a failing migration brings", () => {
+  const slowly = { update: { delayMs: 30_000 } };
+  const ms = 600_000;
+
+  for (const value of ["three", "wrong"]) {
+    it(`reaches no replica after a rotation that a release had overtaken, as "${value}"`, () => {
+      const { c, deploy, rotate, running } = setup(MIGRATIONS.job, slowly);
+      rotate("two", 1_000);
+      deploy("2", "bad", { ms });
+      deploy("3", "bad", { value, ms });
+      expect(running()).to.eql(times(3, "1/two"));
+      c.rollBack("web");
+      c.settle(ms);
+      expect(running()).to.eql(times(3, "1/two"));
+    });
+
+    it(`reaches no replica after a rotation beside an earlier failure, as "${value}"`, () => {
+      const { deploy, rotate, running } = setup(MIGRATIONS.job, slowly);
+      deploy("1", "bad");
+      rotate("two", ms);
+      deploy("3", "bad", { value, ms });
+      expect(running()).to.eql(times(3, "1/two"));
+    });
+
+    for (const waits of [false, true])
+      it(`reaches no replica during a rotation${waits ? " beside a waiting release" : ""}, as "${value}"`, () => {
+        const { deploy, rotate, running } = setup(MIGRATIONS.job, slowly);
+        if (waits) deploy("2", "bad");
+        rotate("two", 1_000);
+        const before = running();
+        deploy("3", "bad", { value, ms });
+        expect(running()).to.have.members(before);
+      });
+  }
+
+  it("reaches no replica that has the value of an unfinished deployment", () => {
+    const { deploy, running } = setup(MIGRATIONS.job, slowly);
+    deploy("2", "2", { value: "two", ms: 40_000 });
+    const before = running();
+    deploy("3", "bad", { value: "three", ms });
+    expect(running()).to.have.members(before);
+  });
+});
+
+describe("a rollback of all replicas at once", () => {
+  const update = { deadlineMs: 300_000, failureAction: FailureAction.FAILURE_ROLLBACK };
+  const options = { update, web: { rollback: { parallelism: 0, monitorMs: 5_000 } } };
+
+  it("spreads no rotated value with which tasks do not get healthy", () => {
+    const { c, deploy, rotate, running, secretOf } = setup(MIGRATIONS.job, options);
+    const { fate } = c.cluster;
+    c.cluster.fate = (task) => (task.serviceName === "web" && secretOf(task) === "two" ? "hang" : fate(task));
+    deploy("2", "bad");
+    rotate("two", 1_200_000);
+    expect(running()).to.eql(times(2, "1/one"));
+  });
+
+  for (const waits of [false, true])
+    it(`spreads no value whose rotation had paused${waits ? " beside a failed migration" : ""}`, () => {
+      const { c, deploy, rotate, running, secretOf } = setup(MIGRATIONS.job, options);
+      const { fate } = c.cluster;
+      c.cluster.fate = (task) => (task.serviceName === "web" && secretOf(task) === "two" ? "reject" : fate(task));
+      if (waits) deploy("2", "bad");
+      rotate("two", 60_000);
+      deploy("2", "3", { ms: 600_000 });
+      expect(running()).to.eql(times(2, "1/one"));
+      rotate("three");
+      expect(running()).to.eql(times(3, "1/three"));
+    });
+
+  it("gives the other replicas a rotated value together when it has worked in one", () => {
+    const { c, deploy, rotate, running } = setup(MIGRATIONS.job, { ...options, replicas: 6 });
+    rotate("two", 1_000);
+    deploy("bad", "1", { ms: 15_000 });
+    expect(running()).to.eql(times(6, "1/two"));
+    expect(c.service("web").updateStatus.state).to.equal(UpdateState.UPDATE_ROLLBACK_COMPLETED);
   });
 });
 

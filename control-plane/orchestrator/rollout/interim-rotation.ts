@@ -2,9 +2,9 @@
 // with the versions that they have. That is paced like an update, and pauses at the first failure, so a wrong value does not spread.
 
 import { sameData } from "#base/same-data.ts";
-import { withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
+import { rotatedSecretsOf, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import type { InterimRotation, Service, Task } from "#proto/gen/types.ts";
+import type { InterimRotation, Service, Task, TaskReason } from "#proto/gen/types.ts";
 import { stableSpecOf } from "#proto/model/revision.ts";
 import { createdAt, isAssigned, isLive } from "#proto/model/task.ts";
 import { formatDuration } from "#specs/quantities.ts";
@@ -26,12 +26,18 @@ export type RotationStep = {
 export const isRotating = ({ interimRotation }: Service): boolean =>
   interimRotation?.failure === "" && !interimRotation.isOver;
 
-export const hasFormerSecret = (tx: ReadTx, { spec }: Task): boolean => withPresentSecrets(tx, spec) !== spec;
+export const ROTATED: TaskReason = { code: "secret", text: "a secret was rotated" };
+
+export const hasFormerSecret = (tx: ReadTx, { spec }: Task): boolean => rotatedSecretsOf(tx, spec).length > 0;
+
+/** A repeated rotation keeps the tasks of the attempt before it. */
+const isOfRotation = (task: Task, startedAt: number): boolean =>
+  createdAt(task) >= startedAt || task.createReason?.code === ROTATED.code;
 
 /** A running container can take over the secrets with a signal. */
 const needsReplacement = (tx: ReadTx, task: Task): boolean => {
+  if (!hasFormerSecret(tx, task)) return false;
   const present = withPresentSecrets(tx, task.spec!);
-  if (present === task.spec) return false;
   return !isLive(task) || !isAssigned(task) || !sameData(withNewFiles(task.spec!, present), present);
 };
 
@@ -49,9 +55,10 @@ const lateTaskOf = ({ service, ctx, wake }: View, { startedAt, replicas, failed 
   const { deadlineMs } = updateConfigOf(service);
   if (!deadlineMs) return undefined;
   for (const task of replicas.flatMap(({ number, starting }) => (failed.has(number) ? [] : starting))) {
-    if (createdAt(task) < startedAt) continue;
-    if (createdAt(task) + deadlineMs <= ctx.now) return `${task.name} does not run after ${formatDuration(deadlineMs)}`;
-    wake(createdAt(task) + deadlineMs);
+    if (!isOfRotation(task, startedAt)) continue;
+    const dueAt = Math.max(createdAt(task), startedAt) + deadlineMs;
+    if (dueAt <= ctx.now) return `${task.name} does not run after ${formatDuration(deadlineMs)}`;
+    wake(dueAt);
   }
   return undefined;
 };
@@ -60,7 +67,7 @@ const isBehind = (tx: ReadTx, slot: ClassifiedSlot): boolean =>
   isOutdated(slot) || slot.live.some((task) => hasFormerSecret(tx, task));
 
 const isOver = (view: View, { startedAt, replicas, failed }: Progress): boolean => {
-  const isNew = (task: Task): boolean => createdAt(task) >= startedAt && (isAssigned(task) || task.replacesRunning);
+  const isNew = (task: Task): boolean => isOfRotation(task, startedAt) && (isAssigned(task) || task.replacesRunning);
   const { monitorMs } = updateConfigOf(view.service);
   const isOnTrial = (slot: ClassifiedSlot): boolean =>
     slot.live.some(isNew) && !failed.has(slot.number) && !isStable(view, slot, monitorMs);
