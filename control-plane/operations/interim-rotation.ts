@@ -4,11 +4,11 @@ import { triesRotations } from "#control-plane/orchestrator/rollout/completed-be
 import { isExpectedToComplete } from "#control-plane/orchestrator/rollout/dependencies.ts";
 import { isHeldBack } from "#control-plane/orchestrator/rollout/stable-revision.ts";
 import { isFinal } from "#control-plane/orchestrator/slot.ts";
-import { rotatedSecretsOf, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
+import { formerSecretsOf, redeployedSecretOf, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { InterimRotation, Service, SharedFile, Task } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
-import { hasCandidate, isScaledToZero, stableRevisionOf } from "#proto/model/revision.ts";
+import { hasCandidate, isScaledToZero, stableRevisionOf, stableSpecOf } from "#proto/model/revision.ts";
 import { isJob } from "#proto/model/service.ts";
 import { isLive, isWorking } from "#proto/model/task.ts";
 import { referencesTo } from "./files.ts";
@@ -66,8 +66,8 @@ type Start = Pick<InterimRotation, "startedAt" | "secret" | "downSlots">;
 const rotating = (tx: ReadTx, service: Service, start: Start): Service => {
   const former = service.previousSpec;
   // The stable revision keeps this value if a deployment brings another one.
-  const previousSpec =
-    former && isUnproven(service) ? { ...former, task: withPresentSecrets(tx, former.task) } : former;
+  const isKept = former && isUnproven(service) && redeployedSecretOf(tx, former.task) === undefined;
+  const previousSpec = isKept ? { ...former, task: withPresentSecrets(tx, former.task) } : former;
   return { ...service, previousSpec, interimRotation: { ...start, failure: "", isOver: false } };
 };
 
@@ -78,7 +78,10 @@ export const withInterimRotation = (tx: ReadTx, service: Service, secret: string
 /** A rotation that has passed its migrations goes on, even if the release that overtakes it must wait. */
 export const continuingRotation = (tx: ReadTx, before: Service, after: Service): Service => {
   if (!hasCandidate(before) || isHeldBack(before) || migrationsOf(tx, after).length === 0) return after;
-  const [secret] = replicasOf(tx, before).flatMap(({ spec }) => rotatedSecretsOf(tx, spec));
+  // Only a rotation retires a version of the stable revision.
+  const rotated = formerSecretsOf(tx, stableSpecOf(before)?.task);
+  const due = replicasOf(tx, before).flatMap(({ spec }) => formerSecretsOf(tx, spec));
+  const secret = due.find((name) => rotated.includes(name));
   if (secret === undefined || !isServer(tx, before)) return after;
   return rotating(tx, after, { startedAt: before.updateStatus!.startedAt, secret, downSlots: [] });
 };

@@ -17,7 +17,7 @@ import { isTied } from "./rollout/batch.ts";
 import { isRotating } from "./rollout/interim-rotation.ts";
 import { isUpdating, updateConfigOf } from "./rollout/status.ts";
 import { isPastTrial } from "./rollout/update.ts";
-import { isOccupied, isOutdated, slotsOf } from "./slot.ts";
+import { hasToAdopt, isOccupied, isOutdated, slotsOf } from "./slot.ts";
 
 /** All that decisions about a slot depend on, except for its tasks, their nodes and the time. */
 const settingsOf = (tx: Tx, service: Service): unknown => ({
@@ -35,6 +35,7 @@ const kindOf = (pass: Pass, slot: ClassifiedSlot, isUpToDate: boolean): IdleKind
   const task = slot.working[0] ?? slot.starting[0];
   if (task?.desiredState !== TaskState.TASK_RUNNING || slot.tasks.length - slot.ended.length > 1) return undefined;
   if (task.isCanary || task.downSince !== undefined) return undefined;
+  if (!isOutdated(slot) && hasToAdopt(pass.service, task)) return undefined;
   if (slot.tasks.some(({ id }) => pass.imageWaits?.has(id))) return undefined;
   // The kinds don't tell which slots an interim rotation has reached.
   if (isRotating(pass.service) || (isTied(task) && isOutdated(slot))) return undefined;

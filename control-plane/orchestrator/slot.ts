@@ -79,7 +79,7 @@ export const isCurrent = ({ tx, service }: ServiceInState, task: Task): boolean 
  */
 const comparisons = new WeakMap<TaskSpec, { readonly wanted: TaskSpec; readonly isSame: boolean }>();
 
-export const sameSpec = (spec: TaskSpec | undefined, wanted: TaskSpec | undefined): boolean => {
+const sameSpec = (spec: TaskSpec | undefined, wanted: TaskSpec | undefined): boolean => {
   if (spec === undefined || wanted === undefined) return spec === wanted;
   const last = comparisons.get(spec);
   if (last?.wanted === wanted) return last.isSame;
@@ -107,6 +107,14 @@ export const withNewFiles = (spec: TaskSpec, wanted: TaskSpec): TaskSpec => {
   if (newer.secrets === secrets && newer.configs === configs) return spec;
   return { ...spec, container: { ...spec.container!, ...newer } };
 };
+
+/** A task that keeps running after a change of its service gets the new constraints and versions of files. */
+export const hasToAdopt = (service: Service, task: Task): boolean =>
+  isLive(task) && task.specVersion !== service.specVersion && !sameSpec(task.spec, service.spec?.task);
+
+/** It would get another version of a secret with a signal. Like a new task, that waits for migrations. */
+export const adoptsSecret = (service: Service, task: Task): boolean =>
+  hasToAdopt(service, task) && !sameData(task.spec!.container?.secrets, service.spec!.task?.container?.secrets);
 
 /** The task's spec, with the wanted `userns` if that only names what the task has by default. */
 const withUsernsMode = ({ spec, userNamespace }: Task, wanted: TaskSpec): TaskSpec => {

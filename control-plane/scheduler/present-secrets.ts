@@ -52,12 +52,9 @@ export const withOwnSecrets = (tx: Files, service: Service, spec: ServiceSpec): 
 export const formerSecretsOf = (tx: Files, spec: TaskSpec | undefined): string[] =>
   spec?.container?.secrets.flatMap((secret) => (isFormer(tx, secret) ? secret.name : [])) ?? [];
 
-/** Those of them whose present value has come with a rotation. That of a deployment belongs to its release. */
-export const rotatedSecretsOf = (tx: Files, spec: TaskSpec | undefined): string[] =>
-  formerSecretsOf(tx, spec).filter((name) => {
-    const file = tx.fileByName("secret", name);
-    return file !== undefined && file.former === undefined;
-  });
+/** One of them whose present value has come with a deployment, and belongs to its release. */
+export const redeployedSecretOf = (tx: Files, spec: TaskSpec | undefined): string | undefined =>
+  formerSecretsOf(tx, spec).find((name) => tx.fileByName("secret", name)?.former !== undefined);
 
 /** The name of a secret that `spec` uses, that was removed, and that `current` does not use any more. */
 export const removedSecretOf = (tx: Files, spec?: TaskSpec, current?: TaskSpec): string | undefined =>

@@ -1,12 +1,15 @@
 // Gives tasks the present secrets while their update waits. ../rollout/interim-rotation.ts decides with which slots.
 
-import { withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
+import { redeployedSecretOf, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
+import type { TaskReason } from "#proto/gen/types.ts";
 import { byAge, isLive, isWorking } from "#proto/model/task.ts";
 import type { ClassifiedSlot } from "../classify.ts";
-import { hasFormerSecret, ROTATED, type RotationStep } from "../rollout/interim-rotation.ts";
+import { hasFormerSecret, type RotationStep } from "../rollout/interim-rotation.ts";
 import { amend, type TaskBase, type TaskChange } from "../steps.ts";
 import { replaceOutdated } from "./update.ts";
 import type { Wish } from "./wish.ts";
+
+const ROTATED: TaskReason = { code: "secret", text: "a secret was rotated" };
 
 const baseOf = ({ live, tasks }: ClassifiedSlot): TaskBase => {
   const { spec, specVersion } = live.find(isWorking) ?? live[0] ?? tasks.toSorted(byAge)[0]!;
@@ -19,6 +22,7 @@ export function* rotation(step: RotationStep | undefined): Iterable<Wish | TaskC
   const { tx, slots } = view;
   for (const { current } of slots().values())
     for (const task of current)
-      if (isLive(task) && hasFormerSecret(tx, task)) yield amend(task, { spec: withPresentSecrets(tx, task.spec) });
+      if (isLive(task) && hasFormerSecret(tx, task) && redeployedSecretOf(tx, task.spec) === undefined)
+        yield amend(task, { spec: withPresentSecrets(tx, task.spec) });
   yield* replaceOutdated(view, { batch, evicted, reason: ROTATED, baseOf });
 }

@@ -2,7 +2,7 @@
 
 import { type Task, type TaskReason, TaskState, UpdateOrder } from "#proto/gen/types.ts";
 import { isJob } from "#proto/model/service.ts";
-import { isLive, isRecovering, isRunning, isWorking, observed } from "#proto/model/task.ts";
+import { isRecovering, isRunning, isWorking, observed } from "#proto/model/task.ts";
 import { withoutLiveSettings } from "#specs/policy/live-settings.ts";
 import type { Terms } from "../budget.ts";
 import type { ClassifiedSlot } from "../classify.ts";
@@ -10,7 +10,7 @@ import type { View } from "../pass.ts";
 import { type Batch, imageWaitOf, isPendingReplacement } from "../rollout/batch.ts";
 import { hasSucceeded } from "../rollout/completed-before.ts";
 import { batchSize, updateConfigOf, updateReasonOf } from "../rollout/status.ts";
-import { isFinal, isOccupied, isOutdated, runsOnce, sameSpec } from "../slot.ts";
+import { adoptsSecret, hasToAdopt, isFinal, isOccupied, isOutdated, runsOnce } from "../slot.ts";
 import { amend, stop, type TaskBase, type TaskChange } from "../steps.ts";
 import type { Wish } from "./wish.ts";
 
@@ -27,10 +27,6 @@ const termsOf = ({ service }: View, batch: Batch, evicted: ReadonlySet<Classifie
     ignores: ({ kind, slot }) => (kind === "probation" ? isAlone : kind === "down" && batch.failed.has(slot.number)),
   };
 };
-
-/** A task that keeps running after a change of its service gets the new constraints and versions of files. */
-const hasToAdopt = ({ service }: View, task: Task): boolean =>
-  isLive(task) && task.specVersion !== service.specVersion && !sameSpec(task.spec, service.spec?.task);
 
 /** A rollback can return to a run that has completed. No new task then turns the failed one into history. */
 const overtakenFailures = (slot: ClassifiedSlot): Task[] =>
@@ -85,7 +81,7 @@ export function* update(view: View, batch: Batch, evicted: ReadonlySet<Classifie
   if (isJob(service.spec)) return;
   for (const slot of view.slots().values().filter(isOccupied))
     for (const task of slot.current)
-      if (hasToAdopt(view, task))
+      if (hasToAdopt(service, task) && !(service.waitsFor !== "" && adoptsSecret(service, task)))
         yield amend(task, { spec: withoutLiveSettings(service.spec?.task), specVersion: service.specVersion });
   yield* replaceOutdated(view, { batch, evicted, reason });
 }

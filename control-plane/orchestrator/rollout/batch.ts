@@ -1,16 +1,17 @@
 // The next batch of an update: which outdated slots should get their new tasks now. The budget may still hold them back.
 
-import { rotatedSecretsOf } from "#control-plane/scheduler/present-secrets.ts";
+import { formerSecretsOf } from "#control-plane/scheduler/present-secrets.ts";
 import { createRoom, type Obstacle, type Room } from "#control-plane/scheduler/replacement.ts";
 import { hasVolumes } from "#control-plane/scheduler/volumes.ts";
 import { type Task, UpdateOrder } from "#proto/gen/types.ts";
 import { isRollback } from "#proto/model/service.ts";
-import { isAssigned, isRecovering, isRunning, isWorking } from "#proto/model/task.ts";
+import { changedAt, isAssigned, isLive, isRecovering, isRunning, isWorking } from "#proto/model/task.ts";
 import { absenceOf, plannedReplacement } from "../absence.ts";
 import type { ClassifiedSlot } from "../classify.ts";
 import type { ImageWait, View } from "../pass.ts";
 import { isOutdated, type Slot, settledSince } from "../slot.ts";
-import { batchSize, isUpdateReason, updateConfigOf, updateStateOf } from "./status.ts";
+import { hasFailed } from "./failure.ts";
+import { batchSize, DEFAULT_UPDATE, isUpdateReason, updateConfigOf, updateStateOf } from "./status.ts";
 
 /** Other services of a deployment may release what this one needs. A lack of room halts an update only after this time. */
 const ROOM_MS = 5_000;
@@ -53,6 +54,10 @@ export const isPendingReplacement = (task: Task): boolean => task.replacesRunnin
 const waitsForNode = (slot: Slot): boolean =>
   slot.live.length > 0 && slot.live.every((task) => !isAssigned(task) && !task.replacesRunning);
 
+/** The present spec has crashed in the slot. The restart is its next trial, also before it has a node. */
+export const isRetried = ({ current }: Slot): boolean =>
+  current.some(isLive) && current.some((task) => hasFailed(task, 0));
+
 /** Its replacement has other nodes to choose from than those of other slots, so an obstacle says nothing about these. */
 export const isTied = (task: Task): boolean => task.fixedNodeId !== "" || hasVolumes(task);
 
@@ -78,9 +83,20 @@ export const reserveFor = (view: View, room: Room, slot: ClassifiedSlot): Obstac
   room.take(view.service, processIn(slot) ?? slot.live[0] ?? slot.tasks[0]!, { keepsOld: keepsOld(view, slot) });
 
 /** A rollback keeps the present secrets, and a rotated one may be what has made the update fail. */
-const bringsRotatedSecret = ({ tx, service }: View, { outdated }: Progress): boolean =>
-  isRollback(updateStateOf(service)) &&
-  outdated.some(({ live }) => live.some(({ spec }) => rotatedSecretsOf(tx, spec).length > 0));
+const bringsUntriedSecret = ({ tx, ctx, service, wake }: View): boolean => {
+  const secrets = service.spec!.task?.container?.secrets ?? [];
+  if (!isRollback(updateStateOf(service)) || secrets.length === 0) return false;
+  const tasks = tx.tasksOfService(service.id).filter(isLive);
+  const replaced = new Set(tasks.flatMap(({ spec }) => formerSecretsOf(tx, spec)));
+  const { monitorMs } = service.spec!.update ?? DEFAULT_UPDATE;
+  const isUntried = (id: string): boolean => {
+    const users = tasks.filter((task) => isWorking(task) && task.spec!.container!.secrets.some((own) => own.id === id));
+    const triedAt = users.reduce((first, task) => Math.min(first, changedAt(task) + monitorMs), Infinity);
+    if (users.length > 0 && triedAt > ctx.now) wake(triedAt);
+    return triedAt > ctx.now;
+  };
+  return secrets.some(({ id, name }) => replaced.has(name) && isUntried(id));
+};
 
 /**
  * How many running slots may begin now, and the slots in progress. There are two limits:
@@ -93,19 +109,22 @@ const bringsRotatedSecret = ({ tx, service }: View, { outdated }: Progress): boo
  */
 const paceOf = (
   view: View,
-  progress: Progress,
+  { replicas, failed }: Progress,
   down: readonly ClassifiedSlot[],
 ): { readonly turns: number; readonly inProgress: readonly ClassifiedSlot[] } => {
-  const { replicas, failed } = progress;
   const config = updateConfigOf(view.service);
-  const updated = replicas.filter((slot) => !isOutdated(slot) && !failed.has(slot.number) && !waitsForNode(slot));
+  const current = replicas.filter((slot) => !isOutdated(slot) && !failed.has(slot.number));
+  const updated = current.filter((slot) => !waitsForNode(slot));
   const inProgress = [
     ...updated.filter((slot) => !isStable(view, slot, config.delayMs)),
     ...down.filter((slot) => slot.live.some(isPendingReplacement)),
   ];
   const unproven = updated.filter((slot) => !isStable(view, slot, config.monitorMs)).length;
   const proven = view.omitted.counts.current + updated.length - unproven;
-  const size = proven === 0 && bringsRotatedSecret(view, progress) ? 1 : batchSize(config);
+  const isUntried = proven === 0 && bringsUntriedSecret(view);
+  const retried = isUntried ? current.filter(isRetried) : [];
+  if (retried.length > 0) return { turns: 0, inProgress: retried };
+  const size = isUntried ? 1 : batchSize(config);
   const trials = Math.max(size, proven) - unproven - down.length;
   return { turns: Math.max(0, Math.min(size - inProgress.length, trials)), inProgress };
 };

@@ -6,7 +6,7 @@ import { sameData } from "#base/same-data.ts";
 import { wantedSlots } from "#control-plane/orchestrator/modes.ts";
 import type { TaskPass } from "#control-plane/orchestrator/pass.ts";
 import { hasSucceeded } from "#control-plane/orchestrator/rollout/completed-before.ts";
-import { isCurrent, isOutdated, runsOnce, type Slot, slotsOf } from "#control-plane/orchestrator/slot.ts";
+import { adoptsSecret, isCurrent, isOutdated, runsOnce, type Slot, slotsOf } from "#control-plane/orchestrator/slot.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import {
   type Dependency,
@@ -154,7 +154,10 @@ const awaited = ({ tx, tasks }: TaskPass, service: Service): readonly Dependency
   const due =
     tasks().some(isLive) && !runsOnce(service.spec?.task) ? present.filter(({ completed }) => completed) : present;
   // A slot whose task was stopped, as by a drain, is empty for the next version.
-  const isDue = (slot: Slot): boolean => isOutdated(slot) || (slot.current.length === 0 && !tasks().some(isLive));
+  const isDue = (slot: Slot): boolean =>
+    isOutdated(slot) ||
+    slot.current.some((task) => adoptsSecret(service, task)) ||
+    (slot.current.length === 0 && !tasks().some(isLive));
   const isUpdated = due.length > 0 && [...slotsOf({ tx, service }, tasks()).values()].some(isDue);
   return isUpdated ? due : [];
 };

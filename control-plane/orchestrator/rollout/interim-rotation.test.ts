@@ -146,11 +146,12 @@ for (const [kind, migration] of Object.entries(MIGRATIONS))
         });
       });
 
-    it("keeps wrong values from all replicas if the migration had completed", () => {
-      const { rotate, running } = setup(migration);
-      for (const value of ["wrong", "two", "wrong", "wrong"]) rotate(value);
-      expect(running()).to.eql(times(3, "1/two"));
-    });
+    for (const signal of [undefined, "HUP"])
+      it(`keeps wrong values from all replicas if the migration had completed${signal ? ", with a signal" : ""}`, () => {
+        const { rotate, running } = setup(migration, { signal });
+        for (const value of ["wrong", "two", "wrong", "wrong"]) rotate(value);
+        expect(running()).to.eql(times(3, "1/two"));
+      });
   });
 
 describe("a rotation while a release waits for a failed migration", () => {
@@ -252,6 +253,16 @@ describe("a rotation while a release waits for a failed migration", () => {
     c.cluster.fate = (task) => (task.createReason.code === "secret" ? "hang" : fate(task));
     for (const value of times(2, "two")) rotate(value, 600_000);
     expect(rollout().rotationFailure).to.equal("web.1 does not run after 2m");
+  });
+
+  it("pauses again if a wrong value is repeated for the only replica", () => {
+    const { c, deploy, rotate, rollout } = setup(MIGRATIONS.job, { replicas: 1 });
+    deploy("2", "bad");
+    rotate("wrong", 65_000);
+    rotate("wrong", 1_000);
+    expect(rollout().isRotating).to.equal(true);
+    c.settle(600_000);
+    expect(rollout().rotationFailure).to.equal("web.1 has failed");
   });
 
   it("is no longer paused if it was corrected without replicas", () => {
@@ -383,14 +394,61 @@ describe("a value that a deployment with a failing migration brings", () => {
 
     for (const waits of [false, true])
       it(`reaches no replica during a rotation${waits ? " beside a waiting release" : ""}, as "${value}"`, () => {
-        const { deploy, rotate, running } = setup(MIGRATIONS.job, slowly);
+        const update = { ...slowly.update, deadlineMs: 300_000, failureAction: FailureAction.FAILURE_ROLLBACK };
+        const { deploy, rotate, running, rollout } = setup(MIGRATIONS.job, { update });
         if (waits) deploy("2", "bad");
         rotate("two", 1_000);
         const before = running();
         deploy("3", "bad", { value, ms });
         expect(running()).to.have.members(before);
+        expect(rollout().rotationFailure).to.equal("a deployment has brought another value of secret key");
+        rotate("four", ms);
+        expect(running()).to.eql(times(3, "1/four"));
       });
+
+    it(`reaches no replica with the rotation of another secret, as "${value}"`, () => {
+      const { c, deploy, rotate, running, rollout } = setup(MIGRATIONS.job, slowly);
+      const spec = { annotations: { name: "other" }, secret: true, data: Buffer.from("a") };
+      c.run((tx) => ops.createFile(tx, c.ctx, { spec }));
+      const secrets = ["key", "other"].map((name) => ({ name, target: name }));
+      deploy("1", "1", { secrets, ms });
+      deploy("2", "bad", { secrets });
+      rotate("two", 1_000);
+      const before = running();
+      deploy("3", "bad", { secrets, value, ms });
+      c.rotate("other", "b");
+      c.settle(ms);
+      expect(running()).to.have.members(before);
+      expect(rollout().rotationFailure).to.equal("a deployment has brought another value of secret key");
+    });
   }
+
+  it("reaches no replica with a signal until the migration works", () => {
+    const { c, deploy, running } = setup(MIGRATIONS.job, { signal: "HUP" });
+    const ids = () => c.running("web").map(({ id }) => id);
+    const before = ids();
+    deploy("1", "bad", { value: "two" });
+    expect(running()).to.eql(times(3, "1/one"));
+    deploy("1", "2");
+    expect(running()).to.eql(times(3, "1/two"));
+    expect(ids()).to.have.members(before);
+  });
+
+  it("reaches all replicas with a signal in the end if the orchestrator omits idle slots", () => {
+    const { c, deploy } = setup(MIGRATIONS.job, { signal: "HUP" });
+    const { idleSlots } = new WorkQueue();
+    const adopting = () => {
+      const tx = c.state.begin();
+      orchestrate(tx, c.ctx, "all", undefined, undefined, idleSlots);
+      return [...tx.writtenTasksOf(c.service("web").id)];
+    };
+    deploy("1", "bad", { value: "two" });
+    expect([adopting(), adopting()]).to.eql([[], []]);
+    c.run((tx) =>
+      tx.put("service", { ...c.service("migrate"), spec: c.service("migrate").previousSpec, specVersion: 1 }),
+    );
+    expect(adopting()).to.have.length(3);
+  });
 
   it("reaches no replica that has the value of an unfinished deployment", () => {
     const { deploy, running } = setup(MIGRATIONS.job, slowly);
@@ -426,6 +484,26 @@ describe("a rollback of all replicas at once", () => {
       rotate("three");
       expect(running()).to.eql(times(3, "1/three"));
     });
+
+  it("spreads no wrong rotated value that a deployment has since replaced", () => {
+    const { c, deploy, rotate, running } = setup(MIGRATIONS.job, { web: options.web });
+    deploy("2", "bad");
+    rotate("wrong");
+    deploy("3", "bad", { value: "three" });
+    c.rollBack("web");
+    c.settle(600_000);
+    expect(running()).to.eql(times(2, "1/one"));
+  });
+
+  it("is not slowed by an unfinished rotation whose value has worked", () => {
+    const web = { rollback: { parallelism: 0, monitorMs: 120_000 } };
+    const { c, deploy, rotate, running } = setup(MIGRATIONS.job, { replicas: 6, update: { delayMs: 30_000 }, web });
+    deploy("2", "1", { ms: 600_000 });
+    rotate("two", 70_000);
+    c.rollBack("web");
+    c.settle(10_000);
+    expect(running()).to.eql(times(6, "1/two"));
+  });
 
   it("gives the other replicas a rotated value together when it has worked in one", () => {
     const { c, deploy, rotate, running } = setup(MIGRATIONS.job, { ...options, replicas: 6 });

@@ -2,16 +2,16 @@
 // with the versions that they have. That is paced like an update, and pauses at the first failure, so a wrong value does not spread.
 
 import { sameData } from "#base/same-data.ts";
-import { rotatedSecretsOf, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
+import { redeployedSecretOf, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import type { InterimRotation, Service, Task, TaskReason } from "#proto/gen/types.ts";
+import type { InterimRotation, Service, Task } from "#proto/gen/types.ts";
 import { stableSpecOf } from "#proto/model/revision.ts";
 import { createdAt, isAssigned, isLive } from "#proto/model/task.ts";
 import { formatDuration } from "#specs/quantities.ts";
 import type { ClassifiedSlot } from "../classify.ts";
 import type { Pass, View } from "../pass.ts";
-import { byNumber, isOccupied, isOutdated, withNewFiles } from "../slot.ts";
-import { type Batch, EMPTY_BATCH, imageWaitOf, isStable, nextBatch, type Progress } from "./batch.ts";
+import { byNumber, isFinal, isOccupied, isOutdated, withNewFiles } from "../slot.ts";
+import { type Batch, EMPTY_BATCH, imageWaitOf, isRetried, isStable, nextBatch, type Progress } from "./batch.ts";
 import { stableTaskSpec } from "./stable-revision.ts";
 import { updateConfigOf } from "./status.ts";
 import { progressOf } from "./update.ts";
@@ -26,18 +26,16 @@ export type RotationStep = {
 export const isRotating = ({ interimRotation }: Service): boolean =>
   interimRotation?.failure === "" && !interimRotation.isOver;
 
-export const ROTATED: TaskReason = { code: "secret", text: "a secret was rotated" };
+export const hasFormerSecret = (tx: ReadTx, { spec }: Task): boolean => withPresentSecrets(tx, spec) !== spec;
 
-export const hasFormerSecret = (tx: ReadTx, { spec }: Task): boolean => rotatedSecretsOf(tx, spec).length > 0;
-
-/** A repeated rotation keeps the tasks of the attempt before it. */
-const isOfRotation = (task: Task, startedAt: number): boolean =>
-  createdAt(task) >= startedAt || task.createReason?.code === ROTATED.code;
+/** A repeated rotation also answers for the tasks of the attempt before it. */
+const isOfRotation = (task: Task, { startedAt, downSlots }: InterimRotation): boolean =>
+  createdAt(task) >= startedAt || !downSlots.includes(task.slot);
 
 /** A running container can take over the secrets with a signal. */
 const needsReplacement = (tx: ReadTx, task: Task): boolean => {
-  if (!hasFormerSecret(tx, task)) return false;
   const present = withPresentSecrets(tx, task.spec!);
+  if (present === task.spec) return false;
   return !isLive(task) || !isAssigned(task) || !sameData(withNewFiles(task.spec!, present), present);
 };
 
@@ -51,12 +49,16 @@ const failureOf = (view: View, { failed, replicas }: Progress, { downSlots }: In
 };
 
 /** Names a new task that has missed the deadline of updates. Otherwise schedules a run for that time. */
-const lateTaskOf = ({ service, ctx, wake }: View, { startedAt, replicas, failed }: Progress): string | undefined => {
+const lateTaskOf = (
+  { service, ctx, wake }: View,
+  { replicas, failed }: Progress,
+  status: InterimRotation,
+): string | undefined => {
   const { deadlineMs } = updateConfigOf(service);
   if (!deadlineMs) return undefined;
   for (const task of replicas.flatMap(({ number, starting }) => (failed.has(number) ? [] : starting))) {
-    if (!isOfRotation(task, startedAt)) continue;
-    const dueAt = Math.max(createdAt(task), startedAt) + deadlineMs;
+    if (!isOfRotation(task, status)) continue;
+    const dueAt = Math.max(createdAt(task), status.startedAt) + deadlineMs;
     if (dueAt <= ctx.now) return `${task.name} does not run after ${formatDuration(deadlineMs)}`;
     wake(dueAt);
   }
@@ -66,11 +68,12 @@ const lateTaskOf = ({ service, ctx, wake }: View, { startedAt, replicas, failed 
 const isBehind = (tx: ReadTx, slot: ClassifiedSlot): boolean =>
   isOutdated(slot) || slot.live.some((task) => hasFormerSecret(tx, task));
 
-const isOver = (view: View, { startedAt, replicas, failed }: Progress): boolean => {
-  const isNew = (task: Task): boolean => isOfRotation(task, startedAt) && (isAssigned(task) || task.replacesRunning);
+const isOver = (view: View, { replicas, failed }: Progress, status: InterimRotation): boolean => {
+  const isTried = (slot: ClassifiedSlot, task: Task): boolean =>
+    isOfRotation(task, status) && (isAssigned(task) || task.replacesRunning || isRetried(slot));
   const { monitorMs } = updateConfigOf(view.service);
   const isOnTrial = (slot: ClassifiedSlot): boolean =>
-    slot.live.some(isNew) && !failed.has(slot.number) && !isStable(view, slot, monitorMs);
+    slot.live.some((task) => isTried(slot, task)) && !failed.has(slot.number) && !isStable(view, slot, monitorMs);
   return !replicas.some((slot) => isBehind(view.tx, slot) || isOnTrial(slot));
 };
 
@@ -92,8 +95,8 @@ export const advanceRotation = (pass: Pass, others: ReadonlySet<ClassifiedSlot>)
   const view: View = { ...pass, service: { ...service, spec }, slots: () => slots };
   const evicted = new Set([...others].map(({ number }) => slots.get(number)!));
   const step = (batch: Batch): RotationStep => ({ view, batch, evicted });
-  const pause = (failure: string): RotationStep => {
-    record(pass, { ...status, failure });
+  const pause = (failure: string, secret = status.secret): RotationStep => {
+    record(pass, { ...status, failure, secret });
     return step(EMPTY_BATCH);
   };
   const replicas = [...slots.values()].filter(isOccupied).sort(byNumber);
@@ -103,11 +106,16 @@ export const advanceRotation = (pass: Pass, others: ReadonlySet<ClassifiedSlot>)
   }
   if (status.failure !== "") return step(EMPTY_BATCH);
   if (task === undefined) return pause("the version that runs needs a network or right that was removed");
+  const [redeployed] = replicas.flatMap(({ tasks }) =>
+    tasks.flatMap((each) => ((isLive(each) || isFinal(each)) && redeployedSecretOf(tx, each.spec)) || []),
+  );
+  if (redeployed !== undefined)
+    return pause(`a deployment has brought another value of secret ${redeployed}`, redeployed);
 
   const progress = progressOf(view, status.startedAt, { replicas, outdated: replicas.filter(isOutdated), evicted });
-  const failure = failureOf(view, progress, status) ?? lateTaskOf(view, progress);
+  const failure = failureOf(view, progress, status) ?? lateTaskOf(view, progress, status);
   if (failure !== undefined) return pause(failure);
-  if (isOver(view, progress)) return record(pass, { ...status, isOver: true });
+  if (isOver(view, progress, status)) return record(pass, { ...status, isOver: true });
   const batch = nextBatch(view, progress);
   return batch.isStuck ? pause(batch.obstacle!.reason()) : step(batch);
 };
