@@ -1,7 +1,7 @@
 // Which services get a rotated secret although their update waits. orchestrator/rollout/interim-rotation.ts gives it to them.
 
 import { triesRotations } from "#control-plane/orchestrator/rollout/completed-before.ts";
-import { isExpectedToComplete } from "#control-plane/orchestrator/rollout/dependencies.ts";
+import { isExpectedToComplete, migrationsOf } from "#control-plane/orchestrator/rollout/dependencies.ts";
 import { isHeldBack } from "#control-plane/orchestrator/rollout/stable-revision.ts";
 import { isFinal } from "#control-plane/orchestrator/slot.ts";
 import { formerSecretsOf, redeployedSecretOf, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
@@ -14,12 +14,6 @@ import { isLive, isWorking } from "#proto/model/task.ts";
 import { referencesTo } from "./files.ts";
 import { isMigration } from "./migrations.ts";
 import { isUnproven } from "./rollback.ts";
-
-/** Those whose failure holds the service back. */
-const migrationsOf = (tx: ReadTx, { spec }: Service): Service[] =>
-  spec!.dependsOn.flatMap(({ service, completed, optional }) =>
-    completed && !optional ? (tx.serviceByName(service) ?? []) : [],
-  );
 
 /** An update of the service waits whatever the value of the secret is. */
 const needsUnprovenMigration = (tx: ReadTx, service: Service): boolean => {

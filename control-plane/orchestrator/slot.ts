@@ -112,10 +112,6 @@ export const withNewFiles = (spec: TaskSpec, wanted: TaskSpec): TaskSpec => {
 export const hasToAdopt = (service: Service, task: Task): boolean =>
   isLive(task) && task.specVersion !== service.specVersion && !sameSpec(task.spec, service.spec?.task);
 
-/** It would get another version of a secret with a signal. Like a new task, that waits for migrations. */
-export const adoptsSecret = (service: Service, task: Task): boolean =>
-  hasToAdopt(service, task) && !sameData(task.spec!.container?.secrets, service.spec!.task?.container?.secrets);
-
 /** The task's spec, with the wanted `userns` if that only names what the task has by default. */
 const withUsernsMode = ({ spec, userNamespace }: Task, wanted: TaskSpec): TaskSpec => {
   const usernsMode = userNamespace ? "auto" : "host";

@@ -1,6 +1,6 @@
 // Replaces outdated tasks. ../rollout/update.ts decides whether the update goes on, and with which slots.
 
-import { type Task, type TaskReason, TaskState, UpdateOrder } from "#proto/gen/types.ts";
+import { type Task, type TaskReason, TaskState, UpdateOrder, UpdateState } from "#proto/gen/types.ts";
 import { isJob } from "#proto/model/service.ts";
 import { isRecovering, isRunning, isWorking, observed } from "#proto/model/task.ts";
 import { withoutLiveSettings } from "#specs/policy/live-settings.ts";
@@ -9,8 +9,9 @@ import type { ClassifiedSlot } from "../classify.ts";
 import type { View } from "../pass.ts";
 import { type Batch, imageWaitOf, isPendingReplacement } from "../rollout/batch.ts";
 import { hasSucceeded } from "../rollout/completed-before.ts";
-import { batchSize, updateConfigOf, updateReasonOf } from "../rollout/status.ts";
-import { adoptsSecret, hasToAdopt, isFinal, isOccupied, isOutdated, runsOnce } from "../slot.ts";
+import { adoptsAfterMigrations } from "../rollout/dependencies.ts";
+import { batchSize, updateConfigOf, updateReasonOf, updateStateOf } from "../rollout/status.ts";
+import { hasToAdopt, isFinal, isOccupied, isOutdated, runsOnce } from "../slot.ts";
 import { amend, stop, type TaskBase, type TaskChange } from "../steps.ts";
 import type { Wish } from "./wish.ts";
 
@@ -79,9 +80,10 @@ export function* update(view: View, batch: Batch, evicted: ReadonlySet<Classifie
     for (const task of view.slots().values().flatMap(overtakenFailures)) yield stop(task, reason);
   // Updated jobs run again (see scale.ts).
   if (isJob(service.spec)) return;
+  const isHeld = service.waitsFor !== "" || updateStateOf(service) === UpdateState.UPDATE_PAUSED;
   for (const slot of view.slots().values().filter(isOccupied))
     for (const task of slot.current)
-      if (hasToAdopt(service, task) && !(service.waitsFor !== "" && adoptsSecret(service, task)))
+      if (hasToAdopt(service, task) && !(isHeld && adoptsAfterMigrations(view.tx, service, task)))
         yield amend(task, { spec: withoutLiveSettings(service.spec?.task), specVersion: service.specVersion });
   yield* replaceOutdated(view, { batch, evicted, reason });
 }

@@ -5,14 +5,16 @@
 import { sameData } from "#base/same-data.ts";
 import { wantedSlots } from "#control-plane/orchestrator/modes.ts";
 import type { TaskPass } from "#control-plane/orchestrator/pass.ts";
-import { hasSucceeded } from "#control-plane/orchestrator/rollout/completed-before.ts";
-import { adoptsSecret, isCurrent, isOutdated, runsOnce, type Slot, slotsOf } from "#control-plane/orchestrator/slot.ts";
+import { hasSucceeded, triesRotations } from "#control-plane/orchestrator/rollout/completed-before.ts";
+import { hasToAdopt, isCurrent, isOutdated, runsOnce, type Slot, slotsOf } from "#control-plane/orchestrator/slot.ts";
+import { withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import {
   type Dependency,
   RestartCondition,
   type Service,
   type Task,
+  type TaskSpec,
   TaskState,
   UpdateState,
 } from "#proto/gen/types.ts";
@@ -142,6 +144,23 @@ const obstacleOf = (
   return { text: `${name} to ${completed ? "complete" : "run"}`, isFinal: false };
 };
 
+/** Those whose failure holds the service back. */
+export const migrationsOf = (tx: ReadTx, { spec }: Service): Service[] =>
+  spec!.dependsOn.flatMap(({ service, completed, optional }) =>
+    completed && !optional ? (tx.serviceByName(service) ?? []) : [],
+  );
+
+const secretIdsOf = (spec: TaskSpec | undefined): string[] => spec?.container?.secrets.map(({ id }) => id) ?? [];
+
+/** The task would get a secret with a signal, and that value has come with a deployment, or a migration tries it first. */
+export const adoptsAfterMigrations = (tx: ReadTx, service: Service, task: Task): boolean => {
+  if (!hasToAdopt(service, task)) return false;
+  const [own, rotated] = [secretIdsOf(task.spec), secretIdsOf(withPresentSecrets(tx, task.spec))];
+  const isTried = (id: string): boolean =>
+    migrationsOf(tx, service).some((each) => secretIdsOf(each.spec!.task).includes(id) && triesRotations(tx, each));
+  return secretIdsOf(service.spec!.task).some((id) => !own.includes(id) && (!rotated.includes(id) || isTried(id)));
+};
+
 /** The dependencies that matter now. Jobs are often removed when they have completed, and must not hold back later updates. */
 const awaited = ({ tx, tasks }: TaskPass, service: Service): readonly Dependency[] => {
   const all = service.spec?.dependsOn ?? [];
@@ -156,7 +175,7 @@ const awaited = ({ tx, tasks }: TaskPass, service: Service): readonly Dependency
   // A slot whose task was stopped, as by a drain, is empty for the next version.
   const isDue = (slot: Slot): boolean =>
     isOutdated(slot) ||
-    slot.current.some((task) => adoptsSecret(service, task)) ||
+    slot.current.some((task) => adoptsAfterMigrations(tx, service, task)) ||
     (slot.current.length === 0 && !tasks().some(isLive));
   const isUpdated = due.length > 0 && [...slotsOf({ tx, service }, tasks()).values()].some(isDue);
   return isUpdated ? due : [];

@@ -434,6 +434,18 @@ describe("a value that a deployment with a failing migration brings", () => {
     expect(ids()).to.have.members(before);
   });
 
+  it("reaches no replica with a signal after the deadline has paused its update", () => {
+    const { c, deploy, running } = setup(MIGRATIONS.job, { signal: "HUP", update: { deadlineMs: 120_000 } });
+    const { fate } = c.cluster;
+    c.cluster.fate = (task) => (task.serviceName === "web" ? fate(task) : "run");
+    deploy("1", "2", { value: "two", ms: 300_000 });
+    c.cluster.fate = fate;
+    c.settle();
+    expect(running()).to.eql(times(3, "1/one"));
+    deploy("1", "2", { value: "two" });
+    expect(running()).to.eql(times(3, "1/two"));
+  });
+
   it("reaches all replicas with a signal in the end if the orchestrator omits idle slots", () => {
     const { c, deploy } = setup(MIGRATIONS.job, { signal: "HUP" });
     const { idleSlots } = new WorkQueue();
@@ -456,6 +468,52 @@ describe("a value that a deployment with a failing migration brings", () => {
     const before = running();
     deploy("3", "bad", { value: "three", ms });
     expect(running()).to.have.members(before);
+  });
+});
+
+describe("a rotation with a signal beside a failed migration", () => {
+  const answer = (c, error) =>
+    c.run((tx) => {
+      for (const task of c.running("web"))
+        tx.put("task", { ...task, status: { ...task.status, files: { specVersion: task.specVersion, error } } });
+    });
+
+  for (const [error, phase] of [
+    ["", RolloutPhase.ROLLOUT_ARRIVED],
+    ["no space left on device", RolloutPhase.ROLLOUT_FAILED],
+  ])
+    it(`waits for the answer "${error}" of the agents`, () => {
+      const { c, deploy, rotate, rollout } = setup(MIGRATIONS.job, { signal: "HUP" });
+      deploy("1", "bad");
+      answer(c, "");
+      rotate("two");
+      expect(rollout().phase).to.equal(RolloutPhase.ROLLOUT_WORKING);
+      answer(c, error);
+      c.settle();
+      expect(rollout().phase).to.equal(phase);
+    });
+
+  it("waits for the agents if another migration had completed with the secret", () => {
+    const { c, rotate, rollout } = setup(MIGRATIONS.job, { signal: "HUP" });
+    const task = { container: { env: { version: "bad" } }, restart: ONCE };
+    c.create("other", { serviceMode: ServiceMode.REPLICATED_JOB, task });
+    const { spec } = c.service("web");
+    c.update("web", { ...spec, dependsOn: [...spec.dependsOn, { ...spec.dependsOn[0], service: "other" }] });
+    c.settle();
+    answer(c, "");
+    rotate("two");
+    expect(rollout().phase).not.to.equal(RolloutPhase.ROLLOUT_ARRIVED);
+    answer(c, "");
+    c.settle();
+    expect(rollout().phase).to.equal(RolloutPhase.ROLLOUT_ARRIVED);
+  });
+
+  it("does not wait for an optional one that is retried", () => {
+    const web = { dependsOn: [{ service: "migrate", completed: true, optional: true }] };
+    const { deploy, rotate, running } = setup(MIGRATIONS["service that is retried"], { signal: "HUP", web });
+    deploy("1", "bad");
+    rotate("two");
+    expect(running()).to.eql(times(3, "1/two"));
   });
 });
 
