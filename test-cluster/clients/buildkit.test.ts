@@ -131,7 +131,7 @@ describe("clients of BuildKit", () => {
   it("Compose builds services that have the same context", () => {
     try {
       const output = run("docker compose --ansi never up --build");
-      for (const name of ["a", "b"]) expect(output).to.contain(`| ${name} Dockerfile kept link 7 ${SECRET}\n`);
+      for (const name of ["a", "b"]) expect(output, output).to.contain(`| ${name} Dockerfile kept link 7 ${SECRET}\n`);
     } finally {
       run("docker compose down");
     }

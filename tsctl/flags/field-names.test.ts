@@ -112,6 +112,7 @@ describe("names of flags in errors", () => {
       connectNetwork: async ({ config }: { config: unknown }) => keep(config),
       createFile: async ({ spec }: { spec: unknown }) => keep(spec),
       updateNode: async ({ spec, ...rest }: { spec: object }) => keep({ ...rest, ...spec }),
+      doctor: () => [],
     });
     const { before, after } = COMMANDS[command]!;
     const line = [...command.split(" "), ...before.split(" "), ...more, ...after.split(" ")].filter((w) => w !== "");
