@@ -18,10 +18,14 @@ import type { RpcClient } from "#proto/rpc/client.ts";
 export const MOST_EVENTS = 256;
 const MOST_UNREAD = 10_000;
 const RETRY_MS = 1_000;
+/** How long the event `die` waits for the output of attached clients, as in Docker. */
+const OUTPUT_MS = 2_000;
 
 export type EventLog = {
   /** Records an event that can't be seen in the state of a container. */
   add(event: DockerEvent): void;
+  /** A client gets the container's output until it calls the result. Compose stops reading at `die`, so that event waits. */
+  holdEnd(containerId: string): () => void;
   /** The exit code with which a container has ended last, if that is still recorded. */
   lastExitCode(containerId: string): number | undefined;
   /** The recorded events, and then new ones until `signal` is aborted. */
@@ -32,13 +36,29 @@ export const createEventLog = (local: RpcClient<NodeLocalDefinition>, logger: Lo
   const recorded: DockerEvent[] = [];
   const followers = new Set<Queue<DockerEvent>>();
 
-  const add = (event: DockerEvent): void => {
-    recorded.push(event);
-    if (recorded.length > MOST_EVENTS) recorded.shift();
-    for (const queue of followers) {
+  /** For each container, when its attached clients have all of its output. */
+  const outputs = new Map<string, Set<Promise<void>>>();
+  /** Events are sent in their order. */
+  let lastSent: Promise<unknown> = Promise.resolve();
+
+  const untilOutputIsSent = async ({ Action, Actor }: DockerEvent): Promise<void> => {
+    const pending = Action === "die" ? outputs.get(Actor.ID) : undefined;
+    if (pending !== undefined) await Promise.race([Promise.all(pending), sleep(OUTPUT_MS, undefined, { ref: false })]);
+  };
+
+  const send = (event: DockerEvent, queues: readonly Queue<DockerEvent>[]): void => {
+    for (const queue of queues.filter((each) => followers.has(each))) {
       queue.push(event);
       if (queue.size > MOST_UNREAD) queue.abort(new TswarmError("unavailable", "the client has not read the events"));
     }
+  };
+
+  const add = (event: DockerEvent): void => {
+    recorded.push(event);
+    if (recorded.length > MOST_EVENTS) recorded.shift();
+    // Later followers find it among the recorded events.
+    const queues = [...followers];
+    lastSent = Promise.all([lastSent, untilOutputIsSent(event)]).then(() => send(event, queues));
   };
 
   const watchContainers = async (): Promise<void> => {
@@ -79,6 +99,15 @@ export const createEventLog = (local: RpcClient<NodeLocalDefinition>, logger: Lo
 
   return {
     add,
+    holdEnd(containerId) {
+      const { promise, resolve } = Promise.withResolvers<void>();
+      const pending = outputs.get(containerId) ?? new Set();
+      outputs.set(containerId, pending.add(promise));
+      return () => {
+        resolve();
+        if (pending.delete(promise) && pending.size === 0) outputs.delete(containerId);
+      };
+    },
     lastExitCode(containerId) {
       const end = recorded.findLast(({ Action, Actor }) => Action === "die" && Actor.ID === containerId);
       return end === undefined ? undefined : Number(end.Actor.Attributes.exitCode);

@@ -55,13 +55,20 @@ describe("a client that attaches and asks for the earlier output", () => {
     const { handle } = streamRoutes.find(({ path }) => path === "/containers/{id}/attach")!;
     const query = new URLSearchParams("logs=1&stdout=1");
     const call = { params: { id: "web" }, query, version: 44, signal: new AbortController().signal };
-    const api = { control, local, events: { add() {} } };
+    const held = new Set();
+    const holdEnd = (id) => {
+      held.add(id);
+      return () => held.delete(id);
+    };
+    const api = { control, local, events: { add() {}, holdEnd } };
     const { serve } = (await handle(fakeCall(call), fakeApi(api))) as HijackAnswer;
     const stalled = new Duplex({ read() {}, write() {} });
     const served = serve(stalled);
     await sleep(0);
+    expect(held.size).to.equal(1);
     stalled.destroy();
     await served;
+    expect(held.size).to.equal(0);
     expect(sent).to.be.below(5);
     expect(isClosed).to.equal(true);
   });

@@ -112,6 +112,7 @@ const openAttachment = async (call: Call, api: Api, { stdin, stdout, stderr }: S
     tty,
     leave,
     async serve(connection: Duplex): Promise<void> {
+      const release = api.events.holdEnd(containerId(task.id));
       try {
         if (flagOf(query, "logs"))
           for await (const piece of logOf(call, api, writerOf(task), earlier, isRaw)) {
@@ -120,6 +121,7 @@ const openAttachment = async (call: Call, api: Api, { stdin, stdout, stderr }: S
           }
         await terminal?.serve(connection);
       } finally {
+        release();
         leave();
       }
     },
