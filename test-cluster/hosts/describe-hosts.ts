@@ -126,9 +126,12 @@ export const describeHosts = (title: string, { profiles, ...options }: Options):
           "publishes ports in mode ingress",
           "publishes ports in mode host",
         ] as const;
-        const held = cellsOf(rows).filter(
-          ({ from, probe }) => probe.protocol === "tcp" && ["neighbour", "overlay-client"].includes(from.name),
-        );
+        // Without NAT, the host takes an answer from a bridge to a masqueraded client for its own, and resets the connection.
+        const mayBeReset = ({ from, to }: Cell): boolean =>
+          has(profiles.flat(), "reloadStopsNat") && from.name === "overlay-client" && to === "host port on a bridge";
+        const held = cellsOf(rows)
+          .filter(({ from, probe }) => probe.protocol === "tcp" && ["neighbour", "overlay-client"].includes(from.name))
+          .filter((cell) => !mayBeReset(cell));
         // After a flush, an answer leaves untranslated, and the client sends a reset to the container's own address.
         // Usual clients have no route there, but the neighbour has.
         for (const { neighbour, ipv4, ipv6 } of sites) {

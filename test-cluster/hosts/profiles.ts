@@ -1,5 +1,6 @@
 // Host profiles: what real hosts have, and a new node of the test cluster lacks.
 
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
 import { type Host, installPackages } from "#test-cluster/hosts/host.ts";
@@ -42,6 +43,8 @@ export type Profile = {
   readonly finish?: (host: Host) => Promise<Additions> | Promise<void>;
   /** Makes the firewall or network manager apply its configuration again. */
   readonly reload?: (host: Host) => Promise<unknown>;
+  /** Nothing is translated between the reload and its repair (docs/guides/firewalls.md). */
+  readonly reloadStopsNat?: true;
   /** Containers are cut off until `tswarm-firewall add` has run. */
   readonly blocksContainers?: true;
   /** Of the host's own ports, only `SERVER_PORT` is allowed. */
@@ -139,18 +142,29 @@ export const legacyDrop: Profile = ownRules("iptables-legacy with policy drop", 
 export const lastRuleRejects: Profile = ownRules("a last rule that rejects", "nft", "-A $chain -j REJECT");
 
 // Like Debian's /etc/nftables.conf, this accepts everything, and removes the tables of all other programs.
-const LOAD_NFTABLES = `nft -f - <<END
+const loadNftables = (more = ""): string => `nft -f - <<END
 flush ruleset
 table inet filter {
   chain input { type filter hook input priority filter; }
   chain forward { type filter hook forward priority filter; }
 }
+${more}
 END`;
+
+export const reloadTableOfManual = (): string =>
+  /^ {4}table inet tswarm-reload .*?^ {4}}$/ms.exec(readFileSync(join(ROOT, "docs/guides/firewalls.md"), "utf8"))![0];
 
 export const nftables: Profile = {
   name: "nftables.conf that flushes the ruleset",
-  prepare: async (host) => void (await host.sh(LOAD_NFTABLES)),
-  reload: (host) => host.sh(LOAD_NFTABLES),
+  reloadStopsNat: true,
+  prepare: async (host) => void (await host.sh(loadNftables())),
+  reload: (host) => host.sh(loadNftables()),
+};
+
+const nftablesOfManual: Profile = {
+  name: "nftables.conf that has the table tswarm-reload",
+  prepare: async (host) => void (await host.sh(loadNftables(reloadTableOfManual()))),
+  reload: (host) => host.sh(loadNftables(reloadTableOfManual())),
 };
 
 const TAILNET = { node: "100.101.1.1", peer: "100.101.1.2" };
@@ -309,6 +323,7 @@ export const PROFILES: readonly Profile[] = [
   legacyDrop,
   lastRuleRejects,
   nftables,
+  nftablesOfManual,
   tailscale,
   ipv6Off,
   severalLinks,

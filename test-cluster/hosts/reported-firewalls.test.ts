@@ -1,7 +1,7 @@
 // Situations from public bug reports of other programs: firewalls, connection tracking, and NAT rules of others.
 
-import { readFileSync } from "node:fs";
 import { expect } from "chai";
+import { reloadTableOfManual } from "#test-cluster/hosts/profiles.ts";
 import {
   BRIDGED,
   expectEchoes,
@@ -113,23 +113,39 @@ describe("reports about firewalls and connection tracking", () => {
     await site.expectAllPaths();
   });
 
+  const reloadWithTableOfManual = (): string =>
+    sh(site.node, `nft -f - <<'END'\nflush ruleset\n${reloadTableOfManual()}\nEND`);
+
   // Without that table, the node takes the answers to its containers for its own, and resets them.
   it("keeps busy connections over reloads of a file that has the table of the manual", async () => {
-    const guide = readFileSync(new URL("../../docs/guides/firewalls.md", import.meta.url), "utf8");
-    const [table] = /^ {4}table inet tswarm-reload .*?^ {4}}$/ms.exec(guide)!;
     site.start();
     const connections = await site.connectAll();
     for (let reload = 0; reload < 3; reload++) {
       let isRepaired = false;
       // The servers are in this process, so they answer after the reload.
       const answers = expectEchoes(connections);
-      sh(site.node, `nft -f - <<'END'\nflush ruleset\n${table}\nEND`);
+      reloadWithTableOfManual();
       const repair = site.nextRepair().finally(() => (isRepaired = true));
       await answers;
       while (!isRepaired) await expectEchoes(connections);
       await repair;
     }
     await site.expectAllPaths();
+  });
+
+  // Without our marks, packets for the ingress network take the default route. The kernel forgets a masqueraded connection whose
+  // link changes.
+  it("keeps connections whose clients send between such a reload and its repair", async () => {
+    site.start();
+    const connections = await site.connectAll();
+    // A forgotten connection is translated again, and could get its backend by chance.
+    site.apply({ ...ON_NODE, published: ON_NODE.published.map((port) => ({ ...port, backends: [] })) });
+    reloadWithTableOfManual();
+    const answers = expectEchoes(connections);
+    // This delays the repair until the clients have repeated their segments.
+    sh(site.node, "sleep 1");
+    await Promise.all([site.nextRepair(), answers]);
+    await expectEchoes(connections);
   });
 
   // NixOS/nixpkgs#110197: the firewall checks the reverse path in the table mangle.

@@ -326,8 +326,11 @@ export class Site {
       ["overlay to internet", await this.connect(this.container("client"), INTERNET)],
       ["overlay to virtual IP", await this.connect(this.container("client"), VIRTUAL_IP)],
     ]);
-    for (const [name, port] of Object.entries(PORTS))
-      connections.set(`internet to port of ${name}`, await this.connect(this.internet, NODE, port));
+    const clients = { internet: this.internet, bridge: this.container("neighbour"), overlay: this.container("client") };
+    for (const [client, from] of Object.entries(clients))
+      for (const [name, port] of Object.entries(PORTS))
+        connections.set(`${client} to port of ${name}`, await this.connect(from, NODE, port));
+    connections.set("overlay to port of far by IPv6", await this.connect(clients.overlay, NODE6, PORTS.far));
     return connections;
   }
 

@@ -185,7 +185,8 @@ const wantTransit = (
   wantLink(ns, { ...up, alias: mark(network.id) });
   const subnets = network.subnets.map(({ subnet }) => subnet);
   const prefixes: GatewayPrefix[] = [];
-  for (const family of new Set(subnets.map((subnet) => familyOf(splitPrefix(subnet).address)))) {
+  const families = [...new Set(subnets.map((subnet) => familyOf(splitPrefix(subnet).address)))];
+  for (const family of families) {
     for (const pair of family === 4 ? [transit[4], ...transit.former] : [transit[6]]) {
       const { length } = splitPrefix(pair.prefix);
       wantAddress(host, link, `${pair.host}/${length}`);
@@ -201,5 +202,6 @@ const wantTransit = (
     prefixes.map(({ prefix }) => prefix),
   );
   wantForwarding(ns, subnets);
-  return { link, prefixes, internal: false, isTransit: true };
+  const ingress = network.mesh && { ingressAddresses: families.map((family) => transit[family].host) };
+  return { link, prefixes, internal: false, isTransit: true, ...ingress };
 };

@@ -15,6 +15,8 @@ export type GatewayLink = {
   readonly prefixes: readonly GatewayPrefix[];
   readonly internal: boolean;
   readonly isTransit?: true;
+  /** Only for the link to the ingress network: the host's present address there, in each family. */
+  readonly ingressAddresses?: readonly string[];
   /** Ports of a bridge that are isolated by rules, and not by their flag (isolated-backends.ts). */
   readonly portsToIsolate?: readonly string[];
 };

@@ -8,6 +8,7 @@ import { OVERLAY_BRIDGE, OVERLAY_UPLINK } from "#net/model/ifname.ts";
 import type { Placement } from "#net/plan/nat/backend-sets.ts";
 import type { GatewayLink } from "#net/plan/nat/gateway-link.ts";
 import { INBOUND_HOPS, OUTBOUND_HOPS, returnHop } from "#net/plan/nat/hop-limits.ts";
+import { hostSource } from "#net/plan/nat/host-source.ts";
 import { STRAY_RESETS } from "#net/plan/nat/invalid-packets.ts";
 import { isolateBackends } from "#net/plan/nat/isolated-backends.ts";
 import { addressSet, type NodeSet } from "#net/plan/nat/node-sets.ts";
@@ -102,6 +103,7 @@ export const hostRuleset = (
   const transits = gatewayLinks.filter(({ isTransit }) => isTransit).map(({ link }) => link);
   const hops = transits.length === 0 ? undefined : returnHop(`oifname ${anyOf(quoted(transits))}`, INBOUND_HOPS);
   const closed = closedBeyond(all, node);
+  const source = hostSource(gatewayLinks);
   const forward = [
     ...(hops?.forward ?? []),
     ...isolation.forward,
@@ -143,7 +145,8 @@ export const hostRuleset = (
         "goto unanswered",
       ],
     },
-    sourceNat([...publish.postrouting, ...masqueraded.map((match) => `${match} masquerade`)]),
+    ...source.chains,
+    sourceNat([...publish.masqueraded, ...masqueraded].map((match) => `${match} ${source.statement}`)),
   ];
   chains.push(...stampChains(ns, "prerouting"));
   // A bridge without containers keeps its rules, so that the next one only adds elements.

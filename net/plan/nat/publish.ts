@@ -29,7 +29,8 @@ export type PublishRules = {
   /** Rules for the chains of these hooks. */
   readonly input: readonly string[];
   readonly forward: readonly string[];
-  readonly postrouting: readonly string[];
+  /** Matches for the connections that need the host's address as their source. */
+  readonly masqueraded: readonly string[];
 };
 
 /** `isForAllLinks`: its address belongs to no network of the host, so the routers decide where packets for it arrive. */
@@ -51,7 +52,7 @@ export const publishRules = (
   gatewayLinks: readonly GatewayLink[],
   placement: Placement,
 ): PublishRules => {
-  if (published.length === 0) return { chains: [], backendSets: [], input: [], forward: [], postrouting: [] };
+  if (published.length === 0) return { chains: [], backendSets: [], input: [], forward: [], masqueraded: [] };
   const isRouted: IsRouted = (address) =>
     gatewayLinks.some(({ prefixes }) => prefixes.some(({ prefix, routed }) => routed && contains(prefix, address)));
   const links = anyOf(quoted(gatewayLinks.map(({ link }) => link)));
@@ -73,14 +74,13 @@ export const publishRules = (
       { name: "output", hook: "nat hook output priority -100", rules: ["ip6 daddr ::1 accept", dispatch] },
     ],
     backendSets: backendSetsOf(published, isRouted, placement),
-    input: refusals(published),
+    // With br_netfilter, a refusal skips the hook output, which would drop it for these packets (invalid-packets.ts).
+    input: ["ct state invalid accept", ...refusals(published)],
     forward: published.flatMap((port) => open(port, isRouted)),
-    postrouting: [
-      `ip saddr 127.0.0.0/8 oifname ${links} masquerade`,
+    masqueraded: [
+      `ip saddr 127.0.0.0/8 oifname ${links}`,
       ...gatewayLinks.flatMap(({ link, prefixes }) =>
-        prefixes.map(
-          ({ prefix }) => `${ipOf(prefix)} saddr ${prefix} oifname ${quotedLink(link)} ct status dnat masquerade`,
-        ),
+        prefixes.map(({ prefix }) => `${ipOf(prefix)} saddr ${prefix} oifname ${quotedLink(link)} ct status dnat`),
       ),
     ],
   };

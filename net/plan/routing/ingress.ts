@@ -9,6 +9,7 @@ import { type Family, familyOf } from "#net/model/cidr.ts";
 import type { HostNetwork, PublishedPort } from "#net/model/host-networks.ts";
 import { type ForeignRules, INGRESS_ROUTES } from "#net/model/host-state.ts";
 import { egressName } from "#net/model/ifname.ts";
+import { TO_HOST_SOURCE } from "#net/plan/nat/host-source.ts";
 import { anyOf, type Chain } from "#net/plan/nat/ruleset.ts";
 import { earlyOutput } from "#net/plan/nat/shared-chains.ts";
 import type { Transit } from "#net/plan/overlay/transit.ts";
@@ -118,7 +119,7 @@ export const ingressChains = (
       // A backend would look for such a client on the ingress network.
       name: "ingress_clients",
       hook: "nat hook postrouting priority 99",
-      rules: families.map(({ ip, set }) => `${ip} saddr ${set} oifname ${link} ct status dnat masquerade`),
+      rules: families.map(({ ip, set }) => `${ip} saddr ${set} oifname ${link} ct status dnat ${TO_HOST_SOURCE}`),
     },
   ];
 };
