@@ -26,8 +26,8 @@ const ATTACH_LIMIT_MS = 10_000;
 export type ActionsOptions = StatusContext & {
   readonly preparation: Preparation;
   readonly clients: ReturnType<typeof createClients>;
-  /** Starts the container. May wait for other starts to finish. */
-  readonly start: (taskId: string) => Promise<void>;
+  /** Starts the container. May wait for other starts to finish. Returns the time, which precedes all output of the process. */
+  readonly start: (taskId: string) => Promise<number>;
   /** Removes the task and its record. */
   readonly forget: (task: Task) => void;
   readonly attachments: Pick<Attachments, "connect" | "isAwaited">;
@@ -113,9 +113,9 @@ export const createActions = (options: ActionsOptions): Actions => {
           if (isDebugContainer(entry.task) && !attachments.isAwaited(entry.task.id))
             throw new TswarmError("cancelled", "the client of the debug container has gone");
           attachments.connect(entry.task.id);
-          await start(entry.task.id);
+          const startedAt = await start(entry.task.id);
           entry.container = "running";
-          entry.status = { ...entry.status, startedAt: clock.now(), warning };
+          entry.status = { ...entry.status, startedAt, warning };
           watch(entry);
           return clients.waitUntilListening(entry);
         }

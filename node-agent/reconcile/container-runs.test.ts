@@ -49,6 +49,19 @@ describe("runs of a standalone container on its node", () => {
     expect(host.records()).to.deep.equal([]);
   });
 
+  // Compose reads the log from that time on.
+  it("has a start time that precedes its output", async () => {
+    const start = host.runtime.start.bind(host.runtime);
+    host.runtime.start = async (id) => {
+      await start(id);
+      host.pass(5);
+    };
+    const { runner } = await host.agent();
+    runner.assign(view(container(1)));
+    await settle();
+    expect(last().startedAt).to.equal(last().at - 5);
+  });
+
   it("runs again after its end, and ends a run that still goes on first", async () => {
     const { runner } = await host.agent();
     runner.assign(view(container(1)));

@@ -252,8 +252,13 @@ export const startTaskRunner = async (given: TaskRunnerOptions): Promise<TaskRun
     // Starts take precedence over creations. Otherwise no task of a large service would run until all containers were
     // created.
     async start(taskId) {
-      await limiter.runFirst(() => runtime.start(taskId));
+      const startedAt = await limiter.runFirst(async () => {
+        const now = clock.now();
+        await runtime.start(taskId);
+        return now;
+      });
       forwardLog(entries.get(taskId)!);
+      return startedAt;
     },
     forget(task) {
       deleteTask(tasksDir, task.id);

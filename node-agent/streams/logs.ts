@@ -1,5 +1,6 @@
 // Serves `tsctl logs` and `tsctl service logs`: sends the logs of this node's tasks.
 
+import { attempt } from "#base/attempt.ts";
 import { after } from "#base/node/timer.ts";
 import type { Queue } from "#base/queue.ts";
 import { createTimeMerge } from "#base/time-merge.ts";
@@ -30,6 +31,16 @@ const createSender = (out: Queue<AgentFrame>) => {
   return { send, flush };
 };
 
+/** Aborted when the container has no process any more, and its log has all that the process wrote. */
+const endOfRun = (runtime: StreamContext["runtime"], taskId: string, pid: number): AbortSignal => {
+  const exit = pid === 0 ? undefined : attempt(() => runtime.wait(taskId));
+  if (exit === undefined) return AbortSignal.abort();
+  const run = new AbortController();
+  const end = (): void => run.abort();
+  exit.then(end, end);
+  return run.signal;
+};
+
 /** Sends existing lines in the order of their times, and then new ones as they are written. */
 export const sendLogs = async (
   request: AgentLogsRequest,
@@ -37,11 +48,11 @@ export const sendLogs = async (
   out: Queue<AgentFrame>,
   signal: AbortSignal,
 ): Promise<void> => {
-  const { tasks } = context;
+  const { tasks, runtime } = context;
   const nodeId = context.nodeId();
   const { send, flush } = createSender(out);
   const join = createTimeMerge<LogLine>(({ atUs }) => atUs, send);
-  const { follow, stdout, stderr, seen, until } = request;
+  const { follow, stdout, stderr, seen, until, oneRun } = request;
   /** Aborted at the time `until`, when a followed log is complete for this client. */
   const over = new AbortController();
   const cancelEnd =
@@ -63,8 +74,8 @@ export const sendLogs = async (
       flush();
       out.push({ frame: { $case: "logsCurrent", value: true } });
     };
-    const { logPath, ended: taskEnded } = tasks.get(taskId)!;
-    const ended = AbortSignal.any([taskEnded, over.signal]);
+    const { logPath, pid, ended: taskEnded } = tasks.get(taskId)!;
+    const ended = AbortSignal.any([taskEnded, over.signal, ...(oneRun ? [endOfRun(runtime, taskId, pid)] : [])]);
     const options = { ...rangeOf(taskId), follow, until, stdout, stderr, signal, ended, onCurrent };
     try {
       for await (const line of readLogs(logPath, options)) {

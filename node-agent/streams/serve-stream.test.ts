@@ -93,7 +93,9 @@ describe("logs and exec from client to container", () => {
   let killed: number;
   let handle: { stdin: PassThrough; stdout: PassThrough; stderr: PassThrough; exit: PromiseWithResolvers<number> };
 
+  let exit: PromiseWithResolvers<void>;
   const runtime = {
+    wait: () => exit.promise,
     async exec(): Promise<ExecHandle> {
       handle = {
         stdin: new PassThrough(),
@@ -126,7 +128,7 @@ describe("logs and exec from client to container", () => {
   const tasks = {
     get: (id: string) =>
       id.startsWith("t")
-        ? { task: Task.fromPartial({ id, spec: { container: {} } }), logPath: logOf(id), ended: ended.signal }
+        ? { task: Task.fromPartial({ id, spec: { container: {} } }), logPath: logOf(id), pid: 1, ended: ended.signal }
         : undefined,
   } as unknown as TaskRunner;
 
@@ -402,6 +404,18 @@ describe("logs and exec from client to container", () => {
       const again = follow("t3");
       await again.ended;
       expect(again.seen).to.deep.equal(seen);
+    });
+
+    it("gets the end of the stream with the process, if it asks for one run", async () => {
+      exit = Promise.withResolvers();
+      await putTask("t3", TaskState.TASK_RUNNING);
+      writeFileSync(logOf("t3"), line("one"));
+      const { seen, ended: end } = follow("t3", { oneRun: true });
+      await until("the first line", () => seen.length === 1);
+      appendFileSync(logOf("t3"), line("last"));
+      exit.resolve();
+      await end;
+      expect(seen).to.deep.equal(["one", "last"]);
     });
 
     it("gets the end of the stream if the task will never run", async () => {

@@ -1722,7 +1722,11 @@ export interface LogsRequest {
   /** task id -> at_us of the last line that the client has; `tail` and `since` are ignored for these tasks */
   seen: { [key: string]: number };
   /** ms; later lines don't count for `tail`, and end a stream with `follow` */
-  until?: number | undefined;
+  until?:
+    | number
+    | undefined;
+  /** the log of a task is followed only until its present process ends, also if it is restarted */
+  oneRun?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -20680,6 +20684,9 @@ export const LogsRequest: MessageFns<LogsRequest> = {
     if (message.until !== undefined) {
       writer.uint32(64).uint64(message.until);
     }
+    if (message.oneRun !== undefined) {
+      writer.uint32(72).bool(message.oneRun);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -20771,6 +20778,14 @@ export const LogsRequest: MessageFns<LogsRequest> = {
             message.until = longToNumber(reader.uint64());
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.oneRun = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -20816,6 +20831,7 @@ export const LogsRequest: MessageFns<LogsRequest> = {
       {},
     );
     message.until = object.until ?? undefined;
+    message.oneRun = object.oneRun ?? undefined;
     return message;
   },
 };

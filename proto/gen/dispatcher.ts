@@ -562,6 +562,7 @@ export interface AgentLogsRequest {
   stderr: boolean;
   seen: { [key: string]: number };
   until?: number | undefined;
+  oneRun?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5276,6 +5277,9 @@ export const AgentLogsRequest: MessageFns<AgentLogsRequest> = {
     if (message.until !== undefined) {
       writer.uint32(64).uint64(message.until);
     }
+    if (message.oneRun !== undefined) {
+      writer.uint32(72).bool(message.oneRun);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -5367,6 +5371,14 @@ export const AgentLogsRequest: MessageFns<AgentLogsRequest> = {
             message.until = longToNumber(reader.uint64());
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.oneRun = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5412,6 +5424,7 @@ export const AgentLogsRequest: MessageFns<AgentLogsRequest> = {
       {},
     );
     message.until = object.until ?? undefined;
+    message.oneRun = object.oneRun ?? undefined;
     return message;
   },
 };

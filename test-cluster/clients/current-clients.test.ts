@@ -44,6 +44,15 @@ volumes: { data: {} }
 configs: { greeting: { content: hello } }
 `;
 
+const RESTARTS = `
+name: restarts
+services:
+  flaky:
+    image: localhost/busybox:1
+    restart: on-failure
+    command: sh -c 'echo >> /runs; echo run $$(wc -l < /runs); sleep 2; [ $$(wc -l < /runs) = 3 ]'
+`;
+
 const STACK = `
 services:
   web:
@@ -73,7 +82,7 @@ describe("current clients of Docker", () => {
   before(async () => {
     home = mkdtempSync(join(tmpdir(), "tswarm-clients-"));
     mkdirSync(join(home, "project"));
-    const files = { Dockerfile: DOCKERFILE, "compose.yaml": PROJECT, "stack.yaml": STACK };
+    const files = { Dockerfile: DOCKERFILE, "compose.yaml": PROJECT, "restarts.yaml": RESTARTS, "stack.yaml": STACK };
     for (const [name, content] of Object.entries(files)) writeFileSync(join(home, "project", name), content);
     cluster = await startCluster("tswcur", 120, 1, 1);
     runDir = join(cluster.node("node1").dir, "run");
@@ -170,6 +179,13 @@ describe("current clients of Docker", () => {
     await shell("docker compose images; docker compose ls; docker compose down -v --rmi local");
     const left = await shell("docker ps -a; docker network ls; docker volume ls; docker images");
     expect(left).not.to.contain("shop");
+  });
+
+  // Compose follows the log again after each start.
+  it("shows each line of a restarting container once with Compose", async () => {
+    const output = await shell("docker compose -f restarts.yaml up 2>&1 || true; docker compose -f restarts.yaml down");
+    expect(output.match(/run \d/g), output).to.deep.equal(["run 1", "run 2", "run 3"]);
+    expect(output).not.to.contain("context canceled");
   });
 
   it("deploys a stack and updates it, while Traefik routes requests to its tasks and to a container", async () => {

@@ -60,7 +60,7 @@ export async function* streamLogs(
   request: LogsRequest,
   { signal, peer }: RpcContext,
 ): AsyncGenerator<LogsResponse> {
-  const { follow, tail, since, until, stdout, stderr, seen } = request;
+  const { follow, tail, since, until, stdout, stderr, seen, oneRun } = request;
   const writer = resolveWriter(state, request.ref, peer?.nodeId);
   const merged = createQueue<LogsResponse>(messageBytes);
   const join = createTimeMerge<LogLine>(
@@ -82,7 +82,7 @@ export async function* streamLogs(
   const mayWrite = (): boolean => {
     if ("service" in writer) return state.get("service", writer.service.id) !== undefined;
     const task = state.get("task", writer.task.id);
-    return task !== undefined && !hasEnded(task);
+    return task !== undefined && !hasEnded(task) && !(oneRun && known.has(task.id));
   };
   const endIfComplete = (): void => {
     if (readings.size === 0 && !(isFollowing && mayWrite())) merged.end();
@@ -118,7 +118,16 @@ export async function* streamLogs(
       cursor.restart();
       const positions = { ...seen, ...cursor.positions() };
       const known = Object.entries(positions).filter(([taskId]) => taskIds.includes(taskId));
-      const value = { ...range, until, taskIds: [...taskIds], follow, stdout, stderr, seen: Object.fromEntries(known) };
+      const value = {
+        ...range,
+        until,
+        oneRun,
+        taskIds: [...taskIds],
+        follow,
+        stdout,
+        stderr,
+        seen: Object.fromEntries(known),
+      };
       return { $case: "logs", value };
     };
     const onLost = ({ message }: TswarmError): void => {

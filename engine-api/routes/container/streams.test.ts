@@ -17,6 +17,7 @@ const task = Task.fromPartial({
   spec: { container: { tty: true } },
 });
 const local = { listContainers: async () => ({ tasks: [task], networks: [] }) };
+const holdingEvents = { holdEnd: () => () => {} };
 
 describe("logs of a container", () => {
   it("are those that the client has selected", async () => {
@@ -30,11 +31,14 @@ describe("logs of a container", () => {
     const { handle } = streamRoutes.find(({ path }) => path === "/containers/{id}/logs")!;
     const query = new URLSearchParams("stdout=1&follow=1&tail=3&since=1000&until=2000.5");
     const call = { params: { id: "web" }, query, version: 44, signal: new AbortController().signal };
-    const { stream } = (await handle(fakeCall(call), fakeApi({ control, local }))) as StreamAnswer;
+    const { stream } = (await handle(
+      fakeCall(call),
+      fakeApi({ control, local, events: holdingEvents }),
+    )) as StreamAnswer;
     expect(await text(stream)).to.equal("old\n");
     const times = { since: 1_000_000, until: 2_000_500 };
     expect(requests).to.deep.equal([
-      { ref: "t1", follow: true, tail: 3, ...times, stdout: true, stderr: false, seen: {} },
+      { ref: "t1", follow: true, oneRun: true, tail: 3, ...times, stdout: true, stderr: false, seen: {} },
     ]);
   });
 });
@@ -93,7 +97,10 @@ describe("streams when the leader changes", () => {
     const found = routes.find((route) => route.path === path)!;
     const call = { params: { id: "web" }, query: new URLSearchParams(query), version: 44 };
     const { signal } = new AbortController();
-    const answer = await found.handle(fakeCall({ ...call, signal }), fakeApi({ local, control }));
+    const answer = await found.handle(
+      fakeCall({ ...call, signal }),
+      fakeApi({ local, control, events: holdingEvents }),
+    );
     return text((answer as StreamAnswer).stream);
   };
 

@@ -51,12 +51,23 @@ async function* logOf(
     }
 }
 
-export const logAnswer = (call: Call, api: Api, writer: Writer, selection: LogSelection): Answer => ({
+type LogAnswer = { readonly headers: Record<string, string>; readonly stream: AsyncGenerator<Uint8Array> };
+
+export const logAnswer = (call: Call, api: Api, writer: Writer, selection: LogSelection): LogAnswer => ({
   headers: { "Content-Type": streamType(call.version, writer.container.tty) },
   stream: logOf(call, api, writer, selection, writer.container.tty),
 });
 
 const writerOf = ({ id, spec }: Task): Writer => ({ ref: id, container: spec!.container! });
+
+async function* beforeEndEvent(api: Api, task: Task, log: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  const release = api.events.holdEnd(containerId(task.id));
+  try {
+    yield* log;
+  } finally {
+    release();
+  }
+}
 
 const containerLogs = async (call: Call, api: Api): Promise<Answer> => {
   const selection = logSelection(call.query, Date.now());
@@ -65,7 +76,10 @@ const containerLogs = async (call: Call, api: Api): Promise<Answer> => {
   if (driver === "none") throw new TswarmError("unsupported", "configured logging driver does not support reading");
   // Docker does not wait for a start.
   const follow = selection.follow && containerState(task) !== "created";
-  return logAnswer(call, api, writerOf(task), { ...selection, follow });
+  if (!follow) return logAnswer(call, api, writerOf(task), { ...selection, follow });
+  // As in Docker, the stream ends with the run. Compose follows each run anew.
+  const { headers, stream } = logAnswer(call, api, writerOf(task), { ...selection, oneRun: true });
+  return { headers, stream: beforeEndEvent(api, task, stream) };
 };
 
 type Streams = { readonly stdin: boolean; readonly stdout: boolean; readonly stderr: boolean };
