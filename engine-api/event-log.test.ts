@@ -53,5 +53,20 @@ describe("the end of a container with an attached client", () => {
     log.holdEnd("a");
     add("die", "a");
     expect(await next()).to.equal("die a");
+    // That client does not delay the next run too.
+    add("die", "a");
+    expect(await Promise.race([next(), turn("held")])).to.equal("die a");
+  });
+
+  it("delays only the events of that container", async () => {
+    const { log, add, next } = setup();
+    const sent = log.holdEnd("a");
+    add("die", "a");
+    log.add(dockerEvent("network", "disconnect", "front", { container: "a" }, 1));
+    add("start", "b");
+    expect(await Promise.race([next(), turn("held")])).to.equal("start b");
+    expect(log.follow(AbortSignal.abort()).recorded.map(({ Action }) => Action)).to.eql(["start"]);
+    sent();
+    expect([await next(), await next()]).to.eql(["die a", "disconnect front"]);
   });
 });

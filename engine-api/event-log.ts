@@ -4,6 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
 import { createQueue, type Queue } from "#base/queue.ts";
+import { createOutputHolds } from "#engine-api/output-holds.ts";
 import {
   changesOf,
   connectedNetworks,
@@ -18,13 +19,15 @@ import type { RpcClient } from "#proto/rpc/client.ts";
 export const MOST_EVENTS = 256;
 const MOST_UNREAD = 10_000;
 const RETRY_MS = 1_000;
-/** How long the event `die` waits for the output of attached clients, as in Docker. */
-const OUTPUT_MS = 2_000;
+
+/** The container that an event concerns, or else its own object. */
+const subjectOf = ({ Type, Actor }: DockerEvent): string =>
+  (Type !== "container" && Actor.Attributes.container) || Actor.ID;
 
 export type EventLog = {
   /** Records an event that can't be seen in the state of a container. */
   add(event: DockerEvent): void;
-  /** A client gets the container's output until it calls the result. Compose stops reading at `die`, so that event waits. */
+  /** A client gets the container's output until it calls the result. The event `die` waits for that. */
   holdEnd(containerId: string): () => void;
   /** The exit code with which a container has ended last, if that is still recorded. */
   lastExitCode(containerId: string): number | undefined;
@@ -36,30 +39,38 @@ export const createEventLog = (local: RpcClient<NodeLocalDefinition>, logger: Lo
   const recorded: DockerEvent[] = [];
   const followers = new Set<Queue<DockerEvent>>();
 
-  /** For each container, when its attached clients have all of its output. */
-  const outputs = new Map<string, Set<Promise<void>>>();
-  /** Events are sent in their order. */
-  let lastSent: Promise<unknown> = Promise.resolve();
-  let unsent = 0;
+  const outputs = createOutputHolds();
+  /** When the last event of each subject is sent. Those of one subject keep their order, and others don't wait for them. */
+  const lastSent = new Map<string, Promise<void>>();
+  const unsent = new Set<DockerEvent>();
 
-  const untilOutputIsSent = async ({ Action, Actor }: DockerEvent): Promise<void> => {
-    const pending = Action === "die" ? outputs.get(Actor.ID) : undefined;
-    if (pending !== undefined) await Promise.race([Promise.all(pending), sleep(OUTPUT_MS, undefined, { ref: false })]);
-  };
-
-  const send = (event: DockerEvent): void => {
-    unsent--;
+  const send = (event: DockerEvent, isRestart: boolean): void => {
+    unsent.delete(event);
+    if (isRestart) outputs.restarted(event.Actor.ID);
+    if (event.Action === "destroy") outputs.removed(event.Actor.ID);
     for (const queue of followers) {
       queue.push(event);
       if (queue.size > MOST_UNREAD) queue.abort(new TswarmError("unavailable", "the client has not read the events"));
     }
   };
 
-  const add = (event: DockerEvent): void => {
+  const sendInTurn = (event: DockerEvent, isRestart: boolean): void => {
+    const subject = subjectOf(event);
+    unsent.add(event);
+    const sent: Promise<void> = Promise.resolve(lastSent.get(subject)).then(async () => {
+      if (event.Action === "die") await outputs.untilSent(subject);
+      if (lastSent.get(subject) === sent) lastSent.delete(subject);
+      send(event, isRestart);
+    });
+    lastSent.set(subject, sent);
+  };
+
+  const add = (event: DockerEvent, isRestart = false): void => {
     recorded.push(event);
     if (recorded.length > MOST_EVENTS) recorded.shift();
-    unsent++;
-    lastSent = Promise.all([lastSent, untilOutputIsSent(event)]).then(() => send(event));
+    const subject = subjectOf(event);
+    if (lastSent.has(subject) || (event.Action === "die" && outputs.isHeld(subject))) sendInTurn(event, isRestart);
+    else send(event, isRestart);
   };
 
   const watchContainers = async (): Promise<void> => {
@@ -78,7 +89,7 @@ export const createEventLog = (local: RpcClient<NodeLocalDefinition>, logger: Lo
       const events = removed
         ? [containerEvent(task, "destroy", at)]
         : changesOf(known.get(task.id), task, at, networks);
-      if (!isFirst) events.forEach(add);
+      if (!isFirst) for (const event of events) add(event, event.Action === "start" && Boolean(task.status?.restarts));
       if (removed) known.delete(task.id);
       else known.set(task.id, task);
     }
@@ -99,31 +110,23 @@ export const createEventLog = (local: RpcClient<NodeLocalDefinition>, logger: Lo
   void keepWatching("volumes", watchVolumes);
 
   return {
-    add,
-    holdEnd(containerId) {
-      const { promise, resolve } = Promise.withResolvers<void>();
-      const pending = outputs.get(containerId) ?? new Set();
-      outputs.set(containerId, pending.add(promise));
-      return () => {
-        resolve();
-        if (pending.delete(promise) && pending.size === 0) outputs.delete(containerId);
-      };
-    },
-    lastExitCode(containerId) {
-      const end = recorded.findLast(({ Action, Actor }) => Action === "die" && Actor.ID === containerId);
+    add: (event) => add(event),
+    holdEnd: outputs.hold,
+    lastExitCode(id) {
+      const end = recorded.findLast(({ Action, Actor }) => Action === "die" && Actor.ID === id);
       return end === undefined ? undefined : Number(end.Actor.Attributes.exitCode);
     },
     follow(signal) {
       const live = createQueue<DockerEvent>();
       followers.add(live);
       const end = (): void =>
-        void lastSent.then(() => {
+        void Promise.all(lastSent.values()).then(() => {
           followers.delete(live);
           live.end();
         });
       signal.addEventListener("abort", end, { once: true });
       if (signal.aborted) end();
-      return { recorded: recorded.slice(0, Math.max(0, recorded.length - unsent)), live };
+      return { recorded: recorded.filter((event) => !unsent.has(event)), live };
     },
   };
 };

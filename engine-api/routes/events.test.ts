@@ -59,7 +59,7 @@ describe("events", () => {
       if (offsetMs > 0) happen();
       setTimeout(sent, 50);
       const lines = await Array.fromAsync(stream);
-      expect(lines.map((line) => JSON.parse(line).Action)).to.eql(["die", "start"]);
+      expect(lines.map((line) => JSON.parse(line).Action)).to.eql(["start", "die"]);
     });
 
   it("continue after the last one when the leader changes", async () => {

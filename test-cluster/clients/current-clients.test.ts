@@ -50,7 +50,7 @@ services:
   flaky:
     image: localhost/busybox:1
     restart: on-failure
-    command: sh -c 'echo >> /runs; echo run $$(wc -l < /runs); sleep 2; [ $$(wc -l < /runs) = 3 ]'
+    command: sh -c 'echo >> /runs; echo run $$(wc -l < /runs); sleep $SECONDS_OF_RUN; [ $$(wc -l < /runs) = $RUNS ]'
 `;
 
 const STACK = `
@@ -182,11 +182,15 @@ describe("current clients of Docker", () => {
   });
 
   // Compose follows the log again after each start.
-  it("shows each line of a restarting container once with Compose", async () => {
-    const output = await shell("docker compose -f restarts.yaml up 2>&1 || true; docker compose -f restarts.yaml down");
-    expect(output.match(/run \d/g), output).to.deep.equal(["run 1", "run 2", "run 3"]);
-    expect(output).not.to.contain("context canceled");
-  });
+  for (const [seconds, runs] of [
+    [2, ["run 1", "run 2", "run 3"]],
+    [0, ["run 1", "run 2"]],
+  ])
+    it(`shows each line of a restarting container once with Compose, if a run takes ${seconds} s`, async () => {
+      const compose = `SECONDS_OF_RUN=${seconds} RUNS=${runs.length} docker compose -f restarts.yaml`;
+      const output = await shell(`trap '${compose} down' EXIT; ${compose} up`);
+      expect(output.match(/run \d/g), output).to.deep.equal(runs);
+    });
 
   it("deploys a stack and updates it, while Traefik routes requests to its tasks and to a container", async () => {
     await shell("VERSION=1 docker stack deploy --detach -c stack.yaml site");
