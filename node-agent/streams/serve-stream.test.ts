@@ -418,6 +418,20 @@ describe("logs and exec from client to container", () => {
       expect(seen).to.deep.equal(["one", "last"]);
     });
 
+    it("gets the end of the stream when a user restarts the container", async () => {
+      await putTask("t3", TaskState.TASK_RUNNING);
+      writeFileSync(logOf("t3"), line("one"));
+      const { seen, ended: end } = follow("t3");
+      await until("the first line", () => seen.length === 1);
+      ended.abort();
+      await manager.replicated.write((tx) => {
+        const task = tx.get("task", "t3");
+        tx.put("task", { ...task, run: 1, status: { ...task.status, run: 1 } });
+      });
+      await end;
+      expect(serving).to.equal(0);
+    });
+
     it("gets the end of the stream if the task will never run", async () => {
       await putTask("t3", TaskState.TASK_PENDING, { nodeId: "" });
       const { ended: end } = follow("t3");

@@ -72,8 +72,8 @@ export async function* streamLogs(
   const readings = new Set<Reading>();
   /** Requests for the tasks that existed at the start of the call were sent. */
   let hasBegun = false;
-  /** Ids of the tasks whose logs are being read or were read. */
-  const known = new Set<string>();
+  /** The tasks whose logs are being read or were read, with their run at that time. */
+  const known = new Map<string, number>();
   /** New lines and tasks may follow. */
   let isFollowing = follow;
 
@@ -82,7 +82,9 @@ export async function* streamLogs(
   const mayWrite = (): boolean => {
     if ("service" in writer) return state.get("service", writer.service.id) !== undefined;
     const task = state.get("task", writer.task.id);
-    return task !== undefined && !hasEnded(task) && !(oneRun && known.has(task.id));
+    if (task === undefined || hasEnded(task)) return false;
+    // A user's restart begins another run, which is not read.
+    return !known.has(task.id) || (!oneRun && known.get(task.id) === task.status?.run);
   };
   const endIfComplete = (): void => {
     if (readings.size === 0 && !(isFollowing && mayWrite())) merged.end();
@@ -167,8 +169,8 @@ export async function* streamLogs(
   /** Requests the logs of tasks that have started and are not being read yet. */
   const readNew = (tasks: readonly Task[], part: { tail: number; since: number }): void => {
     const started = tasks.filter((task) => !known.has(task.id) && hasStarted(task));
-    for (const { id, name, spec } of started) {
-      known.add(id);
+    for (const { id, name, spec, status } of started) {
+      known.set(id, status!.run);
       if (spec?.container?.logging?.driver === "none") warn(`${name} has no log, because its log driver is none`);
     }
     for (const [nodeId, some] of Map.groupBy(started, (task) => task.nodeId))

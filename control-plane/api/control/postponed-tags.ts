@@ -47,6 +47,7 @@ const confirms = async ({ broker, log, clock }: Parts, { id }: Node): Promise<bo
 /** Lets the managers record what they have postponed. Returns the names of those that have not confirmed it. */
 export const collectPostponedTags = async (parts: Parts, { peer, account }: RpcContext): Promise<string[]> => {
   const managers = parts.state.managers();
+  // A call without an account has come through the only manager's agent.
   if (peer?.role === "worker" || (managers.length < 2 && account === undefined)) return [];
   const mayHaveTags = (node: Node): boolean => !node.status?.left && versionOfMember(node) >= versionOfTable("tag");
   // The manager through which the call has come has done so already. A call with a token may have come through none.
