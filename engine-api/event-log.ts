@@ -31,8 +31,16 @@ export type EventLog = {
   holdEnd(containerId: string): () => void;
   /** The exit code with which a container has ended last, if that is still recorded. */
   lastExitCode(containerId: string): number | undefined;
-  /** The recorded events that were sent, and then all others that are added until `signal` is aborted. */
-  follow(signal: AbortSignal): { readonly recorded: readonly DockerEvent[]; readonly live: AsyncIterable<DockerEvent> };
+  follow(signal: AbortSignal): Following;
+};
+
+type Following = {
+  /** The recorded events that were sent. */
+  readonly recorded: readonly DockerEvent[];
+  /** Those that have happened, but still wait. */
+  readonly held: ReadonlySet<DockerEvent>;
+  /** The held events, and all that are added until the signal is aborted. */
+  readonly live: AsyncIterable<DockerEvent>;
 };
 
 export const createEventLog = (local: RpcClient<NodeLocalDefinition>, logger: Logger): EventLog => {
@@ -47,7 +55,6 @@ export const createEventLog = (local: RpcClient<NodeLocalDefinition>, logger: Lo
   const send = (event: DockerEvent, isRestart: boolean): void => {
     unsent.delete(event);
     if (isRestart) outputs.restarted(event.Actor.ID);
-    if (event.Action === "destroy") outputs.removed(event.Actor.ID);
     for (const queue of followers) {
       queue.push(event);
       if (queue.size > MOST_UNREAD) queue.abort(new TswarmError("unavailable", "the client has not read the events"));
@@ -69,6 +76,7 @@ export const createEventLog = (local: RpcClient<NodeLocalDefinition>, logger: Lo
     recorded.push(event);
     if (recorded.length > MOST_EVENTS) recorded.shift();
     const subject = subjectOf(event);
+    if (event.Action === "destroy") outputs.removed(subject);
     if (lastSent.has(subject) || (event.Action === "die" && outputs.isHeld(subject))) sendInTurn(event, isRestart);
     else send(event, isRestart);
   };
@@ -126,7 +134,7 @@ export const createEventLog = (local: RpcClient<NodeLocalDefinition>, logger: Lo
         });
       signal.addEventListener("abort", end, { once: true });
       if (signal.aborted) end();
-      return { recorded: recorded.filter((event) => !unsent.has(event)), live };
+      return { recorded: recorded.filter((event) => !unsent.has(event)), held: new Set(unsent), live };
     },
   };
 };

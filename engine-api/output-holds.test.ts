@@ -17,6 +17,15 @@ describe("the end of a restarted container", () => {
     expect(await stateOf(end)).to.equal("sent");
   });
 
+  it("waits no longer for a client when the container is removed", async () => {
+    const outputs = createOutputHolds();
+    outputs.hold("a")();
+    outputs.restarted("a");
+    const end = outputs.untilSent("a");
+    outputs.removed("a");
+    expect(await stateOf(end)).to.equal("sent");
+  });
+
   it("does not wait if nobody has read the last run", async () => {
     const outputs = createOutputHolds();
     outputs.restarted("a");

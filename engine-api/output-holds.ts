@@ -51,7 +51,10 @@ export const createOutputHolds = (): OutputHolds => {
       const timer = setTimeout(end, OUTPUT_MS).unref();
       awaited.set(id, end);
     },
-    removed: (id) => void wasRead.delete(id),
+    removed(id) {
+      wasRead.delete(id);
+      awaited.get(id)?.();
+    },
     async untilSent(id) {
       const limit = sleep(OUTPUT_MS, "late", { ref: false });
       for (let pending = holds.get(id); pending !== undefined; pending = holds.get(id))

@@ -62,6 +62,22 @@ describe("events", () => {
       expect(lines.map((line) => JSON.parse(line).Action)).to.eql(["start", "die"]);
     });
 
+  it("leave out those that were waiting before a client without `since` came", async () => {
+    const never = () => ({ [Symbol.asyncIterator]: () => ({ next: () => new Promise(() => {}) }) });
+    const { local } = fakeApi({ local: { watchContainers: never, watchVolumes: never } });
+    const events = createEventLog(local, silentLogger);
+    const sent = events.holdEnd("a");
+    events.add(dockerEvent("container", "die", "a", {}, Date.now()));
+    const stop = new AbortController();
+    const api = fakeApi({ local, events, control: { events: never } });
+    const { stream } = await eventRoutes[0].handle(fakeCall({ signal: stop.signal }), api);
+    events.add(dockerEvent("container", "start", "a", {}, Date.now()));
+    sent();
+    const { value } = await stream.next();
+    stop.abort();
+    expect(JSON.parse(value).Action).to.equal("start");
+  });
+
   it("continue after the last one when the leader changes", async () => {
     const stop = new AbortController();
     const requests: (number | undefined)[] = [];
@@ -74,7 +90,7 @@ describe("events", () => {
         if (version === 3) await once(stop.signal, "abort");
       },
     };
-    const own = { recorded: [], live: createQueue<DockerEvent>() };
+    const own = { recorded: [], held: new Set(), live: createQueue<DockerEvent>() };
     const following = fakeApi({ control: cluster, events: { follow: () => own } });
     const call = fakeCall({ query: new URLSearchParams(), signal: stop.signal });
     const { stream } = (await eventRoutes[0]!.handle(call, following)) as StreamAnswer;

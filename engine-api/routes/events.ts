@@ -43,8 +43,9 @@ const events = async ({ query, signal: gone }: Call, api: Api): Promise<Answer> 
   const own = api.events.follow(signal);
   const isInTime = ({ timeNano }: DockerEvent): boolean => until === 0 || timeNano <= until * 1e6;
   const isIn = (event: DockerEvent): boolean => event.timeNano >= since * 1e6 && isInTime(event);
+  const hasPast = since !== 0 || until !== 0;
   const stream = async function* () {
-    if (since !== 0 || until !== 0) {
+    if (hasPast) {
       const past = own.recorded.filter(isIn);
       for await (const event of ofCluster(api, gone, since, Math.min(until || now, now))) past.push(event);
       for (const event of past.sort((a, b) => a.timeNano - b.timeNano))
@@ -61,7 +62,7 @@ const events = async ({ query, signal: gone }: Call, api: Api): Promise<Answer> 
       }
     };
     // The node's events can be held back beyond `since` or `until`.
-    pass(own.live, isIn).then(merged.end, merged.fail);
+    pass(own.live, (event) => isIn(event) && (hasPast || !own.held.has(event))).then(merged.end, merged.fail);
     if (!signal.aborted)
       pass(ofCluster(api, signal, now), isInTime).catch((error) => signal.aborted || merged.fail(error));
     for await (const event of merged) if (matchesEvent(event, filters)) yield line(event);
