@@ -130,6 +130,8 @@ for (const [kind, createStorage] of Object.entries(KINDS))
       await status.exit;
       expect(status.text()).to.include("volume restore --cancel pg_replica");
       expect(existsSync(join(cluster.node(manager).dir, "data/volumes/pg_replica"))).to.equal(false);
+      // The leader may have been lost while it removed old snapshots (docs/reference/backups.md).
+      storage.restic("unlock", "--remove-all");
       expect(at("backup now")).to.include("Saved volume pg_primary of pg_db.1");
     });
   });
