@@ -7,7 +7,7 @@ NODEJS := node_modules/.bin/node
 TESTS := $(NODEJS) test-cluster/runner/main.ts
 CHANGED := $(NODEJS) test-cluster/runner/changed/main.ts
 PACKAGES := crun conmon nftables libnftables1 iproute2 iputils-ping tcpdump bind9-dnsutils dnsmasq-base curl iperf3 busybox-static conntrack jq procps util-linux tini openssh-client dropbear-bin man-db skopeo xz-utils bzip2 buildah python3-docker ca-certificates openssl haproxy rsync restic
-# To compile the C programs in node-agent/runtime
+# To compile the C programs in node-agent/containers/runtime
 BUILD_PACKAGES := gcc libc6-dev
 CROSS_PACKAGES_amd64 := gcc-x86-64-linux-gnu libc6-dev-amd64-cross
 CROSS_PACKAGES_arm64 := gcc-aarch64-linux-gnu libc6-dev-arm64-cross

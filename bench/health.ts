@@ -6,9 +6,9 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { spawn } from "#base/linux/spawn.ts";
-import { openRuntime } from "#node-agent/runtime/crun-runtime.ts";
-import { idleContainer } from "#node-agent/runtime/testing/idle-container.ts";
-import { makeRootfs } from "#node-agent/runtime/testing/with-crun.ts";
+import { openRuntime } from "#node-agent/containers/runtime/crun-runtime.ts";
+import { idleContainer } from "#node-agent/containers/runtime/testing/idle-container.ts";
+import { makeRootfs } from "#node-agent/containers/runtime/testing/with-crun.ts";
 import { cpuMs } from "./measure/cpu.ts";
 import { printFigures, spread } from "./measure/figures.ts";
 

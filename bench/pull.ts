@@ -4,7 +4,7 @@
 import { execFileSync } from "node:child_process";
 import { lstatSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { publish, startRegistry } from "#node-agent/images/testing/registry-server.ts";
+import { publish, startRegistry } from "#node-agent/storage/images/testing/registry-server.ts";
 import { ROOT } from "#test-cluster/netns/cluster.ts";
 import { formCluster } from "#test-cluster/netns/form.ts";
 import { compare } from "./measure/alternate.ts";

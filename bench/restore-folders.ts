@@ -9,9 +9,9 @@ import { promisify } from "node:util";
 import { syncFilesystem } from "#base/linux/files.ts";
 import { restic, saveSnapshot } from "#base/linux/restic.ts";
 import { S3_KEYS, startMockS3 } from "#base/testing/mock-s3.ts";
-import { restoreVolume } from "#node-agent/volumes/backup/restore.ts";
-import { createDiskRoom, freeBytesIn } from "#node-agent/volumes/room.ts";
-import { DATA, SPEC, writeSpec } from "#node-agent/volumes/volume-folder.ts";
+import { restoreVolume } from "#node-agent/storage/volumes/backup/restore.ts";
+import { createDiskRoom, freeBytesIn } from "#node-agent/storage/volumes/room.ts";
+import { DATA, SPEC, writeSpec } from "#node-agent/storage/volumes/volume-folder.ts";
 import { AgentRestoreRequest } from "#proto/gen/dispatcher.ts";
 import { printFigures, spread } from "./measure/figures.ts";
 

@@ -6,7 +6,7 @@ import { setFlagsFromString } from "node:v8";
 import { LARGE_LEADER_HEAP_GROWTH } from "#base/node/manager-heap.ts";
 import { MIN_SESSIONS } from "#control-plane/manager/connection-memory.ts";
 import { createNetwork, createService, updateService } from "#control-plane/operations/index.ts";
-import { MANAGER_HEAP } from "#node-agent/manager/manager-process.ts";
+import { MANAGER_HEAP } from "#node-agent/cluster/manager/manager-process.ts";
 import { NetworkSpec, PortConfig, ServiceSpec, type Task, TaskState } from "#proto/gen/types.ts";
 import { isLost } from "#proto/model/node.ts";
 import { type Cost, createLeader, IMAGE, type Leader } from "#test-cluster/scale/leader.ts";

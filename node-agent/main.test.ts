@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { lockFolder } from "#base/linux/files.ts";
-import { detectCgroups } from "#node-agent/runtime/cgroup.ts";
+import { detectCgroups } from "#node-agent/containers/runtime/cgroup.ts";
 
 const MAIN = join(import.meta.dirname, "main.ts");
 

@@ -8,7 +8,7 @@ import { COMPILER_PACKAGES, HOST_PACKAGES, type HostPackageName } from "#base/ho
 import { installCommand, whyTooOld } from "#base/linux/installed-programs.ts";
 import { isInstalled } from "#base/linux/spawn.ts";
 import type { Logger } from "#base/log.ts";
-import { hostFacts } from "#node-agent/runtime/host-facts.ts";
+import { hostFacts } from "#node-agent/containers/runtime/host-facts.ts";
 
 const LIBRARY_INDEX = "/etc/ld.so.cache";
 
@@ -37,7 +37,7 @@ const IS_PRESENT: Readonly<Record<HostPackageName, () => boolean>> = {
 /** Names all missing packages in one line: in an error if no container could run, otherwise in a warning. */
 export const checkPackages = (logger: Logger): void => {
   const missing = HOST_PACKAGES.filter(({ name }) => !IS_PRESENT[name]());
-  const hasHelpers = existsSync(fileURLToPath(import.meta.resolve("#node-agent/runtime/enter")));
+  const hasHelpers = existsSync(fileURLToPath(import.meta.resolve("#node-agent/containers/runtime/enter")));
   const names = [...missing.map(({ name }) => name), ...(hasHelpers ? [] : COMPILER_PACKAGES)];
   if (names.length === 0) return;
   const remedy = installCommand(names);

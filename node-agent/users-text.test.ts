@@ -9,8 +9,8 @@ import { PROGRAM_ENV } from "#base/linux/spawn.ts";
 import { awkwardArgument, awkwardText, unlessRefused } from "#base/testing/awkward-text.ts";
 import { buildArguments } from "#node-agent/build/build-arguments.ts";
 import { hostFlags } from "#node-agent/build/network-flags.ts";
-import { extraHosts, hostsFile, resolvConfFile } from "#node-agent/reconcile/etc-files.ts";
-import { fstabLine } from "#node-agent/volumes/filesystem.ts";
+import { fstabLine } from "#node-agent/storage/volumes/filesystem.ts";
+import { extraHosts, hostsFile, resolvConfFile } from "#node-agent/tasks/reconcile/etc-files.ts";
 import { Task } from "#proto/gen/types.ts";
 import { linkHosts } from "#specs/container/links.ts";
 

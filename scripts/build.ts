@@ -82,12 +82,12 @@ const PROCESSES = {
   agent: "node-agent/main.ts",
   manager: "control-plane/manager/main.ts",
   recovery: "control-plane/manager/recovery/main.ts",
-  floating: "node-agent/floating/worker.ts",
-  "dns-stand-in": "node-agent/networking/stand-in.ts",
+  floating: "node-agent/ingress/floating/worker.ts",
+  "dns-stand-in": "node-agent/network/reconciler/stand-in.ts",
   networking: "net/exec/worker.ts",
   x509: "base/node/x509-worker.ts",
   acme: "control-plane/controllers/certificates/acme/worker.ts",
-  layers: "node-agent/images/layers/layer-worker.ts",
+  layers: "node-agent/storage/images/layers/layer-worker.ts",
 };
 rmSync(join(dist, "node.new"), { recursive: true, force: true });
 await bundleNode({
@@ -101,9 +101,9 @@ await bundleNode({
 });
 for (const name of Object.keys(PROCESSES)) escapeToAscii(join(dist, `node.new/${name}.mjs`));
 const C_PROGRAMS = {
-  enter: "node-agent/runtime/enter",
-  keeper: "node-agent/networking/keeper",
-  remount: "node-agent/runtime/remount",
+  enter: "node-agent/containers/runtime/enter",
+  keeper: "node-agent/network/reconciler/keeper",
+  remount: "node-agent/containers/runtime/remount",
 };
 rmSync(join(dist, "helpers"), { recursive: true, force: true });
 for (const [name, path] of Object.entries(C_PROGRAMS)) cpSync(join(root, `${path}.c`), join(dist, `helpers/${name}.c`));

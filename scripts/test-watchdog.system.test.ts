@@ -32,7 +32,7 @@ describe("the watchdog of tests", () => {
   });
 
   it("watches even if the first test leaves the process unable to open files", () => {
-    const forbid = import.meta.resolve("#node-agent/runtime/testing/forbid-files.ts");
+    const forbid = import.meta.resolve("#node-agent/containers/runtime/testing/forbid-files.ts");
     const { signal, stdout } = runTests(`
       import { forbidFiles } from ${JSON.stringify(forbid)};
       it("spins", () => {

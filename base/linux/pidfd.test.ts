@@ -1,6 +1,6 @@
 import { expect } from "chai";
-import { forbidFiles } from "#node-agent/runtime/testing/forbid-files.ts";
-import { startWithoutFirstThread } from "#node-agent/runtime/testing/without-first-thread.ts";
+import { forbidFiles } from "#node-agent/containers/runtime/testing/forbid-files.ts";
+import { startWithoutFirstThread } from "#node-agent/containers/runtime/testing/without-first-thread.ts";
 import { isAlive, sendSignal, startTicks, watchProcess } from "./pidfd.ts";
 import { PROGRAM_ENV, spawn } from "./spawn.ts";
 

@@ -4,10 +4,10 @@ import { spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
-import { hostFacts } from "#node-agent/runtime/host-facts.ts";
-import { ociConfig } from "#node-agent/runtime/oci/bundle.ts";
-import { idleContainer } from "#node-agent/runtime/testing/idle-container.ts";
-import { makeRootfs } from "#node-agent/runtime/testing/with-crun.ts";
+import { hostFacts } from "#node-agent/containers/runtime/host-facts.ts";
+import { ociConfig } from "#node-agent/containers/runtime/oci/bundle.ts";
+import { idleContainer } from "#node-agent/containers/runtime/testing/idle-container.ts";
+import { makeRootfs } from "#node-agent/containers/runtime/testing/with-crun.ts";
 import { removeCgroup } from "#test-cluster/netns/system.ts";
 import { cpuSecondsOf, createCpuGroup } from "./cpu-time.ts";
 

@@ -1,6 +1,6 @@
 // Counts what a node's kernel gets for two services that may only talk to each other. No container runs for that.
 import { ruleEntries } from "#net/policy/encode.ts";
-import { compileNetwork } from "#node-agent/policy/compile.ts";
+import { compileNetwork } from "#node-agent/network/policy/compile.ts";
 import { Workload } from "#proto/gen/policy.ts";
 
 /** The worst case: the node has all tasks. */

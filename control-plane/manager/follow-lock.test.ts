@@ -56,7 +56,7 @@ describe("a manager's lock", () => {
   };
 
   /**
-   * Simulates an agent (node-agent/membership/own-manager.ts) and a manager that follows the lock of `cluster`. Calls
+   * Simulates an agent (node-agent/cluster/membership/own-manager.ts) and a manager that follows the lock of `cluster`. Calls
    * `onWrite` after each change on the disk.
    */
   const live = (dir: string, cluster: { version: number; unlockKey: string }, onWrite: () => void) => {

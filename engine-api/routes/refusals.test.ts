@@ -10,8 +10,8 @@ import { startTestManager, type TestManager } from "#control-plane/manager/testi
 import type { Api, Route } from "#engine-api/http/route.ts";
 import { createEngineServer } from "#engine-api/http/server.ts";
 import { ROUTES } from "#engine-api/routes/routes.ts";
-import { requireName } from "#node-agent/images/reference.ts";
-import { checkVolumeName } from "#node-agent/volumes/volume-folder.ts";
+import { requireName } from "#node-agent/storage/images/reference.ts";
+import { checkVolumeName } from "#node-agent/storage/volumes/volume-folder.ts";
 import { ControlDefinition, RunContainerRequest } from "#proto/gen/control.ts";
 import { InfoResponse } from "#proto/gen/node.ts";
 import { TaskState } from "#proto/gen/types.ts";

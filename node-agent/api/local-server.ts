@@ -3,8 +3,8 @@
 import type { Server } from "@grpc/grpc-js";
 import { createLocalService, type LocalOptions } from "#node-agent/api/local-service.ts";
 import { ownContainerCalls } from "#node-agent/api/own-containers.ts";
+import type { StreamContext } from "#node-agent/api/streams/stream-context.ts";
 import { type BuildNetworkOptions, createBuildNetworks } from "#node-agent/build/build-network.ts";
-import type { StreamContext } from "#node-agent/streams/stream-context.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { NodeLocalDefinition } from "#proto/gen/node.ts";
 import { QuorumDefinition } from "#proto/gen/quorum.ts";

@@ -2,9 +2,9 @@
 import { fieldError } from "#base/errors.ts";
 import type { Builder } from "#node-agent/build/build-image.ts";
 import type { BuildNetworks } from "#node-agent/build/build-network.ts";
-import { importImage } from "#node-agent/images/import-image.ts";
-import type { TagReports } from "#node-agent/images/reports/tag-reports.ts";
-import type { ImageStore } from "#node-agent/images/store.ts";
+import { importImage } from "#node-agent/storage/images/import-image.ts";
+import type { TagReports } from "#node-agent/storage/images/reports/tag-reports.ts";
+import type { ImageStore } from "#node-agent/storage/images/store.ts";
 import type { BuildStart, LoadImageRequest, NodeLocalDefinition } from "#proto/gen/node.ts";
 import { withStart } from "#proto/rpc/inputs.ts";
 import type { Handlers } from "#proto/rpc/server.ts";

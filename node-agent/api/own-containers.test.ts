@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { ownContainerCalls } from "#node-agent/api/own-containers.ts";
-import type { StreamContext } from "#node-agent/streams/stream-context.ts";
+import type { StreamContext } from "#node-agent/api/streams/stream-context.ts";
 
 describe("calls that an agent answers without a manager", () => {
   const names: Readonly<Record<string, string>> = { box: "t1", "web.1": "t2", t2: "t2" };

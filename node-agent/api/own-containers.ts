@@ -2,8 +2,8 @@
 // them, so there is only one implementation.
 import { messageBytes } from "#base/message-bytes.ts";
 import { createQueue } from "#base/queue.ts";
-import { answer } from "#node-agent/streams/serve-stream.ts";
-import type { StreamContext } from "#node-agent/streams/stream-context.ts";
+import { answer } from "#node-agent/api/streams/serve-stream.ts";
+import type { StreamContext } from "#node-agent/api/streams/stream-context.ts";
 import type {
   ExecInput,
   ExecOutput,

@@ -1,8 +1,8 @@
 // The calls that restore a cluster and its images on this node.
 import { Mutex } from "#base/flow-control/mutex.ts";
-import { restoreImages } from "#node-agent/images/restore-images.ts";
-import type { ImageStore } from "#node-agent/images/store.ts";
-import type { ClusterNode } from "#node-agent/membership/cluster-node.ts";
+import type { ClusterNode } from "#node-agent/cluster/membership/cluster-node.ts";
+import { restoreImages } from "#node-agent/storage/images/restore-images.ts";
+import type { ImageStore } from "#node-agent/storage/images/store.ts";
 import type { NodeLocalDefinition } from "#proto/gen/node.ts";
 import type { Handlers } from "#proto/rpc/server.ts";
 

@@ -10,8 +10,8 @@ import { createLocalServer, type LocalServerOptions } from "#node-agent/api/loca
 import { createLocalReads, type LocalOptions } from "#node-agent/api/local-service.ts";
 import { untilRead } from "#node-agent/api/until-read.ts";
 import type { AgentConfig } from "#node-agent/config.ts";
-import { type AgentMetricsOptions, createAgentMetrics } from "#node-agent/metrics/agent-metrics.ts";
-import { type CollectMetrics, metricsServer } from "#node-agent/metrics/server.ts";
+import { type AgentMetricsOptions, createAgentMetrics } from "#node-agent/reports/metrics/agent-metrics.ts";
+import { type CollectMetrics, metricsServer } from "#node-agent/reports/metrics/server.ts";
 import { grpcListen, listenLocally } from "#proto/rpc/local-socket.ts";
 
 type MetricsParts = Omit<AgentMetricsOptions, "longestTurnMs" | "hostname">;

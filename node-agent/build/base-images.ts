@@ -1,12 +1,12 @@
 // Finds the images that a Dockerfile is based on.
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { withoutStoredCredentials } from "#base/registry-credentials.ts";
-import { architectureOf } from "#node-agent/images/platform.ts";
-import { remoteReference } from "#node-agent/images/reference.ts";
-import type { Registry } from "#node-agent/images/registry.ts";
-import type { ClusterImages } from "#node-agent/images/reports/cluster-images.ts";
-import type { ImageStore } from "#node-agent/images/store.ts";
-import type { ImageSupply } from "#node-agent/images/supply.ts";
+import { architectureOf } from "#node-agent/storage/images/platform.ts";
+import { remoteReference } from "#node-agent/storage/images/reference.ts";
+import type { Registry } from "#node-agent/storage/images/registry.ts";
+import type { ClusterImages } from "#node-agent/storage/images/reports/cluster-images.ts";
+import type { ImageStore } from "#node-agent/storage/images/store.ts";
+import type { ImageSupply } from "#node-agent/storage/images/supply.ts";
 import type { BuildStart } from "#proto/gen/node.ts";
 import { PullPolicy } from "#proto/gen/types.ts";
 import { isLocalImage, registryOf } from "#proto/model/image.ts";

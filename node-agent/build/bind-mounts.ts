@@ -1,7 +1,7 @@
 // Finds what the files of each `RUN --mount=type=bind` depend on, because the cache of buildah does not look at them.
 import { createHash, randomUUID } from "node:crypto";
 import { type From, type Instruction, Keyword } from "dockerfile-ast";
-import { expandVariables } from "#node-agent/images/image-settings.ts";
+import { expandVariables } from "#node-agent/storage/images/image-settings.ts";
 import { mayDownload, triggerMayDownload, triggerReferences } from "./cache-keys.ts";
 import { flagReferences, flagsOf, type Range } from "./instruction-flags.ts";
 import { optionsOf } from "./mount-options.ts";

@@ -1,6 +1,6 @@
 // Converts the configurations of images on their way into buildah's store and out of it. Pure.
 import { hash } from "node:crypto";
-import { exposedPorts } from "#node-agent/images/exposed-ports.ts";
+import { exposedPorts } from "#node-agent/storage/images/exposed-ports.ts";
 import { isKeyStep } from "./cache-keys.ts";
 import { type CommandShells, type Commands, withShells } from "./shell-commands.ts";
 import { SPARE_PORT } from "./steps.ts";

@@ -1,6 +1,6 @@
 // Adds the results of a finished build to the image store.
 import { TswarmError } from "#base/errors.ts";
-import type { ImageStore } from "#node-agent/images/store.ts";
+import type { ImageStore } from "#node-agent/storage/images/store.ts";
 import type { BuildStart } from "#proto/gen/node.ts";
 import type { BuildOutput } from "./build-output.ts";
 import type { BaseImage, BuildStore } from "./build-store.ts";

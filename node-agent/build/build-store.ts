@@ -7,12 +7,18 @@ import { sizesOf } from "#base/linux/folder-sizes.ts";
 import { captureProgram } from "#base/linux/program.ts";
 import { removeFolders } from "#base/linux/remove-folders.ts";
 import { PROGRAM_ENV } from "#base/linux/spawn.ts";
-import { packFiles } from "#node-agent/container-files/pack-files.ts";
-import { layerType, PLAIN_LAYER } from "#node-agent/images/layers/layer-type.ts";
-import { writeLayer } from "#node-agent/images/layers/write-layer.ts";
-import { blobFile, type ReceivingFolders, readJson, setManifest, writeJsonBlob } from "#node-agent/images/layout.ts";
-import { type Descriptor, hexOf, type Manifest, ociManifest } from "#node-agent/images/oci.ts";
-import type { ImageStore } from "#node-agent/images/store.ts";
+import { packFiles } from "#node-agent/storage/container-files/pack-files.ts";
+import { layerType, PLAIN_LAYER } from "#node-agent/storage/images/layers/layer-type.ts";
+import { writeLayer } from "#node-agent/storage/images/layers/write-layer.ts";
+import {
+  blobFile,
+  type ReceivingFolders,
+  readJson,
+  setManifest,
+  writeJsonBlob,
+} from "#node-agent/storage/images/layout.ts";
+import { type Descriptor, hexOf, type Manifest, ociManifest } from "#node-agent/storage/images/oci.ts";
+import type { ImageStore } from "#node-agent/storage/images/store.ts";
 import {
   baseName,
   type Configuration,

@@ -11,7 +11,7 @@ import {
 } from "dockerfile-ast";
 import { fieldError } from "#base/errors.ts";
 import { limitTime } from "#base/node/limit-time.ts";
-import { expandVariables } from "#node-agent/images/image-settings.ts";
+import { expandVariables } from "#node-agent/storage/images/image-settings.ts";
 import { ADDED_OPTIONS, BIND_OPTIONS, type BindMount, bindMountsOf, downloadingStages } from "./bind-mounts.ts";
 import { keyStep, keySteps, triggerKey, triggerMounts } from "./cache-keys.ts";
 import { INLINE_FILES, type InlineFile, replaceHeredocs } from "./heredocs.ts";

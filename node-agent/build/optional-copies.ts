@@ -4,7 +4,7 @@ import { posix } from "node:path";
 import { type Copy, type Instruction, Keyword } from "dockerfile-ast";
 import { closeFd } from "#base/linux/descriptors.ts";
 import { namesIn } from "#base/node/file-names.ts";
-import { openFolder, pathIn, unlessGone } from "#node-agent/runtime/places.ts";
+import { openFolder, pathIn, unlessGone } from "#node-agent/containers/runtime/places.ts";
 import { ignoreTest } from "#specs/dockerignore.ts";
 
 /** Returns the names in a folder of the context. */

@@ -14,7 +14,7 @@ import {
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { PROGRAM_ENV } from "#base/linux/spawn.ts";
-import { fstabLine } from "#node-agent/volumes/filesystem.ts";
+import { fstabLine } from "#node-agent/storage/volumes/filesystem.ts";
 import type { BuildStore } from "./build-store.ts";
 import { CACHE_FOLDERS, type Workspace } from "./workspaces.ts";
 

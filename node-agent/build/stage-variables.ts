@@ -1,6 +1,6 @@
 // The values of variables in the lines of a Dockerfile. Pure.
 import { type From, type Instruction, Keyword, Property, type PropertyInstruction } from "dockerfile-ast";
-import { expandVariables } from "#node-agent/images/image-settings.ts";
+import { expandVariables } from "#node-agent/storage/images/image-settings.ts";
 import { splitPair } from "#specs/quantities.ts";
 
 export type LookUp = (name: string) => string | undefined;

@@ -5,7 +5,7 @@ import { chmod, mkdtemp } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { removeFolders } from "#base/linux/remove-folders.ts";
 import type { Logger } from "#base/log.ts";
-import { detectCgroups, endCgroup, removeStrayFiles } from "#node-agent/runtime/cgroup.ts";
+import { detectCgroups, endCgroup, removeStrayFiles } from "#node-agent/containers/runtime/cgroup.ts";
 import type { BuildStore } from "./build-store.ts";
 
 export type Workspace = {

@@ -58,7 +58,7 @@ describe("the import rules", () => {
     });
 
   it("refuse system calls outside of their folders, and clocks in pure code", () => {
-    const files = { "node-agent/images/a.ts": 'import koffi from "koffi";', "proto/model/a.ts": "Date.now()" };
+    const files = { "node-agent/storage/images/a.ts": 'import koffi from "koffi";', "proto/model/a.ts": "Date.now()" };
     expect(violationsOf(sources(files))).to.have.length(2);
   });
 });

@@ -1,7 +1,7 @@
 // docs/reference/metrics.md: the metrics of agents and managers.
 import type { MetricDefinitions } from "#base/metrics.ts";
 import { MANAGER_METRICS } from "#control-plane/monitoring/metrics/definitions.ts";
-import { AGENT_METRICS } from "#node-agent/metrics/definitions.ts";
+import { AGENT_METRICS } from "#node-agent/reports/metrics/definitions.ts";
 
 const table = (definitions: MetricDefinitions): string =>
   [

@@ -2,7 +2,7 @@
 // Their builds are loaded from one archive, and their volumes are written to the nodes' disks, because the usual ways take hours.
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { DATA, SPEC, type VolumeSpec } from "#node-agent/volumes/volume-folder.ts";
+import { DATA, SPEC, type VolumeSpec } from "#node-agent/storage/volumes/volume-folder.ts";
 import { ControlDefinition, DeployStackRequest, RemoveStackRequest } from "#proto/gen/control.ts";
 import { createClient, openChannel } from "#proto/rpc/client.ts";
 import { parseStack } from "#specs/stack/parse.ts";

@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
 import { dockerEnvironment, installDockerClients } from "#base/testing/docker-clients.ts";
-import { type RegistryServer, startRegistry } from "#node-agent/images/testing/registry-server.ts";
+import { type RegistryServer, startRegistry } from "#node-agent/storage/images/testing/registry-server.ts";
 import { BASE, SECRET, writeApp } from "#test-cluster/e2e/buildkit-app.ts";
 import { eventually, startCluster } from "#test-cluster/e2e/fixture.ts";
 import { inventory } from "#test-cluster/interruptions/inventory.ts";

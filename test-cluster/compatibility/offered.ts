@@ -6,7 +6,7 @@ import { MANAGER_METRICS } from "#control-plane/monitoring/metrics/definitions.t
 import { ROUTES } from "#engine-api/routes/routes.ts";
 import { unsupportedRoutes } from "#engine-api/routes/unsupported.ts";
 import { AGENT_FLAGS } from "#node-agent/config.ts";
-import { AGENT_METRICS } from "#node-agent/metrics/definitions.ts";
+import { AGENT_METRICS } from "#node-agent/reports/metrics/definitions.ts";
 import { EVENT_REASONS } from "#proto/model/event-info.ts";
 import { REASONS } from "#proto/model/reasons.ts";
 import { TASK_ERRORS } from "#proto/model/task-error.ts";

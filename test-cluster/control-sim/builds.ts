@@ -3,7 +3,7 @@
 import { namingCalls } from "#node-agent/api/naming-calls.ts";
 import type { Builder } from "#node-agent/build/build-image.ts";
 import type { BuildNetworks } from "#node-agent/build/build-network.ts";
-import type { TagReports } from "#node-agent/images/reports/tag-reports.ts";
+import type { TagReports } from "#node-agent/storage/images/reports/tag-reports.ts";
 import { type BuildStart, NodeLocalDefinition } from "#proto/gen/node.ts";
 import { addService, type Handlers } from "#proto/rpc/server.ts";
 import { collectMethods, type Listener } from "#test-cluster/control-sim/grpc.ts";

@@ -3,7 +3,7 @@ import type { Clock } from "#base/clock.ts";
 import { type Random, seededRandom } from "#base/random.ts";
 import { type CandidateStream, createGrantor, type Grantor } from "#control-plane/api/floating/grantor.ts";
 import { createVoting, type Voting } from "#control-plane/api/floating/voting.ts";
-import { Candidate } from "#node-agent/floating/candidate.ts";
+import { Candidate } from "#node-agent/ingress/floating/candidate.ts";
 import { type Actor, EventHeap, type QueuedEvent } from "#test-cluster/sim-kit/event-heap.ts";
 
 type Manager = { readonly actor: Actor; readonly voting: Voting; readonly grantor: Grantor };

@@ -1,6 +1,6 @@
 // Simulated probes of other hosts. Kernels answer them, so only links and power matter.
 import type { Clock } from "#base/clock.ts";
-import type { HostProbes } from "#node-agent/session/witness.ts";
+import type { HostProbes } from "#node-agent/cluster/session/witness.ts";
 
 const PERIOD_MS = 200;
 const MISSES = 3;

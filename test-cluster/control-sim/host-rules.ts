@@ -1,6 +1,6 @@
 // Checks properties of the hosts that must hold regardless of the managers' state: which containers run, and which
 // addresses they use.
-import type { View } from "#node-agent/session/view.ts";
+import type { View } from "#node-agent/cluster/session/view.ts";
 import { type Task, TaskState, type TaskStatus } from "#proto/gen/types.ts";
 import type { HostWatch, SimHost } from "#test-cluster/control-sim/host.ts";
 import type { Reference } from "#test-cluster/control-sim/reference.ts";

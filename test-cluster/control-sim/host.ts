@@ -9,24 +9,24 @@ import type { Client } from "@grpc/grpc-js";
 import { TswarmError } from "#base/errors.ts";
 import type { Random } from "#base/random.ts";
 import { createSupervisor } from "#base/supervisor.ts";
-import { localVolumesOf, withReports } from "#node-agent/description/reported-volumes.ts";
-import { TagReports } from "#node-agent/images/reports/tag-reports.ts";
-import { createImageSupply, type SupplyOptions } from "#node-agent/images/supply.ts";
-import { dispatcherOf } from "#node-agent/membership/current-membership.ts";
-import type { Networking } from "#node-agent/networking/networking.ts";
-import type { Rest } from "#node-agent/reconcile/resting-volumes.ts";
-import { startTaskRunner, type TaskRunner } from "#node-agent/reconcile/task-runner.ts";
-import { createTaskTable } from "#node-agent/reconcile/task-table.ts";
-import type { ContainerState, ExitStatus, Runtime } from "#node-agent/runtime/runtime.ts";
-import { followViews } from "#node-agent/session/follow-views.ts";
-import { createManagerContact } from "#node-agent/session/manager-contact.ts";
-import { type Session, startSession } from "#node-agent/session/session.ts";
-import { emptyView, type View } from "#node-agent/session/view.ts";
-import { openViewStore, type ViewStore } from "#node-agent/session/view-store.ts";
-import { Witness } from "#node-agent/session/witness.ts";
-import { requestMoves } from "#node-agent/shutdown/host-shutdown.ts";
-import { serveStream } from "#node-agent/streams/serve-stream.ts";
-import type { StreamContext } from "#node-agent/streams/stream-context.ts";
+import { serveStream } from "#node-agent/api/streams/serve-stream.ts";
+import type { StreamContext } from "#node-agent/api/streams/stream-context.ts";
+import { dispatcherOf } from "#node-agent/cluster/membership/current-membership.ts";
+import { followViews } from "#node-agent/cluster/session/follow-views.ts";
+import { createManagerContact } from "#node-agent/cluster/session/manager-contact.ts";
+import { type Session, startSession } from "#node-agent/cluster/session/session.ts";
+import { emptyView, type View } from "#node-agent/cluster/session/view.ts";
+import { openViewStore, type ViewStore } from "#node-agent/cluster/session/view-store.ts";
+import { Witness } from "#node-agent/cluster/session/witness.ts";
+import type { ContainerState, ExitStatus, Runtime } from "#node-agent/containers/runtime/runtime.ts";
+import type { Networking } from "#node-agent/network/reconciler/networking.ts";
+import { localVolumesOf, withReports } from "#node-agent/reports/description/reported-volumes.ts";
+import { TagReports } from "#node-agent/storage/images/reports/tag-reports.ts";
+import { createImageSupply, type SupplyOptions } from "#node-agent/storage/images/supply.ts";
+import type { Rest } from "#node-agent/tasks/reconcile/resting-volumes.ts";
+import { startTaskRunner, type TaskRunner } from "#node-agent/tasks/reconcile/task-runner.ts";
+import { createTaskTable } from "#node-agent/tasks/reconcile/task-table.ts";
+import { requestMoves } from "#node-agent/tasks/shutdown/host-shutdown.ts";
 import type { StreamRequest } from "#proto/gen/dispatcher.ts";
 import { NodeDescription, type NodeRole, type Task, type TaskStatus } from "#proto/gen/types.ts";
 import { CLUSTER_VERSION } from "#proto/versions.ts";
@@ -43,7 +43,7 @@ import { between, chance, exponential, fork, pick } from "#test-cluster/sim-kit/
 import type { Actor } from "#test-cluster/sim-kit/event-heap.ts";
 import { simulatedVolumeReports } from "./volume-reports.ts";
 
-/** As in node-agent/description/description-changes.ts. */
+/** As in node-agent/reports/description/description-changes.ts. */
 const CONFIRMATION_MS = 10_000;
 /** The streams that the real code of the agent serves. */
 const REAL_STREAMS: readonly unknown[] = ["probe", "image", "prefetch", "attach"];
@@ -180,7 +180,7 @@ export class SimHost {
 
   /**
    * The addresses that the agent tries to reach. Same as `knownManagers` in
-   * node-agent/membership/state/known-managers.ts.
+   * node-agent/cluster/membership/state/known-managers.ts.
    */
   get managerAddresses(): string[] {
     const own = managerAddress(this.name);
@@ -572,7 +572,7 @@ export class SimHost {
     this.#world.note(`${actor.name} pauses for ${ms.toFixed(0)} ms`);
   }
 
-  /** The first step of node-agent/shutdown/host-shutdown.ts. If the request fails, the tasks end with the host. */
+  /** The first step of node-agent/tasks/shutdown/host-shutdown.ts. If the request fails, the tasks end with the host. */
   beginShutdown(): void {
     const { actor, session } = this.instance!;
     this.isShuttingDown = true;

@@ -1,8 +1,8 @@
 // The image store of a simulated host. An image is only its digest, so that is all that a transfer carries.
 import { createHash } from "node:crypto";
 import { TswarmError } from "#base/errors.ts";
-import type { PostponedTags } from "#node-agent/images/reports/postponed-tags.ts";
-import type { ImageStore, ResolvedImage } from "#node-agent/images/store.ts";
+import type { PostponedTags } from "#node-agent/storage/images/reports/postponed-tags.ts";
+import type { ImageStore, ResolvedImage } from "#node-agent/storage/images/store.ts";
 import type { ImageRemoval } from "#proto/gen/dispatcher.ts";
 import { NodeImage } from "#proto/gen/types.ts";
 

@@ -42,7 +42,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: "an agent accepts a gap in its view",
-    file: "node-agent/session/view.ts",
+    file: "node-agent/cluster/session/view.ts",
     from: "if (!complete && message.appliesTo !== view.sequence)",
     to: "if (false)",
     faults: { lossRate: 0.05 },
@@ -108,13 +108,13 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: "an agent keeps removed items of its view",
-    file: "node-agent/session/view.ts",
+    file: "node-agent/cluster/session/view.ts",
     from: "items.delete(key);",
     to: "",
   },
   {
     name: "an agent reports a status before it has saved it",
-    file: "node-agent/reconcile/statuses.ts",
+    file: "node-agent/tasks/reconcile/statuses.ts",
     from: "    tryToRecord(entry);\n    if (entry.assigned)",
     // 512 is TASK_RUNNING.
     to: "    if (entry.status.state < 512) tryToRecord(entry);\n    if (entry.assigned)",

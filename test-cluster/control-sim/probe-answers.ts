@@ -1,8 +1,8 @@
 // What the probes that a manager asks for find in the simulated world. The agents of their targets play no part: only
 // links, power, containers, and the view that each host's kernel was last given.
 import type { Clock } from "#base/clock.ts";
-import type { View } from "#node-agent/session/view.ts";
-import type { Prober } from "#node-agent/streams/stream-context.ts";
+import type { Prober } from "#node-agent/api/streams/stream-context.ts";
+import type { View } from "#node-agent/cluster/session/view.ts";
 import { type Probe, ProbeKind, ProbeResult } from "#proto/gen/control.ts";
 import type { Endpoint } from "#proto/gen/dispatcher.ts";
 import { isProxyId } from "#proto/model/route.ts";

@@ -1,9 +1,9 @@
 // Starts and removes managers on hosts as the roles of their nodes change. The agent's own code makes the decisions
-// (node-agent/membership/state). Certificates, directories and processes are not simulated: a node has a manager's
+// (node-agent/cluster/membership/state). Certificates, directories and processes are not simulated: a node has a manager's
 // certificate as long as it has a manager.
 import type { InitialMembers } from "#control-plane/store/log/raft/member-files.ts";
-import { nextStep } from "#node-agent/membership/state/next-step.ts";
-import { type Identity, type NodeState, nonMemberState } from "#node-agent/membership/state/node-state.ts";
+import { nextStep } from "#node-agent/cluster/membership/state/next-step.ts";
+import { type Identity, type NodeState, nonMemberState } from "#node-agent/cluster/membership/state/node-state.ts";
 import { NodeRole } from "#proto/gen/types.ts";
 import type { SimHost } from "#test-cluster/control-sim/host.ts";
 import { managerAddress, type SimManager } from "#test-cluster/control-sim/manager.ts";
@@ -89,7 +89,7 @@ export class Roles {
     this.changes++;
   }
 
-  /** Same as `checkQuorum` of node-agent/membership/follow-cluster.ts. */
+  /** Same as `checkQuorum` of node-agent/cluster/membership/follow-cluster.ts. */
   #askQuorum(host: SimHost, manager: SimManager): void {
     const { world, managers } = this.#options;
     const leader = managers.find((m) => m.leading)?.instance;

@@ -2,7 +2,7 @@
 // manager's state.
 import { crc32 } from "node:zlib";
 import { nodeView } from "#control-plane/nodes/view/testing/node-view.ts";
-import type { View } from "#node-agent/session/view.ts";
+import type { View } from "#node-agent/cluster/session/view.ts";
 import { Assignment, Assignments_Kind, ManagerMessage } from "#proto/gen/dispatcher.ts";
 import { hasKind, type ViewKey } from "#proto/node-view/keys.ts";
 import { changesOf } from "#proto/node-view/network-items.ts";

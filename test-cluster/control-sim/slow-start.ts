@@ -1,5 +1,5 @@
 // Programs that need some time until their health check passes. The real agent runs the check, whose argument is that time.
-import type { Probe } from "#node-agent/runtime/runtime.ts";
+import type { Probe } from "#node-agent/containers/runtime/runtime.ts";
 import { HealthCheck } from "#proto/gen/types.ts";
 
 export const healthyAfter = (ms: number): HealthCheck =>

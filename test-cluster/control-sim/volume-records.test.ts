@@ -15,8 +15,8 @@ import { acceptDescription } from "#control-plane/state/reports/node-report.ts";
 import { refuseSuccessor } from "#control-plane/volumes/restore/successors.ts";
 import { requestBackups } from "#control-plane/volumes/series.ts";
 import { savedCluster, using } from "#control-plane/volumes/testing/saved-cluster.ts";
-import { describeVolumes } from "#node-agent/description/described-volumes.ts";
-import { VolumeReports } from "#node-agent/description/volume-reports.ts";
+import { describeVolumes } from "#node-agent/reports/description/described-volumes.ts";
+import { VolumeReports } from "#node-agent/reports/description/volume-reports.ts";
 import { BackupSnapshot, VolumeRecord } from "#proto/gen/types.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
 

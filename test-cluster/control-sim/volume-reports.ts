@@ -1,5 +1,5 @@
 // The real reports of volumes, for a simulated disk.
-import { type VolumeReportOptions, VolumeReports } from "#node-agent/description/volume-reports.ts";
+import { type VolumeReportOptions, VolumeReports } from "#node-agent/reports/description/volume-reports.ts";
 import { NodeDescription, type VolumeRecord } from "#proto/gen/types.ts";
 import { recordsOf, type VolumeLists } from "#proto/model/volume-records.ts";
 

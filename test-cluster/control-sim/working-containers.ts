@@ -1,7 +1,7 @@
 // Checks that working containers keep working: the cluster stops one, or takes its traffic away, only if another task
 // has taken over or if there is an excuse. It judges by what really runs on the simulated hosts.
 import type { State, StateEvent } from "#control-plane/state/types.ts";
-import type { View } from "#node-agent/session/view.ts";
+import type { View } from "#node-agent/cluster/session/view.ts";
 import { ServiceMode, type Task, TaskState, UpdateOrder } from "#proto/gen/types.ts";
 import type { Excuses } from "#test-cluster/control-sim/excuses.ts";
 import type { Container, SimHost } from "#test-cluster/control-sim/host.ts";

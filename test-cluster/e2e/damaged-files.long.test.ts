@@ -2,7 +2,7 @@
 import { globSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import { DAMAGES } from "#node-agent/runtime/testing/damages.ts";
+import { DAMAGES } from "#node-agent/containers/runtime/testing/damages.ts";
 import { eventually, exec, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 

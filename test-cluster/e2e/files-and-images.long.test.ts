@@ -6,7 +6,7 @@ import { expect } from "chai";
 import { debianDocker } from "#base/testing/debian-package.ts";
 import { conformanceProblems } from "#engine-api/testing/conformance.ts";
 import { type RecordingProxy, startRecordingProxy } from "#engine-api/testing/recording-proxy.ts";
-import { type RegistryServer, startRegistry } from "#node-agent/images/testing/registry-server.ts";
+import { type RegistryServer, startRegistry } from "#node-agent/storage/images/testing/registry-server.ts";
 import { eventually, refused, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { ensureImages } from "#test-cluster/images/images.ts";
 import { inventory } from "#test-cluster/interruptions/inventory.ts";

@@ -1,8 +1,8 @@
-// The slow tests of node-agent/proxy/haproxy.
+// The slow tests of node-agent/ingress/proxy/haproxy.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
-import { certificate, Site, service, until } from "#node-agent/proxy/haproxy/testing/site.ts";
+import { certificate, Site, service, until } from "#node-agent/ingress/proxy/haproxy/testing/site.ts";
 
 describe("HAProxy", () => {
   let site: Site;

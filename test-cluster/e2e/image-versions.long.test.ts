@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { debianDocker } from "#base/testing/debian-package.ts";
-import { type RegistryServer, startRegistry } from "#node-agent/images/testing/registry-server.ts";
+import { type RegistryServer, startRegistry } from "#node-agent/storage/images/testing/registry-server.ts";
 import { eventually, list, ROOT, refused, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { ensureImages } from "#test-cluster/images/images.ts";
 import { createCluster, findCluster, type TestCluster } from "#test-cluster/netns/cluster.ts";

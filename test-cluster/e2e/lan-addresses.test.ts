@@ -1,6 +1,6 @@
 // A cluster whose containers get their addresses from the DHCP server of the LAN that connects its nodes.
 import { expect } from "chai";
-import { createDnsmasq, type Dnsmasq } from "#node-agent/networking/testing/dnsmasq.ts";
+import { createDnsmasq, type Dnsmasq } from "#node-agent/network/reconciler/testing/dnsmasq.ts";
 import { allOf, eventually, exec, list, refused, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import { run } from "#test-cluster/netns/system.ts";

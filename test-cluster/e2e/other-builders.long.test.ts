@@ -2,10 +2,15 @@
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import { nodeArchitecture } from "#node-agent/images/platform.ts";
-import { archivesOf, BASE_ENTRIES, DESCRIBE_FILES, LAYER_SHAPES } from "#node-agent/images/testing/layer-shapes.ts";
-import { type RegistryServer, startRegistry } from "#node-agent/images/testing/registry-server.ts";
-import { configOf, dockerArchive, tar } from "#node-agent/images/testing/testdata-archives.ts";
+import { nodeArchitecture } from "#node-agent/storage/images/platform.ts";
+import {
+  archivesOf,
+  BASE_ENTRIES,
+  DESCRIBE_FILES,
+  LAYER_SHAPES,
+} from "#node-agent/storage/images/testing/layer-shapes.ts";
+import { type RegistryServer, startRegistry } from "#node-agent/storage/images/testing/registry-server.ts";
+import { configOf, dockerArchive, tar } from "#node-agent/storage/images/testing/testdata-archives.ts";
 import { type Host, hostOf } from "#test-cluster/hosts/host.ts";
 import { startDockerd } from "#test-cluster/hosts/programs.ts";
 import { usualArchives } from "#test-cluster/images/images.ts";

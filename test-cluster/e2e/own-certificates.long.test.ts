@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { servedPem } from "#base/node/key-and-chain.ts";
 import { resolveCertificates } from "#control-plane/operations/routes/certificates.ts";
-import { Site, service } from "#node-agent/proxy/haproxy/testing/site.ts";
+import { Site, service } from "#node-agent/ingress/proxy/haproxy/testing/site.ts";
 
 const HOST = "shop.example.test";
 const DAY_MS = 86_400_000;

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect } from "chai";
 import { tcpListenerIn, tcpSocketIn, udpSocketIn } from "#net/kernel/sockets.ts";
-import { GRACE_SECONDS } from "#node-agent/networking/policy/name-gate.ts";
+import { GRACE_SECONDS } from "#node-agent/network/reconciler/policy/name-gate.ts";
 import { allOf, eventually, ROOT, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { usualArchives } from "#test-cluster/images/images.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";

@@ -15,9 +15,9 @@ import { forgetUnusedImages } from "#control-plane/volumes/backup/save-images.ts
 import { saveState } from "#control-plane/volumes/backup/save-state.ts";
 import { requestBackups } from "#control-plane/volumes/series.ts";
 import { savedCluster } from "#control-plane/volumes/testing/saved-cluster.ts";
-import { restoreImages } from "#node-agent/images/restore-images.ts";
-import { type ImageStore, openImageStore } from "#node-agent/images/store.ts";
-import { dockerArchive, inPieces, tar } from "#node-agent/images/testing/testdata-archives.ts";
+import { restoreImages } from "#node-agent/storage/images/restore-images.ts";
+import { type ImageStore, openImageStore } from "#node-agent/storage/images/store.ts";
+import { dockerArchive, inPieces, tar } from "#node-agent/storage/images/testing/testdata-archives.ts";
 import { ROOT } from "#test-cluster/e2e/fixture.ts";
 import { changedBackup } from "#tsctl/cluster/backup-flags.ts";
 

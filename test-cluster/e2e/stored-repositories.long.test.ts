@@ -10,10 +10,10 @@ import { fetchState } from "#control-plane/manager/recovery/repository.ts";
 import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
 import { stateOf } from "#control-plane/store/backup-file/contents.ts";
 import { decodeBackup } from "#control-plane/store/backup-file/format.ts";
-import { restoreImages } from "#node-agent/images/restore-images.ts";
-import { openImageStore } from "#node-agent/images/store.ts";
-import { restoreVolume } from "#node-agent/volumes/backup/restore.ts";
-import { createDiskRoom, freeBytesIn } from "#node-agent/volumes/room.ts";
+import { restoreImages } from "#node-agent/storage/images/restore-images.ts";
+import { openImageStore } from "#node-agent/storage/images/store.ts";
+import { restoreVolume } from "#node-agent/storage/volumes/backup/restore.ts";
+import { createDiskRoom, freeBytesIn } from "#node-agent/storage/volumes/room.ts";
 import { AgentRestoreRequest } from "#proto/gen/dispatcher.ts";
 
 describe("a stored repository", function () {

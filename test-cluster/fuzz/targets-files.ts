@@ -19,7 +19,7 @@ import { createReplicatedState } from "#control-plane/store/replicated-state.ts"
 import { parseQuery, response, upstreamQuery } from "#net/dns/packet.ts";
 import { parseResolvConf } from "#net/dns/resolv-conf.ts";
 import { fitted, lifetimesOf, optOf, questionOf } from "#net/dns/wire.ts";
-import { loadView, withChecksum } from "#node-agent/session/view.ts";
+import { loadView, withChecksum } from "#node-agent/cluster/session/view.ts";
 import { Assignments } from "#proto/gen/dispatcher.ts";
 import { newJoinToken, parseJoinToken } from "#proto/model/join-token.ts";
 import { parseStack } from "#specs/stack/parse.ts";

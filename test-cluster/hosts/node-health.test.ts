@@ -2,7 +2,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import { dockerArchive, tar } from "#node-agent/images/testing/testdata-archives.ts";
+import { dockerArchive, tar } from "#node-agent/storage/images/testing/testdata-archives.ts";
 import { allOf, eventually, list, refused, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { hostOf } from "#test-cluster/hosts/host.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";

@@ -3,12 +3,12 @@ import { createHash } from "node:crypto";
 import { createReadStream, existsSync, globSync, readFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { silentLogger } from "#base/log.ts";
-import { openImageStore } from "#node-agent/images/store.ts";
+import { openImageStore } from "#node-agent/storage/images/store.ts";
 import { finishBuild } from "#test-cluster/images/build-once.ts";
 
 const ROOT = resolve(import.meta.dirname, "../..");
 /** The code that decides what the store has on the disk. */
-const SOURCES = "{node-agent/images,base/node/tar}/*.ts";
+const SOURCES = "{node-agent/storage/images,base/node/tar}/*.ts";
 
 /**
  * Returns a folder like `images` of an agent's data directory, with the images of these archives. It is created once,

@@ -6,8 +6,8 @@ import { expect } from "chai";
 import { MNT_DETACH, mount, umount } from "#base/linux/mount.ts";
 import { makeNode } from "#base/linux/special-files.ts";
 import { silentLogger } from "#base/log.ts";
-import { mountRootfs, unmountRootfs } from "#node-agent/images/rootfs.ts";
-import { type ImageStore, openImageStore } from "#node-agent/images/store.ts";
+import { mountRootfs, unmountRootfs } from "#node-agent/storage/images/rootfs.ts";
+import { type ImageStore, openImageStore } from "#node-agent/storage/images/store.ts";
 import { ensureImages, testImages } from "./images.ts";
 
 describe("test images", () => {

@@ -2,7 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { dockerArchive, tar } from "#node-agent/images/testing/testdata-archives.ts";
+import { dockerArchive, tar } from "#node-agent/storage/images/testing/testdata-archives.ts";
 
 export const IMAGE = "localhost/busybox:1";
 const FILES = 200;

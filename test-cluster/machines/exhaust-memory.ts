@@ -3,9 +3,9 @@ import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdirSync, mkdtempSync } from "node:fs";
 import { join } from "node:path";
-import { oomKills } from "#node-agent/runtime/cgroup.ts";
-import { watchMemoryEvents } from "#node-agent/runtime/memory-events.ts";
-import { watchOomKills } from "#node-agent/runtime/out-of-memory.ts";
+import { oomKills } from "#node-agent/containers/runtime/cgroup.ts";
+import { watchMemoryEvents } from "#node-agent/containers/runtime/memory-events.ts";
+import { watchOomKills } from "#node-agent/containers/runtime/out-of-memory.ts";
 
 const root = mkdtempSync("/tmp/cgroup-v1-");
 const layout = { version: 1, root } as const;

@@ -5,8 +5,8 @@ describe("suites of tests", () => {
   it("are chosen by the suffix, and then by the folder", () => {
     const table = {
       "specs/stack/a.test.ts": "unit",
-      "node-agent/runtime/oci/a.test.ts": "unit",
-      "node-agent/runtime/a.test.ts": "components",
+      "node-agent/containers/runtime/oci/a.test.ts": "unit",
+      "node-agent/containers/runtime/a.test.ts": "components",
       "proto/rpc/a.system.test.ts": "components",
       "net/flows/a.kernel.test.ts": "components",
       "net/exec/a.vm.test.ts": "vm",
@@ -26,8 +26,12 @@ describe("suites of tests", () => {
   });
 
   it("run in a machine what depends on the kernel", () => {
-    const inMachine = ["net/exec/a.vm.test.ts", "net/flows/a.kernel.test.ts", "node-agent/runtime/a.test.ts"];
-    const others = ["net/exec/a.test.ts", "proto/rpc/a.system.test.ts", "node-agent/runtime/oci/a.test.ts"];
+    const inMachine = [
+      "net/exec/a.vm.test.ts",
+      "net/flows/a.kernel.test.ts",
+      "node-agent/containers/runtime/a.test.ts",
+    ];
+    const others = ["net/exec/a.test.ts", "proto/rpc/a.system.test.ts", "node-agent/containers/runtime/oci/a.test.ts"];
     expect([...inMachine, ...others].filter(runsInMachine)).to.deep.equal(inMachine);
   });
 

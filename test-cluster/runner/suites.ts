@@ -63,7 +63,10 @@ const RULES: readonly (readonly [pattern: string, home: Home])[] = [
   ["test-cluster/{compatibility,upgrade/values}/**", "unit"],
   ["{base,proto,specs,client,diagnosis,control-plane,dashboard,engine-api,tsctl,scripts,bench}/**", "unit"],
   ["net/{model,ipam,plan,codec,flows}/**", "unit"],
-  ["node-agent/{flows,logs,membership/state,runtime/oci,session,task}/**", "unit"],
+  [
+    "node-agent/{network/flows,containers/{logs,runtime/oci},cluster/{membership/state,session},tasks/steps}/**",
+    "unit",
+  ],
   ["{net,node-agent,test-cluster/images}/**", "components"],
 ];
 
@@ -78,7 +81,7 @@ export const suiteOf = (file: string): Home => {
 /** Tests of components whose result depends on the kernel also run in a virtual machine. */
 export const runsInMachine = (file: string): boolean =>
   suiteOf(file) === "vm" ||
-  matchesPath(file, "{**/*.kernel.test.ts,base/linux/*,net/kernel/*,node-agent/{runtime,userns}/*}") ||
+  matchesPath(file, "{**/*.kernel.test.ts,base/linux/*,net/kernel/*,node-agent/containers/{runtime,userns}/*}") ||
   file === "test-cluster/e2e/user-namespaces.long.test.ts";
 
 /** The files in each of these folders share one cluster, and therefore one process. */

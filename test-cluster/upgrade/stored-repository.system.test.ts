@@ -9,8 +9,8 @@ import { fetchState } from "#control-plane/manager/recovery/repository.ts";
 import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
 import { stateOf } from "#control-plane/store/backup-file/contents.ts";
 import { decodeBackup } from "#control-plane/store/backup-file/format.ts";
-import { restoreVolume } from "#node-agent/volumes/backup/restore.ts";
-import { createDiskRoom, freeBytesIn } from "#node-agent/volumes/room.ts";
+import { restoreVolume } from "#node-agent/storage/volumes/backup/restore.ts";
+import { createDiskRoom, freeBytesIn } from "#node-agent/storage/volumes/room.ts";
 import { AgentRestoreRequest } from "#proto/gen/dispatcher.ts";
 
 describe("a stored repository of format 1", function () {

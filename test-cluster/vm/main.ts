@@ -1,6 +1,6 @@
 // Runs a command or tests in a new virtual machine, and passes on the output and the exit code:
 //   node test-cluster/vm/main.ts run ip -d link
-//   node test-cluster/vm/main.ts test node-agent/runtime/*.test.ts
+//   node test-cluster/vm/main.ts test node-agent/containers/runtime/*.test.ts
 // Tests in test-cluster/ run on this host instead, and start clusters of virtual machines.
 import { spawn } from "node:child_process";
 import { existsSync, readdirSync } from "node:fs";

@@ -4,7 +4,7 @@ import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
 import { APP, withBuilds } from "#control-plane/api/access/testing/built-images.ts";
 import { digestOf, stackOf, webOf } from "#control-plane/api/access/testing/two-stacks.ts";
-import { serveImage } from "#node-agent/streams/images.ts";
+import { serveImage } from "#node-agent/api/streams/images.ts";
 import { DeployStackRequest } from "#proto/gen/control.ts";
 import { createControlService } from "./control-service.ts";
 import { collectPostponedTags } from "./postponed-tags.ts";

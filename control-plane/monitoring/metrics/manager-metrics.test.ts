@@ -8,7 +8,7 @@ import { createManagerMetrics } from "#control-plane/monitoring/metrics/manager-
 import { commit } from "#control-plane/operations/testing/network-fixture.ts";
 import { createState } from "#control-plane/state/state.ts";
 import type { LogHealth, LogStatus } from "#control-plane/store/log/log.ts";
-import { AGENT_METRICS } from "#node-agent/metrics/definitions.ts";
+import { AGENT_METRICS } from "#node-agent/reports/metrics/definitions.ts";
 import { Node, NodeState, Task, TaskState } from "#proto/gen/types.ts";
 
 describe("the metrics of a manager", () => {

@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { fieldError } from "#base/errors.ts";
-import { naming, statusFailure } from "#node-agent/images/client/failure.ts";
+import { naming, statusFailure } from "#node-agent/storage/images/client/failure.ts";
 import { coded } from "#proto/model/reasons.ts";
 import { explainDenied, explainMissing, explainName } from "./errors.ts";
 

@@ -11,7 +11,7 @@ import { type ScratchHost, scratchHost } from "#net/exec/testing/scratch-host.ts
 import { type ScratchNetns, scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
 import type { HostNetworks } from "#net/model/host-networks.ts";
 import { attach, container, overlayNetwork, remote } from "#net/plan/testing/testdata.ts";
-import { createEncryption, type Encryption } from "#node-agent/encryption/encryption.ts";
+import { createEncryption, type Encryption } from "#node-agent/network/encryption/encryption.ts";
 import type { EncryptionEpochs } from "#proto/gen/dispatcher.ts";
 
 export type Side = 0 | 1;

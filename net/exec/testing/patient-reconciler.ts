@@ -2,7 +2,7 @@
 // links of a former container some time after its namespace.
 import { type ApplyReport, Reconciler } from "#net/exec/reconciler.ts";
 import type { HostNetworks } from "#net/model/host-networks.ts";
-import { CONFLICT_LIMIT_MS } from "#node-agent/networking/conflict-retries.ts";
+import { CONFLICT_LIMIT_MS } from "#node-agent/network/reconciler/conflict-retries.ts";
 
 export class PatientReconciler extends Reconciler {
   override apply(desired: HostNetworks): ApplyReport {

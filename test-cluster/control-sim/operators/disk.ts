@@ -1,5 +1,5 @@
 // The volumes of a simulated host. They survive everything, also the removal of the node.
-import { type Owner, withOwner } from "#node-agent/volumes/owners.ts";
+import { type Owner, withOwner } from "#node-agent/storage/volumes/owners.ts";
 import type { Mount, Task } from "#proto/gen/types.ts";
 import type { Workload } from "#test-cluster/control-sim/host.ts";
 import { EPOCH, type World } from "#test-cluster/control-sim/world.ts";
@@ -30,7 +30,7 @@ export class Disk {
     this.reportMs = reportMs;
   }
 
-  /** Same as node-agent/volumes/task-volumes.ts, which creates missing volumes and records their owners and last use. */
+  /** Same as node-agent/storage/volumes/task-volumes.ts, which creates missing volumes and records their owners and last use. */
   readonly use: Workload["useVolumes"] = (task) => {
     const { time } = this.#world;
     let hasNews = false;

@@ -47,7 +47,7 @@ export const MUTANTS: readonly OperatorMutant[] = [
   skipsBudget("a restore", "volume", '{ waitsFor: "planned"', 135),
   {
     name: "G2: a task starts before its new volume is reported",
-    file: "node-agent/description/reported-volumes.ts",
+    file: "node-agent/reports/description/reported-volumes.ts",
     from: "{ ...volumes, prepare, stopping }",
     to: "{ ...volumes, isUnreported: () => false, stopping }",
     seed: 137,

@@ -1,8 +1,8 @@
 import { mkdirSync, utimesSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import { nodeArchitecture } from "#node-agent/images/platform.ts";
-import { configOf, dockerArchive, tar } from "#node-agent/images/testing/testdata-archives.ts";
+import { nodeArchitecture } from "#node-agent/storage/images/platform.ts";
+import { configOf, dockerArchive, tar } from "#node-agent/storage/images/testing/testdata-archives.ts";
 import { tsctl } from "#test-cluster/e2e/fixture.ts";
 import { sharedCluster } from "#test-cluster/e2e/shared-cluster.ts";
 

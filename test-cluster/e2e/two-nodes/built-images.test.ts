@@ -3,7 +3,7 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
 import { debianDocker } from "#base/testing/debian-package.ts";
-import { manyImages } from "#node-agent/images/testing/testdata-archives.ts";
+import { manyImages } from "#node-agent/storage/images/testing/testdata-archives.ts";
 import { eventually, list, refused, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { sharedCluster } from "#test-cluster/e2e/shared-cluster.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";

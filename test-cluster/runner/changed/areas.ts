@@ -21,14 +21,17 @@ const STORED_DATA = [
     "upgrade:{latest,format-3} upgrade:format-2 upgrade:format-1",
   ),
   area(
-    `node-agent/{main,config}.ts node-agent/membership/node-store.ts
-     node-agent/session/{view,data-path-port}.ts node-agent/reconcile/{adoption,task-files}.ts
-     node-agent/runtime/{container-record,crun-runtime,exit-dir}.ts node-agent/images/{layout,store}.ts node-agent/images/store/**
-     node-agent/volumes/volume-folder.ts node-agent/logs/** node-agent/networking/{handover,resume-dns-servers}.ts`,
+    `node-agent/{main,config}.ts node-agent/cluster/membership/node-store.ts
+     node-agent/cluster/session/{view,data-path-port}.ts node-agent/tasks/reconcile/{adoption,task-files}.ts
+     node-agent/containers/runtime/{container-record,crun-runtime,exit-dir}.ts
+     node-agent/storage/images/{layout,store}.ts node-agent/storage/images/store/**
+     node-agent/storage/volumes/volume-folder.ts node-agent/containers/logs/**
+     node-agent/network/reconciler/{handover,resume-dns-servers}.ts`,
     "upgrade:{latest,format-3} upgrade:format-2 upgrade:format-1",
   ),
   area(
-    "net/policy/{layout,maps,kernel}.ts node-agent/userns/** node-agent/proxy/haproxy/{folder,processes}.ts",
+    `net/policy/{layout,maps,kernel}.ts node-agent/containers/userns/**
+     node-agent/ingress/proxy/haproxy/{folder,processes}.ts`,
     "upgrade:{latest,format-3}",
   ),
 ];
@@ -45,7 +48,7 @@ const CONTROL_PLANE = [
   ),
   area("control-plane/{state,store,controllers}/*", "control scale/turns mutation-gate/control-plane"),
   area(
-    "control-plane/store/* client/repeat-changes.ts node-agent/membership/control-channel.ts",
+    "control-plane/store/* client/repeat-changes.ts node-agent/cluster/membership/control-channel.ts",
     "e2e/slow-managers.long",
   ),
   area("control-plane/orchestrator/**", "control e2e/{rebalance,silent-nodes,example-stacks}.long upgrade:latest"),
@@ -55,25 +58,29 @@ const CONTROL_PLANE = [
   ),
   area(
     `control-plane/state/node-volumes.ts control-plane/operations/{record-volumes,volume-losses,lost-data}.ts
-     node-agent/description/*volume*.ts node-agent/volumes/inventory.ts`,
+     node-agent/reports/description/*volume*.ts node-agent/storage/volumes/inventory.ts`,
     "e2e/{lost-volumes,file-remedies}.long operators",
   ),
   area(
     `control-plane/volumes/* control-plane/volumes/backup/save-{jobs,volume}.ts control-plane/scheduler/fences.ts
-     node-agent/volumes/room.ts node-agent/reconcile/resting-volumes.ts node-agent/streams/backups.ts tsctl/backup/cancel.ts`,
+     node-agent/storage/volumes/room.ts node-agent/tasks/reconcile/resting-volumes.ts
+     node-agent/api/streams/backups.ts tsctl/backup/cancel.ts`,
     "e2e/volume-jobs.long operators",
   ),
   area(
-    `control-plane/volumes/* control-plane/volumes/move/** control-plane/scheduler/{moving-volumes,anti-affinity,rivals}.ts node-agent/volumes/{moves,rsync,direct-link}.ts
-     node-agent/streams/volume-move.ts tsctl/volume/{move,follow-move}.ts tsctl/node/move-volumes.ts`,
+    `control-plane/volumes/* control-plane/volumes/move/**
+     control-plane/scheduler/{moving-volumes,anti-affinity,rivals}.ts
+     node-agent/storage/volumes/{moves,rsync,direct-link}.ts node-agent/api/streams/volume-move.ts
+     tsctl/volume/{move,follow-move}.ts tsctl/node/move-volumes.ts`,
     "e2e/{volume-moves,lost-volumes,file-remedies,databases,held-tasks}.long operators",
   ),
   area(
     `base/linux/restic*.ts base/restic-*.ts control-plane/volumes/* control-plane/volumes/{backup,restore}/**
      control-plane/scheduler/saved-volumes.ts control-plane/manager/recovery/repository.ts
-     node-agent/volumes/backup/** node-agent/streams/backups.ts node-agent/runtime/hold.ts node-agent/reconcile/hold-writers.ts
-     tsctl/backup/** tsctl/volume/restore-snapshot.ts tsctl/cluster/restore-{volumes,repository}.ts
-     tsctl/host/{restore,await-recovery,steps}.ts node-agent/images/restore-images.ts node-agent/api/restore-calls.ts`,
+     node-agent/storage/volumes/backup/** node-agent/api/streams/backups.ts node-agent/containers/runtime/hold.ts
+     node-agent/tasks/reconcile/hold-writers.ts tsctl/backup/** tsctl/volume/restore-snapshot.ts
+     tsctl/cluster/restore-{volumes,repository}.ts tsctl/host/{restore,await-recovery,steps}.ts
+     node-agent/storage/images/restore-images.ts node-agent/api/restore-calls.ts`,
     "e2e/{backups,changed-state,disaster,host-restore,saved-images,stored-repositories,held-tasks}.long",
   ),
   area(
@@ -87,8 +94,8 @@ const CONTROL_PLANE = [
     "e2e/{users,dashboard}.long",
   ),
   area(
-    `specs/stack/shipping/** tsctl/stack/project.ts proto/file-tree.ts node-agent/reconcile/{shared,shipped}-files.ts
-     control-plane/scheduler/former-node.ts`,
+    `specs/stack/shipping/** tsctl/stack/project.ts proto/file-tree.ts
+     node-agent/tasks/reconcile/{shared-files,shipped-files}.ts control-plane/scheduler/former-node.ts`,
     "e2e/shipped-files.long",
   ),
   area("deploy/stacks/{postgres,etcd}.yaml control-plane/operations/container/run-in-service.ts", "e2e/databases.long"),
@@ -99,12 +106,12 @@ const CONTROL_PLANE = [
   ),
   area(
     `control-plane/nodes/dispatcher/{second-hosts,same-host,ping-host}.ts control-plane/operations/second-hosts.ts
-     node-agent/membership/{host-identity,leave}.ts`,
+     node-agent/cluster/membership/{host-identity,leave}.ts`,
     "e2e/copied-disk.long hosts/node-health",
   ),
   area(
     `control-plane/nodes/dispatcher/** control-plane/store/log/raft/loop.ts
-     control-plane/orchestrator/needs-patience.ts node-agent/session/**`,
+     control-plane/orchestrator/needs-patience.ts node-agent/cluster/session/**`,
     "e2e/control-plane-faults.long",
   ),
   area(
@@ -129,7 +136,7 @@ const CONTROL_PLANE = [
   ),
   area("control-plane/operations/rebalance.ts control-plane/nodes/dispatcher/respread.ts", "e2e/rebalance.long"),
   area("control-plane/operations/{images,service-images}.ts", "e2e/image-versions.long"),
-  area("control-plane/api/control/postponed-tags.ts node-agent/images/reports/*", "e2e/postponed-tags.long"),
+  area("control-plane/api/control/postponed-tags.ts node-agent/storage/images/reports/*", "e2e/postponed-tags.long"),
   area("control-plane/api/* control-plane/{api/control,operations}/**", "control e2e/example-stacks.long clients"),
   area("control-plane/{monitoring,store/events,state/reports}/**", "e2e/findings.long e2e/example-stacks.long"),
 ];
@@ -140,17 +147,19 @@ const FEATURES = [
      diagnosis/{findings/symptoms,sources/rounds}.ts`,
     "e2e/{alerts,alerts-guide}.long",
   ),
-  area("node-agent/proxy/haproxy/{haproxy,processes}.ts deploy/debian/etc/**", "hosts/updates"),
+  area("node-agent/ingress/proxy/haproxy/{haproxy,processes}.ts deploy/debian/etc/**", "hosts/updates"),
   area(
-    `control-plane/**/*{image,release,stack}*.ts control-plane/state/reports/** node-agent/{images,build,usage}/** tsctl/stack/**
-     docs/guides/pipelines.md test-cluster/aged/**`,
+    `control-plane/**/*{image,release,stack}*.ts control-plane/state/reports/** node-agent/storage/images/**
+     node-agent/build/** node-agent/reports/usage/** tsctl/stack/** docs/guides/pipelines.md test-cluster/aged/**`,
     "e2e/{aged-cluster,lost-builder}.long",
   ),
   area("control-plane/orchestrator/** control-plane/operations/{services,rollback}.ts", "e2e/upgraded-rollouts.long"),
-  area("control-plane/api/access/** node-agent/images/supply.ts tsctl/build/**", "operators"),
+  area("control-plane/api/access/** node-agent/storage/images/supply.ts tsctl/build/**", "operators"),
   area(
-    `control-plane/controllers/traffic/** control-plane/orchestrator/rollout/canary.ts control-plane/api/control/requests.ts node-agent/usage/load.ts node-agent/proxy/**
-     net/kernel/handshakes.ts net/plan/nat/balanced-sets.ts tsctl/route/{logs,stats}.ts docs/guides/releases.md test-cluster/routes/releases/**`,
+    `control-plane/controllers/traffic/** control-plane/orchestrator/rollout/canary.ts
+     control-plane/api/control/requests.ts node-agent/reports/usage/load.ts node-agent/ingress/proxy/**
+     net/kernel/handshakes.ts net/plan/nat/balanced-sets.ts tsctl/route/{logs,stats}.ts docs/guides/releases.md
+     test-cluster/routes/releases/**`,
     "e2e/traffic.long",
   ),
   area("control-plane/controllers/traffic/**", "operators"),
@@ -163,50 +172,59 @@ const FEATURES = [
     "e2e/acme-{orders,dns,wildcard}.long e2e/acme.long e2e/route-stacks.long",
   ),
   area(
-    "node-agent/proxy/** node-agent/networking/proxy-on-host.ts specs/route/** tsctl/route/** control-plane/nodes/view/route-items.ts",
+    `node-agent/ingress/proxy/** node-agent/network/reconciler/proxy-on-host.ts specs/route/** tsctl/route/**
+     control-plane/nodes/view/route-items.ts`,
     "e2e/{routes,haproxy,behind-proxies}.long e2e/route-{failures,policy,stacks}.long e2e/acme.long e2e/route-faults.long hosts/routes upgrade:{latest,format-3}",
   ),
   area(
-    "{node-agent,tsctl}/vpn/** {net/plan,net/model,proto/model}/vpn.ts net/kernel/wireguard.ts control-plane/operations/vpn-clients.ts",
+    `node-agent/ingress/vpn/** tsctl/vpn/** {net/plan,net/model,proto/model}/vpn.ts net/kernel/wireguard.ts
+     control-plane/operations/vpn-clients.ts`,
     "e2e/vpn.long",
   ),
   area(
-    "{control-plane/api,node-agent}/floating/** control-plane/operations/floating-addresses.ts",
-    "e2e/floating-address.long hosts/{routes,profiles} e2e/route-policy.long vm:node-agent/floating",
+    "control-plane/api/floating/** node-agent/ingress/floating/** control-plane/operations/floating-addresses.ts",
+    "e2e/{floating-address,route-policy}.long hosts/{routes,profiles} vm:node-agent/ingress/floating",
   ),
   area(
-    "{net,node-agent}/policy/** net/bpf/gen/policy.ts node-agent/networking/policy/** control-plane/nodes/view/policy-*.ts",
-    `e2e/policy-fail-closed.long e2e/policy-{links,names,denials}.long e2e/{policy,route-policy,bandwidth}.long upgrade:{latest,format-3}
-     vm:{net,node-agent}/policy vm:e2e/isolation.vm e2e/policy-mutants.long`,
+    `net/policy/** node-agent/network/policy/** net/bpf/gen/policy.ts node-agent/network/reconciler/policy/**
+     control-plane/nodes/view/policy-*.ts`,
+    `e2e/{policy-fail-closed,policy-mutants}.long e2e/policy-{links,names,denials}.long
+     e2e/{policy,route-policy,bandwidth}.long upgrade:{latest,format-3} vm:net/policy vm:node-agent/network/policy
+     vm:e2e/isolation.vm`,
   ),
   area(
     "{specs,tsctl,diagnosis}/policy/** control-plane/operations/policy/**",
     "e2e/policy-{guide,denials}.long e2e/policy.long",
   ),
   area(
-    "control-plane/operations/fault*.ts {control-plane/nodes,node-agent}/faults/** net/*/fault*.ts",
+    "control-plane/operations/fault*.ts control-plane/nodes/faults/** node-agent/network/faults/** net/*/fault*.ts",
     "e2e/injected-faults.long vm:e2e/net-why.vm",
   ),
   area(
-    "node-agent/tunnels/** net/*/wireguard*.ts net/plan/overlay/tunnel.ts {control-plane/operations,specs/network,diagnosis/findings/kinds}/tunnels.ts control-plane/controllers/follow-tunnels.ts",
+    `node-agent/network/tunnels/** net/*/wireguard*.ts net/plan/overlay/tunnel.ts
+     {control-plane/operations,specs/network,diagnosis/findings/kinds}/tunnels.ts
+     control-plane/controllers/follow-tunnels.ts`,
     "e2e/tunnels.long hosts/{homes,tunnel-addresses} vm:machines/tunnels",
   ),
   area("docs/guides/tunnels.md", "e2e/tunnels.long"),
   area(
-    "node-agent/encryption/** control-plane/operations/encryption.ts",
-    "vm:machines/encrypted-networks vm:node-agent/networking",
+    "node-agent/network/encryption/** control-plane/operations/encryption.ts",
+    "vm:machines/encrypted-networks vm:node-agent/network/reconciler",
   ),
   area(
-    "node-agent/{capture,debug}/** node-agent/streams/debug.ts control-plane/api/control/tools/** control-plane/operations/captures.ts tsctl/tunnel/** tsctl/{debug,port-forward}.ts",
+    `node-agent/api/capture/** node-agent/tasks/debug/** node-agent/api/streams/debug.ts
+     control-plane/api/control/tools/** control-plane/operations/captures.ts tsctl/tunnel/**
+     tsctl/{debug,port-forward}.ts`,
     "e2e/inspect-traffic.long",
   ),
   area(
-    "node-agent/policy/** control-plane/operations/policy/** control-plane/nodes/view/policy-*.ts net/plan/nat/{udp-timeouts,vip}.ts",
+    `node-agent/network/policy/** control-plane/operations/policy/** control-plane/nodes/view/policy-*.ts
+     net/plan/nat/{udp-timeouts,vip}.ts`,
     "e2e/shared-ingress.long",
   ),
   area("net/bpf/** net/kernel/bpf*", "bpf fuzz/policy-program e2e/bandwidth.long"),
   area(
-    "{net,node-agent}/flows/** net/bpf/gen/flows.ts",
+    "net/flows/** node-agent/network/flows/** net/bpf/gen/flows.ts",
     "e2e/dashboard.long e2e/policy-{guide,denials}.long vm:net/flows",
   ),
 ];
@@ -225,55 +243,73 @@ const NETWORKING = [
     "network e2e/{floating-address,policy-fail-closed}.long fuzz/decoders vm:net/kernel vm:hosts/profiles.vm",
   ),
   area(
-    "net/dns/** net/model/dns.ts net/kernel/dns-program.ts node-agent/networking/{*dns*,keeper.*,stand-in.ts,handover.ts,zones.ts}",
-    "e2e/dns-{restarts,in-containers}.long e2e/policy-names.long vm:node-agent/networking",
+    `net/dns/** net/model/dns.ts net/kernel/dns-program.ts node-agent/network/reconciler/*dns*
+     node-agent/network/reconciler/keeper.* node-agent/network/reconciler/{stand-in,handover,zones}.ts`,
+    "e2e/dns-{restarts,in-containers}.long e2e/policy-names.long vm:node-agent/network/reconciler",
   ),
-  area("net/dhcp/** node-agent/networking/lan/**", "fuzz/decoders vm:node-agent/networking/lan"),
+  area("net/dhcp/** node-agent/network/reconciler/lan/**", "fuzz/decoders vm:node-agent/network/reconciler/lan"),
   area(
     "net/firewall/** bin/tswarm-firewall",
     "hosts/{tswarm-firewall,firewall-doctor,reported-firewalls,profiles} vm:net/firewall install/firewalls",
   ),
   area(
-    "net/{probe,trace}/** node-agent/streams/probes/**",
-    "e2e/{planted-*,healthy-servers}.long vm:net/{probe/station,trace} vm:node-agent/streams{,/probes}",
+    "net/{probe,trace}/** node-agent/api/streams/probes/**",
+    `e2e/{planted-*,healthy-servers}.long vm:net/{probe/station,trace} vm:node-agent/api/streams
+     vm:node-agent/api/streams/probes`,
   ),
-  area("node-agent/networking/*", "e2e/{load-balancing,lost-peers}.long hosts/dead-backends upgrade:{latest,format-3}"),
-  area("node-agent/networking/{parts,networking,host-reconciler}.ts", "e2e/{policy-fail-closed,slow-start}.long"),
-  area("node-agent/networking/{doctor,published-ports}.ts", "hosts/{firewall-doctor,port-addresses}"),
-  area("node-agent/networking/path-limits.ts", "hosts/profiles"),
-  area("node-agent/networking/peers/**", "e2e/{lost-peers,witnesses}.long"),
+  area(
+    "node-agent/network/reconciler/*",
+    "e2e/{load-balancing,lost-peers}.long hosts/dead-backends upgrade:{latest,format-3}",
+  ),
+  area(
+    "node-agent/network/reconciler/{parts,networking,host-reconciler}.ts",
+    "e2e/{policy-fail-closed,slow-start}.long",
+  ),
+  area("node-agent/network/reconciler/{doctor,published-ports}.ts", "hosts/{firewall-doctor,port-addresses}"),
+  area("node-agent/network/reconciler/path-limits.ts", "hosts/profiles"),
+  area("node-agent/network/reconciler/peers/**", "e2e/{lost-peers,witnesses}.long"),
 ];
 
 const AGENT = [
   area(
-    "node-agent/*.ts node-agent/{manager,membership}/**",
+    "node-agent/*.ts node-agent/cluster/manager/** node-agent/cluster/membership/**",
     "nemesis/agents e2e/{autolock,ca-rotation,recovery}.long hosts/node-on-its-own",
   ),
-  area("node-agent/session/**", "control nemesis:agents hosts/node-on-its-own"),
-  area("node-agent/{task,health}/**", "hosts/node-on-its-own nemesis/agents"),
+  area("node-agent/cluster/session/**", "control nemesis:agents hosts/node-on-its-own"),
+  area("node-agent/tasks/steps/** node-agent/reports/health/**", "hosts/node-on-its-own nemesis/agents"),
   area(
-    "node-agent/reconcile/**",
+    "node-agent/tasks/reconcile/**",
     "e2e/damaged-files.long hosts/node-on-its-own nemesis/agents interruptions clusters:thorough vm:machines/container-records",
   ),
   area(
-    "node-agent/runtime/**",
-    "e2e/damaged-files.long upgrade:{latest,format-3} interruptions vm:node-agent/runtime vm:machines/{containers,host-memory}",
+    "node-agent/containers/runtime/**",
+    `e2e/damaged-files.long upgrade:{latest,format-3} interruptions vm:node-agent/containers/runtime
+     vm:machines/{containers,host-memory}`,
   ),
   area(
-    "node-agent/{userns,apparmor}/** node-agent/runtime/oci/user-namespace.ts",
-    "e2e/user-namespaces.long vm:node-agent/{userns,apparmor} vm:e2e/{user-namespaces.long,isolation.vm}",
+    `node-agent/containers/userns/** node-agent/containers/apparmor/**
+     node-agent/containers/runtime/oci/user-namespace.ts`,
+    "e2e/user-namespaces.long vm:node-agent/containers/{userns,apparmor} vm:e2e/{user-namespaces.long,isolation.vm}",
   ),
   area(
-    "node-agent/{images,build,container-files,volumes}/** node-agent/runtime/places.ts base/node/tar/**",
+    `node-agent/storage/images/** node-agent/build/** node-agent/storage/container-files/**
+     node-agent/storage/volumes/** node-agent/containers/runtime/places.ts base/node/tar/**`,
     "e2e/{files-and-images,image-versions,other-builders}.long clients interruptions",
   ),
   area("tsctl/{build,image,volume}/**", "e2e/{files-and-images,image-versions}.long upgrade:{latest,format-3}"),
   area(
-    "node-agent/{api,logs}/** node-agent/reconcile/container-feed.ts node-agent/streams/* base/flow-control/**",
+    `node-agent/api/** node-agent/containers/logs/** node-agent/tasks/reconcile/container-feed.ts
+     node-agent/api/streams/* base/flow-control/**`,
     "e2e/{slow-clients,remote-clients}.long scale/streams",
   ),
-  area("node-agent/{description,metrics,usage}/**", "hosts/node-health e2e/findings.long"),
-  area("node-agent/shutdown/** node-agent/reconcile/stop-containers.ts", "hosts/node-on-its-own install/shutdown"),
+  area(
+    "node-agent/reports/description/** node-agent/reports/metrics/** node-agent/reports/usage/**",
+    "hosts/node-health e2e/findings.long",
+  ),
+  area(
+    "node-agent/tasks/shutdown/** node-agent/tasks/reconcile/stop-containers.ts",
+    "hosts/node-on-its-own install/shutdown",
+  ),
 ];
 
 const CLIENTS = [
@@ -311,18 +347,26 @@ const SCENARIOS = [
     "e2e/etcd control-plane/store/log/etcd/faults.system",
   ),
   area("control-plane/controllers/certificates/**", "control-plane/controllers/certificates/{orders,local-ca}.system"),
-  area("control-plane/{monitoring,store/events}/** node-agent/metrics/**", "e2e/events"),
-  area("control-plane/{manager,nodes,orchestrator}/** node-agent/{reconcile,session}/**", "e2e/{faults,zero-loss}"),
-  area("net/{plan,exec,firewall}/** node-agent/networking/*", "e2e/{zero-loss,host-profiles}"),
-  area("diagnosis/{paths,findings}/** net/{probe,trace}/** test-cluster/planted/**", "e2e/planted-faults"),
-  area("{net,node-agent,specs,control-plane/operations}/policy/** test-cluster/policy/**", "e2e/policy"),
-  area("node-agent/images/** control-plane/operations/{images,service-images}.ts", "e2e/registry"),
+  area("control-plane/{monitoring,store/events}/** node-agent/reports/metrics/**", "e2e/events"),
   area(
-    "{tsctl,control-plane/operations}/container/** node-agent/{reconcile,task}/** node-agent/networking/*",
+    "control-plane/{manager,nodes,orchestrator}/** node-agent/tasks/reconcile/** node-agent/cluster/session/**",
+    "e2e/{faults,zero-loss}",
+  ),
+  area("net/{plan,exec,firewall}/** node-agent/network/reconciler/*", "e2e/{zero-loss,host-profiles}"),
+  area("diagnosis/{paths,findings}/** net/{probe,trace}/** test-cluster/planted/**", "e2e/planted-faults"),
+  area(
+    `net/policy/** node-agent/network/policy/** specs/policy/** control-plane/operations/policy/**
+     test-cluster/policy/**`,
+    "e2e/policy",
+  ),
+  area("node-agent/storage/images/** control-plane/operations/{images,service-images}.ts", "e2e/registry"),
+  area(
+    `{tsctl,control-plane/operations}/container/** node-agent/tasks/reconcile/** node-agent/tasks/steps/**
+     node-agent/network/reconciler/*`,
     "e2e/containers",
   ),
   area("engine-api/{routes,translate}/**", "e2e/docker-cluster"),
-  area("net/dhcp/** node-agent/networking/lan/**", "e2e/lan-addresses"),
+  area("net/dhcp/** node-agent/network/reconciler/lan/**", "e2e/lan-addresses"),
   area("docs/tutorial.md tsctl/{net,node,output,service,stack}/**", "e2e/tutorial"),
 ];
 
