@@ -7,7 +7,7 @@ import { certificateDigest } from "#base/node/pki.ts";
 import { systemRandom } from "#base/node/system.ts";
 import type { Control } from "#client/connection.ts";
 import { startTestManager } from "#control-plane/manager/testing/manager.ts";
-import { createUser } from "#control-plane/operations/users.ts";
+import { createUser } from "#control-plane/operations/cluster/users.ts";
 import { ControlDefinition, CreateUserRequest } from "#proto/gen/control.ts";
 import { Task, TaskSpec } from "#proto/gen/types.ts";
 import { newUserToken } from "#proto/model/user.ts";

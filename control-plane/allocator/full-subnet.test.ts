@@ -3,7 +3,7 @@ import { expect } from "chai";
 import { silentLogger as logger } from "#base/log.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
 import { createLeaderLoop } from "#control-plane/controllers/leader-loop.ts";
-import { evictionWarnings } from "#control-plane/operations/replacement-warnings.ts";
+import { evictionWarnings } from "#control-plane/operations/services/replacement-warnings.ts";
 import { stopForVolume } from "#control-plane/orchestrator/reasons/volume.ts";
 import { makeNetwork, makeNode, makeSpec, setSpec } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { createRoom } from "#control-plane/scheduler/replacement.ts";

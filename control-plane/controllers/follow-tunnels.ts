@@ -2,7 +2,7 @@
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import { sameData } from "#base/same-data.ts";
-import { settleTunnels } from "#control-plane/operations/tunnels.ts";
+import { settleTunnels } from "#control-plane/operations/networks/tunnels.ts";
 import type { StateEvent } from "#control-plane/state/types.ts";
 import type { LeaderComponent } from "#control-plane/store/leadership.ts";
 import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";

@@ -3,7 +3,7 @@ import { expect } from "chai";
 import { silentLogger } from "#base/log.ts";
 import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
-import { beginRekey, encryptionOf } from "#control-plane/operations/encryption.ts";
+import { beginRekey, encryptionOf } from "#control-plane/operations/networks/encryption.ts";
 import { createFakeCluster, makeKey, makeNetwork } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { type Encryption, NodeState } from "#proto/gen/types.ts";
 import { followRekey } from "./rekey.ts";

@@ -1,11 +1,11 @@
 // Changes the keys of encrypted overlays: periodically, when a node reports that its key was used for too many packets,
-// and when an administrator asks for it. The steps are those of operations/encryption.ts. This leader component decides
+// and when an administrator asks for it. The steps are those of operations/networks/encryption.ts. This leader component decides
 // when each of them is taken. All it needs to know is in the state, so a new leader continues where the last one ended.
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import { sameData } from "#base/same-data.ts";
 import type { Dispatcher } from "#control-plane/nodes/dispatcher/dispatcher.ts";
-import { nextRekeyStep, type RekeyStep, takeRekeyStep } from "#control-plane/operations/encryption.ts";
+import { nextRekeyStep, type RekeyStep, takeRekeyStep } from "#control-plane/operations/networks/encryption.ts";
 import type { StateBatch, StateEvent } from "#control-plane/state/types.ts";
 import type { LeaderComponent } from "#control-plane/store/leadership.ts";
 import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";

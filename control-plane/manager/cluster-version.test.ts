@@ -3,7 +3,7 @@ import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
 import { versionWarnings } from "#control-plane/api/quorum/status.ts";
 import * as ops from "#control-plane/operations/index.ts";
-import { leaveNode } from "#control-plane/operations/nodes.ts";
+import { leaveNode } from "#control-plane/operations/nodes/nodes.ts";
 import { clusterVersion } from "#control-plane/state/node-versions.ts";
 import { createState } from "#control-plane/state/state.ts";
 import { createMemoryLog } from "#control-plane/store/log/testing/memory-log.ts";

@@ -31,8 +31,8 @@ import { SERVICE_MODES } from "#proto/model/service.ts";
 import { createdAt, isStandalone, observed } from "#proto/model/task.ts";
 import { BOOLEANS, hasLabel, isTrue, select } from "#specs/filters.ts";
 import { expandExposed } from "#specs/network/exposed-ports.ts";
-import { usesImage } from "./images.ts";
-import { isLeft } from "./networks.ts";
+import { usesImage } from "./images/images.ts";
+import { isLeft } from "./networks/networks.ts";
 import { resolveTask } from "./references.ts";
 
 const idMatches = (object: { id: string }, value: string): boolean => value !== "" && object.id.startsWith(value);

@@ -8,8 +8,6 @@ export {
 } from "#control-plane/operations/container/container-runs.ts";
 export { containerWarnings } from "#control-plane/operations/container/container-warnings.ts";
 export { runContainer } from "#control-plane/operations/container/containers.ts";
-export { beginCaRotation, endCaRotation, listNodes, nodesToRenew } from "./ca-rotation.ts";
-export { discardWarnings } from "./cgroup-features.ts";
 export {
   closeCluster,
   initCluster,
@@ -17,13 +15,15 @@ export {
   rotateTokens,
   rotateUnlockKey,
   updateCluster,
-} from "./cluster.ts";
-export { checkNodeVersion } from "./cluster-version.ts";
-export { beginRekey } from "./encryption.ts";
-export { createFile, removeFile, resolveFile, updateFile, usersOf, withoutData } from "./files.ts";
+} from "./cluster/cluster.ts";
+export { checkNodeVersion } from "./cluster/cluster-version.ts";
+export { createViewer, removeViewer } from "./cluster/viewers.ts";
 export { selectFiles, selectNetworks, selectNodes, selectServices, selectTasks } from "./filters.ts";
-export { createNetwork, pruneNetworks, removeNetwork, updateNetwork, viewNetwork } from "./networks.ts";
-export { claimAddress } from "./node-claims.ts";
+export { withRegistryAuth } from "./images/registry-auth.ts";
+export { beginRekey } from "./networks/encryption.ts";
+export { createNetwork, pruneNetworks, removeNetwork, updateNetwork, viewNetwork } from "./networks/networks.ts";
+export { beginCaRotation, endCaRotation, listNodes, nodesToRenew } from "./nodes/ca-rotation.ts";
+export { claimAddress } from "./nodes/node-claims.ts";
 export {
   applyNodeSession,
   applyTaskStatuses,
@@ -34,8 +34,7 @@ export {
   removeNode,
   setNodeState,
   updateNode,
-} from "./nodes.ts";
-export { beginMoves, rebalance } from "./rebalance.ts";
+} from "./nodes/nodes.ts";
 export {
   existingCluster,
   resolveNetwork,
@@ -44,9 +43,10 @@ export {
   resolveTask,
   resolveWriter,
 } from "./references.ts";
-export { withRegistryAuth } from "./registry-auth.ts";
-export { rollBackStack } from "./roll-back-stack.ts";
-export { rotateFile } from "./rotate-file.ts";
-export { createService, removeService, serviceWarnings, updateService } from "./services.ts";
-export { deployStack, removeStack } from "./stacks.ts";
-export { createViewer, removeViewer } from "./viewers.ts";
+export { createFile, removeFile, resolveFile, updateFile, usersOf, withoutData } from "./secrets/files.ts";
+export { rotateFile } from "./secrets/rotate-file.ts";
+export { discardWarnings } from "./services/cgroup-features.ts";
+export { beginMoves, rebalance } from "./services/rebalance.ts";
+export { createService, removeService, serviceWarnings, updateService } from "./services/services.ts";
+export { rollBackStack } from "./stacks/roll-back-stack.ts";
+export { deployStack, removeStack } from "./stacks/stacks.ts";

@@ -1,6 +1,6 @@
 // Overlapping changes over time. plan-slot.test.ts has the single decisions.
 import { expect } from "chai";
-import { evictionWarnings } from "#control-plane/operations/replacement-warnings.ts";
+import { evictionWarnings } from "#control-plane/operations/services/replacement-warnings.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
 import {
   FailureAction,

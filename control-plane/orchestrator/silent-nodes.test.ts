@@ -2,9 +2,9 @@
 import { expect } from "chai";
 import { respread, SETTLE_MS } from "#control-plane/nodes/dispatcher/respread.ts";
 import { endpointItem, taskItem } from "#control-plane/nodes/view/items.ts";
-import { applyNodeSession, setSilence } from "#control-plane/operations/nodes.ts";
+import { applyNodeSession, setSilence } from "#control-plane/operations/nodes/nodes.ts";
 import { resolveTask } from "#control-plane/operations/references.ts";
-import { silenceWarnings } from "#control-plane/operations/silence-warnings.ts";
+import { silenceWarnings } from "#control-plane/operations/services/silence-warnings.ts";
 import { GATHER_MS } from "#control-plane/scheduler/returning-nodes.ts";
 import {
   NodeAvailability,

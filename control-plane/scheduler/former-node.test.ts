@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { volumeWarnings } from "#control-plane/operations/volume-warnings.ts";
+import { volumeWarnings } from "#control-plane/operations/volumes/volume-warnings.ts";
 import {
   createFakeCluster,
   type FakeCluster,

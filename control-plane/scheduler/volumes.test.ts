@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { volumeWarnings } from "#control-plane/operations/volume-warnings.ts";
+import { volumeWarnings } from "#control-plane/operations/volumes/volume-warnings.ts";
 import { orchestrate } from "#control-plane/orchestrator/orchestrate.ts";
 import { makeNode } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { createState } from "#control-plane/state/state.ts";

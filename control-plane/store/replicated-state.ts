@@ -10,7 +10,7 @@ import { type Logger, silentLogger } from "#base/log.ts";
 import type { Random } from "#base/random.ts";
 import type { Steps } from "#base/steps.ts";
 import { watchPredecessors } from "#control-plane/allocator/predecessors.ts";
-import { requireVersions } from "#control-plane/operations/cluster-version.ts";
+import { requireVersions } from "#control-plane/operations/cluster/cluster-version.ts";
 import { decodeCommand, encodeCommand } from "#control-plane/state/codec.ts";
 import type { ApplyResult, State, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { bundlesOf } from "#control-plane/store/bundles.ts";

@@ -1,6 +1,6 @@
 // The volumes of the nodes, by the series of their backups, and the services that they belong to.
 
-import { mayBeVolume } from "#control-plane/operations/stack-volumes.ts";
+import { mayBeVolume } from "#control-plane/operations/volumes/stack-volumes.ts";
 import { movesOf, staleNodeOf } from "#control-plane/scheduler/moving-volumes.ts";
 import { restoresOf, staleNodesOf } from "#control-plane/scheduler/saved-volumes.ts";
 import { volumesOfService } from "#control-plane/scheduler/volumes.ts";

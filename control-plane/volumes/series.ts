@@ -2,7 +2,7 @@
 
 import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
-import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
+import { repositoryOf } from "#control-plane/operations/cluster/backup-settings.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import { type BackupFailure, BackupSeries, type BackupSnapshot, Schedule } from "#proto/gen/types.ts";
 import { isFailing, isRequested, lateAt, STATE_SERIES } from "#proto/model/backup.ts";

@@ -1,6 +1,6 @@
 import { expect } from "chai";
-import { giveUpVolumes } from "#control-plane/operations/lost-data.ts";
-import { removeNode } from "#control-plane/operations/nodes.ts";
+import { removeNode } from "#control-plane/operations/nodes/nodes.ts";
+import { giveUpVolumes } from "#control-plane/operations/volumes/lost-data.ts";
 import { hasVolume } from "#control-plane/state/node-volumes.ts";
 import { MoveVolumeRequest, RestoreVolumeRequest, Volume } from "#proto/gen/control.ts";
 import { BackupSnapshot, NodeAvailability, NodeState, ServiceMode, TaskState } from "#proto/gen/types.ts";

@@ -39,15 +39,21 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   "control-plane/state": ["reports", OWN_FILES],
 };
 
+/** Subfolders that only sort the files of their folder by subject. They count as its own files. */
+const SUBJECTS: Readonly<Record<string, readonly string[]>> = {
+  "control-plane/operations": ["cluster", "images", "networks", "nodes", "secrets", "services", "stacks", "volumes"],
+};
+
 type Place = { readonly folder: string; readonly layer: string };
 
 /** The layer of a file in each folder around it, outermost first. */
 const placesOf = (path: string): Place[] => {
   const names = path.split("/").slice(0, -1);
-  return names.map((_, depth) => ({
-    folder: names.slice(0, depth + 1).join("/"),
-    layer: names[depth + 1] ?? OWN_FILES,
-  }));
+  return names.map((_, depth) => {
+    const folder = names.slice(0, depth + 1).join("/");
+    const subfolder = names[depth + 1] ?? OWN_FILES;
+    return { folder, layer: SUBJECTS[folder]?.includes(subfolder) ? OWN_FILES : subfolder };
+  });
 };
 
 const isListed = ({ folder, layer }: Place): boolean => LAYERS[folder]?.includes(layer) ?? false;

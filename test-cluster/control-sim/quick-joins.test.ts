@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { seededRandom } from "#base/random.ts";
-import { updateNode } from "#control-plane/operations/nodes.ts";
+import { updateNode } from "#control-plane/operations/nodes/nodes.ts";
 import { NodeRole } from "#proto/gen/types.ts";
 import { isReady } from "#proto/model/node.ts";
 import { NO_FAULTS } from "#test-cluster/control-sim/quiet-cluster.ts";

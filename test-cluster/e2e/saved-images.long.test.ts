@@ -10,7 +10,7 @@ import { expect } from "chai";
 import { restic } from "#base/linux/restic.ts";
 import { silentLogger } from "#base/log.ts";
 import { realClock } from "#base/node/system.ts";
-import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
+import { repositoryOf } from "#control-plane/operations/cluster/backup-settings.ts";
 import { forgetUnusedImages } from "#control-plane/volumes/backup/save-images.ts";
 import { saveState } from "#control-plane/volumes/backup/save-state.ts";
 import { requestBackups } from "#control-plane/volumes/series.ts";

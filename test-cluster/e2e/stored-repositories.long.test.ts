@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { silentLogger } from "#base/log.ts";
 import { fetchState } from "#control-plane/manager/recovery/repository.ts";
-import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
+import { repositoryOf } from "#control-plane/operations/cluster/backup-settings.ts";
 import { stateOf } from "#control-plane/store/backup-file/contents.ts";
 import { decodeBackup } from "#control-plane/store/backup-file/format.ts";
 import { restoreImages } from "#node-agent/storage/images/restore-images.ts";

@@ -1,7 +1,7 @@
 // Provokes each message with a remedy for a volume, types what it says, and checks that this has helped. The managers and tsctl
 // are real, and the hosts are simulated.
 import { expect } from "chai";
-import { reasonToKeep } from "#control-plane/operations/stack-volumes.ts";
+import { reasonToKeep } from "#control-plane/operations/volumes/stack-volumes.ts";
 import { RestorePhase, VolumeRestore } from "#proto/gen/types.ts";
 import { IMAGE } from "#test-cluster/control-sim/images.ts";
 import { Disk, mountsOf } from "#test-cluster/control-sim/operators/disk.ts";

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { fetchState } from "#control-plane/manager/recovery/repository.ts";
-import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
+import { repositoryOf } from "#control-plane/operations/cluster/backup-settings.ts";
 import { orchestrate } from "#control-plane/orchestrator/orchestrate.ts";
 import type { ReadTx, State } from "#control-plane/state/types.ts";
 import { stateOf } from "#control-plane/store/backup-file/contents.ts";

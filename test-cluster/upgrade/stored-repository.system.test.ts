@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { fetchState } from "#control-plane/manager/recovery/repository.ts";
-import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
+import { repositoryOf } from "#control-plane/operations/cluster/backup-settings.ts";
 import { stateOf } from "#control-plane/store/backup-file/contents.ts";
 import { decodeBackup } from "#control-plane/store/backup-file/format.ts";
 import { restoreVolume } from "#node-agent/storage/volumes/backup/restore.ts";

@@ -8,7 +8,7 @@ import { freePort } from "#base/testing/free-port.ts";
 import { MAX_OPEN_CALLS } from "#control-plane/api/access/gate.ts";
 import { errorOf } from "#control-plane/api/access/testing/two-stacks.ts";
 import { startTestManager, type TestManager } from "#control-plane/manager/testing/manager.ts";
-import { createUser, removeUser } from "#control-plane/operations/users.ts";
+import { createUser, removeUser } from "#control-plane/operations/cluster/users.ts";
 import { CaDefinition, IssueCertificateRequest } from "#proto/gen/ca.ts";
 import { ControlDefinition, CreateUserRequest, DeployStackRequest } from "#proto/gen/control.ts";
 import { DispatcherDefinition } from "#proto/gen/dispatcher.ts";

@@ -6,7 +6,7 @@ import { credentialOf } from "#base/node/credential.ts";
 import { sameData } from "#base/same-data.ts";
 import { sleepWith } from "#base/sleep.ts";
 import { trustedDigests } from "#control-plane/nodes/identity/issuing-ca.ts";
-import { userWith } from "#control-plane/operations/users.ts";
+import { userWith } from "#control-plane/operations/cluster/users.ts";
 import { callerAddress, networkOf } from "#control-plane/state/reports/node-report.ts";
 import type { ReadTx, State } from "#control-plane/state/types.ts";
 import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";

@@ -1,7 +1,8 @@
 // Limits the changes of deployers. admit.ts has the last word on what they write. These checks come before: they name the fields
 // of the request, and keep the errors of operations from describing objects of others.
-import { resolveFile } from "#control-plane/operations/files.ts";
+
 import { resolveNetwork, resolveService, resolveTask } from "#control-plane/operations/references.ts";
+import { resolveFile } from "#control-plane/operations/secrets/files.ts";
 import { kindOfFile } from "#control-plane/state/keys.ts";
 import type { FileKind, ReadTx } from "#control-plane/state/types.ts";
 import type { ControlDefinition, DeployStackRequest } from "#proto/gen/control.ts";

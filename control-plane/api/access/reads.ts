@@ -1,6 +1,7 @@
 // Limits the calls that read: lists lose what belongs to other stacks, and references find only the user's own objects.
-import { resolveFile, withoutData } from "#control-plane/operations/files.ts";
+
 import { resolveNetwork, resolveService, resolveTask, resolveWriter } from "#control-plane/operations/references.ts";
+import { resolveFile, withoutData } from "#control-plane/operations/secrets/files.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { ControlDefinition, DoctorResponse, Flow, ServiceView, WatchEvent } from "#proto/gen/control.ts";
 import type { QuorumDefinition } from "#proto/gen/quorum.ts";

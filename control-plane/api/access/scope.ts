@@ -2,7 +2,7 @@
 
 import { nameKey } from "#base/text/same-name.ts";
 import { matchesWildcard } from "#base/text/wildcard.ts";
-import { having } from "#control-plane/operations/images.ts";
+import { having } from "#control-plane/operations/images/images.ts";
 import { taggedAs } from "#control-plane/operations/tags/read.ts";
 import { canonicalName, imagesOn } from "#control-plane/state/node-images.ts";
 import { volumeKey, volumesBy, volumesOfNode } from "#control-plane/state/node-volumes.ts";

@@ -62,7 +62,7 @@ const ISOLATION: Rows = {
 const DISK: Rows = { path: is.disk, rate: is.free };
 
 const CONTAINER: Rows = {
-  // operations/images.ts decides on images, because that needs the answers of registries.
+  // operations/images/images.ts decides on images, because that needs the answers of registries.
   ...free(`image imageDigest pullPolicy command args env dir user groups hostname tty openStdin stdinOnce readOnly init
     stopSignal stopGraceMs capDrop hosts dns dnsSearch dnsOptions exposedPorts memorySwapBytes memorySwappiness cpuShares
     cpusetCpus cpusetMems diskWeight`),

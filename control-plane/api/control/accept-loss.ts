@@ -1,7 +1,7 @@
 // `tsctl volume accept-loss`: gives up data that was on a removed node, or whose folder is gone.
 import { fieldError } from "#base/errors.ts";
 import type { Broker } from "#control-plane/nodes/dispatcher/broker.ts";
-import { acceptLosses, endLossByArchive } from "#control-plane/operations/volume-losses.ts";
+import { acceptLosses, endLossByArchive } from "#control-plane/operations/volumes/volume-losses.ts";
 import { volumeKey, volumesBy } from "#control-plane/state/node-volumes.ts";
 import type { AcceptVolumeLossRequest, AcceptVolumeLossResponse } from "#proto/gen/control.ts";
 import { isUnfinished } from "#proto/model/backup.ts";

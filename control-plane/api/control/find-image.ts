@@ -3,7 +3,7 @@
 import { attempt } from "#base/attempt.ts";
 import { fieldError } from "#base/errors.ts";
 import type { Prefetch } from "#control-plane/nodes/dispatcher/prefetch.ts";
-import { buildOn, isLoaded, pinImage } from "#control-plane/operations/images.ts";
+import { buildOn, isLoaded, pinImage } from "#control-plane/operations/images/images.ts";
 import { successorOn, tagOf } from "#control-plane/operations/tags/read.ts";
 import { mayFetch } from "#control-plane/operations/tags/uses.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";

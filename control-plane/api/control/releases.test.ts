@@ -1,9 +1,9 @@
 import { expect } from "chai";
 import { finish } from "#base/steps.ts";
-import { deleteRetiredFiles } from "#control-plane/operations/files.ts";
 import * as ops from "#control-plane/operations/index.ts";
-import { reasonToKeep } from "#control-plane/operations/stack-volumes.ts";
+import { deleteRetiredFiles } from "#control-plane/operations/secrets/files.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
+import { reasonToKeep } from "#control-plane/operations/volumes/stack-volumes.ts";
 import { DeployStackRequest, RestoreReleaseRequest } from "#proto/gen/control.ts";
 import { RestartCondition, ServiceMode } from "#proto/gen/types.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";

@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { fieldError, TswarmError } from "#base/errors.ts";
-import { allowMissingImages, pinImage } from "#control-plane/operations/images.ts";
-import { withRegistryAuth } from "#control-plane/operations/registry-auth.ts";
+import { allowMissingImages, pinImage } from "#control-plane/operations/images/images.ts";
+import { withRegistryAuth } from "#control-plane/operations/images/registry-auth.ts";
 import { commit, ctx, service } from "#control-plane/operations/testing/network-fixture.ts";
 import { createState } from "#control-plane/state/state.ts";
 import type { State } from "#control-plane/state/types.ts";

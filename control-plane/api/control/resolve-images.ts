@@ -11,7 +11,7 @@ import {
   isOffLimits,
   isPresent,
   type RegistryAnswers,
-} from "#control-plane/operations/images.ts";
+} from "#control-plane/operations/images/images.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { ResolveImageRequest } from "#proto/gen/dispatcher.ts";
 import {

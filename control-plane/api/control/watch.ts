@@ -4,7 +4,7 @@ import { TswarmError } from "#base/errors.ts";
 import { messageBytes } from "#base/message-bytes.ts";
 import { createQueue } from "#base/queue.ts";
 import { withoutSecrets } from "#control-plane/api/control/without-secrets.ts";
-import { withoutData } from "#control-plane/operations/files.ts";
+import { withoutData } from "#control-plane/operations/secrets/files.ts";
 import { TABLE_NAMES } from "#control-plane/state/tables.ts";
 import type { State, StateBatch, StateEvent, TableName } from "#control-plane/state/types.ts";
 import type { WatchRequest, WatchResponse, WatchSelector } from "#proto/gen/control.ts";

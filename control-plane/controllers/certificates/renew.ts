@@ -1,7 +1,7 @@
 // Marks certificates for renewal at a user's request. The leader then replaces them like those that are due (plan.ts).
 import { fieldError } from "#base/errors.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
-import { listNodes } from "#control-plane/operations/ca-rotation.ts";
+import { listNodes } from "#control-plane/operations/nodes/ca-rotation.ts";
 import { nodesBehind } from "#control-plane/state/node-versions.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { Route } from "#proto/gen/route.ts";

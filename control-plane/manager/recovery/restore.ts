@@ -19,8 +19,8 @@ import { applyWithoutLog, becomeOnlyManager, INDEX_GAP } from "#control-plane/ma
 import { folderTimestamp, RAFT_ID_GAP } from "#control-plane/manager/recovery/recover.ts";
 import { fetchState } from "#control-plane/manager/recovery/repository.ts";
 import { issueNodeCertificate, trustedRoots } from "#control-plane/nodes/identity/issuing-ca.ts";
-import { dropFaults } from "#control-plane/operations/faults.ts";
 import { registerNode } from "#control-plane/operations/index.ts";
+import { dropFaults } from "#control-plane/operations/networks/faults.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type StateContents, stateContents, stateOf } from "#control-plane/store/backup-file/contents.ts";
 import { decodeBackup, openBackup } from "#control-plane/store/backup-file/format.ts";

@@ -2,7 +2,7 @@
 
 import { sleepWith } from "#base/sleep.ts";
 import { createSupervisor, type Supervised } from "#base/supervisor.ts";
-import { activeSilences } from "#control-plane/operations/alerts.ts";
+import { activeSilences } from "#control-plane/operations/cluster/alerts.ts";
 import type { StateBatch, StateEvent } from "#control-plane/state/types.ts";
 import type { LeaderComponent } from "#control-plane/store/leadership.ts";
 import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";

@@ -2,7 +2,7 @@
 import type { IncomingMessage } from "node:http";
 import { createSecureContext, getCACertificates, type SecureContext } from "node:tls";
 import { parseRetryAfter } from "#base/text/retry-after.ts";
-import { urlOf } from "#control-plane/operations/alerts.ts";
+import { urlOf } from "#control-plane/operations/cluster/alerts.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { ReceiverSpec } from "#proto/gen/alert.ts";
 import type { ReceiverType } from "#specs/alerts.ts";

@@ -2,7 +2,7 @@
 
 import { sleepWith } from "#base/sleep.ts";
 import { createSupervisor, type Supervised } from "#base/supervisor.ts";
-import { activeSilences } from "#control-plane/operations/alerts.ts";
+import { activeSilences } from "#control-plane/operations/cluster/alerts.ts";
 import type { ReplicatedLog } from "#control-plane/store/log/log.ts";
 import { type Symptom, symptomsOf } from "#diagnosis/findings/symptoms.ts";
 import { emptyRecords } from "#diagnosis/records/changes.ts";

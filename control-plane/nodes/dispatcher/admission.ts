@@ -10,15 +10,15 @@ import type { Session } from "#control-plane/nodes/dispatcher/session.ts";
 import { type Operation, writeAll } from "#control-plane/nodes/dispatcher/write-all.ts";
 import { isVoid } from "#control-plane/nodes/identity/present-peer.ts";
 import type { Refusals } from "#control-plane/nodes/identity/refusals.ts";
-import { checkNodeVersion } from "#control-plane/operations/cluster-version.ts";
-import { claimAddress } from "#control-plane/operations/node-claims.ts";
+import { checkNodeVersion } from "#control-plane/operations/cluster/cluster-version.ts";
+import { claimAddress } from "#control-plane/operations/nodes/node-claims.ts";
 import {
   applyNodeSession,
   applyTaskStatuses,
   recordCertificate,
   withSession,
-} from "#control-plane/operations/nodes.ts";
-import { checkVolumeRecords } from "#control-plane/operations/record-volumes.ts";
+} from "#control-plane/operations/nodes/nodes.ts";
+import { checkVolumeRecords } from "#control-plane/operations/volumes/record-volumes.ts";
 import {
   type AcceptedDescription,
   acceptDescription,

@@ -19,7 +19,7 @@ import type { ViewSender } from "#control-plane/nodes/dispatcher/view-sender.ts"
 import { Witnesses } from "#control-plane/nodes/dispatcher/witnesses.ts";
 import { trustedRoots } from "#control-plane/nodes/identity/issuing-ca.ts";
 import type { Refusals } from "#control-plane/nodes/identity/refusals.ts";
-import { applyNodeSession, leaveNode, type Surveyed, setNodeState } from "#control-plane/operations/nodes.ts";
+import { applyNodeSession, leaveNode, type Surveyed, setNodeState } from "#control-plane/operations/nodes/nodes.ts";
 import { needsPatience } from "#control-plane/orchestrator/needs-patience.ts";
 import { volumeKey } from "#control-plane/state/node-volumes.ts";
 import { comesFrom } from "#control-plane/state/reports/node-report.ts";

@@ -2,7 +2,7 @@
 import type { Clock } from "#base/clock.ts";
 import { fieldError } from "#base/errors.ts";
 import { createCallLimit } from "#control-plane/nodes/identity/call-limit.ts";
-import { recordCopies } from "#control-plane/operations/record-copies.ts";
+import { recordCopies } from "#control-plane/operations/images/record-copies.ts";
 import { currentImages, isForeign, taggedOn, tagOf } from "#control-plane/operations/tags/read.ts";
 import { recordTags } from "#control-plane/operations/tags/record.ts";
 import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";

@@ -8,7 +8,7 @@ import type { DescriptionLimit } from "#control-plane/nodes/dispatcher/descripti
 import { createDescriptionLimit } from "#control-plane/nodes/dispatcher/description-limit.ts";
 import type { Session } from "#control-plane/nodes/dispatcher/session.ts";
 import { type Operation, writeAll } from "#control-plane/nodes/dispatcher/write-all.ts";
-import { applyNodeSession } from "#control-plane/operations/nodes.ts";
+import { applyNodeSession } from "#control-plane/operations/nodes/nodes.ts";
 import type { AcceptedDescription } from "#control-plane/state/reports/node-report.ts";
 import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";

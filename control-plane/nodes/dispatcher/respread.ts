@@ -2,7 +2,7 @@
 // have been back for a while, so that nodes that return together get their shares in one plan.
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
-import { beginMoves } from "#control-plane/operations/rebalance.ts";
+import { beginMoves } from "#control-plane/operations/services/rebalance.ts";
 import { RESPREAD } from "#control-plane/orchestrator/balance/move-reasons.ts";
 import { planRespread } from "#control-plane/orchestrator/balance/rebalance.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";

@@ -7,7 +7,7 @@ import type { ConnectionOptions, Connections } from "#control-plane/nodes/dispat
 import { pingHost } from "#control-plane/nodes/dispatcher/ping-host.ts";
 import { type Claim, hasSameMac, judgeHost } from "#control-plane/nodes/dispatcher/same-host.ts";
 import type { Operation } from "#control-plane/nodes/dispatcher/write-all.ts";
-import { addSecondHost, forgetSecondHost } from "#control-plane/operations/second-hosts.ts";
+import { addSecondHost, forgetSecondHost } from "#control-plane/operations/nodes/second-hosts.ts";
 import { acceptDescription, callerAddress } from "#control-plane/state/reports/node-report.ts";
 import type { SessionStart } from "#proto/gen/dispatcher.ts";
 import { isReady } from "#proto/model/node.ts";

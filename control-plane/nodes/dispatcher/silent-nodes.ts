@@ -3,7 +3,7 @@
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import { type Operation, writeAll } from "#control-plane/nodes/dispatcher/write-all.ts";
-import { type Surveyed, setSilence } from "#control-plane/operations/nodes.ts";
+import { type Surveyed, setSilence } from "#control-plane/operations/nodes/nodes.ts";
 import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";
 
 /** A command ends with the node that reaches this number of tasks. They take some 20 ms. */

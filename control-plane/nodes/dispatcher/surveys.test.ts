@@ -2,7 +2,7 @@ import { expect } from "chai";
 import { silentLogger } from "#base/log.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
 import { Surveys } from "#control-plane/nodes/dispatcher/surveys.ts";
-import { setSilence } from "#control-plane/operations/nodes.ts";
+import { setSilence } from "#control-plane/operations/nodes/nodes.ts";
 import { createFakeCluster, makeNetwork, makeSpec, setSpec } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { type Probe, ProbeResult } from "#proto/gen/control.ts";
 import { PortConfig, PortMode, PortProtocol } from "#proto/gen/types.ts";

@@ -8,7 +8,7 @@ import { heartbeatPeriodMs, MISSED_PERIODS } from "#control-plane/nodes/dispatch
 import { streamProbes } from "#control-plane/nodes/dispatcher/probe.ts";
 import { ProbePlan, TIMEOUT_MS } from "#control-plane/nodes/dispatcher/survey-probes.ts";
 import { agreed, type Evidence, Tally } from "#control-plane/nodes/dispatcher/survey-tally.ts";
-import type { Surveyed } from "#control-plane/operations/nodes.ts";
+import type { Surveyed } from "#control-plane/operations/nodes/nodes.ts";
 import type { State } from "#control-plane/state/types.ts";
 import { TaskState } from "#proto/gen/types.ts";
 import { isGone, isLost, isSilent } from "#proto/model/node.ts";

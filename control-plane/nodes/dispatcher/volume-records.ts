@@ -1,7 +1,7 @@
 // The call with which agents write the records of their volumes.
 import type { Clock } from "#base/clock.ts";
 import { createCallLimit } from "#control-plane/nodes/identity/call-limit.ts";
-import { recordVolumes } from "#control-plane/operations/record-volumes.ts";
+import { recordVolumes } from "#control-plane/operations/volumes/record-volumes.ts";
 import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";
 import type { DispatcherDefinition } from "#proto/gen/dispatcher.ts";
 import type { Handlers } from "#proto/rpc/server.ts";

@@ -6,7 +6,7 @@
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import type { RemainingMs } from "#control-plane/nodes/view/fault-items.ts";
-import { dropFaults } from "#control-plane/operations/faults.ts";
+import { dropFaults } from "#control-plane/operations/networks/faults.ts";
 import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";
 import { faultsOf } from "#proto/model/fault.ts";
 

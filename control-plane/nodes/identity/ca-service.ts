@@ -10,8 +10,6 @@ import { createBudgets } from "#base/flow-control/budgets.ts";
 import { certificateDigest, splitCertificates } from "#base/node/pki.ts";
 import { requestKeyDigest } from "#base/node/x509-thread.ts";
 import { issueNodeCertificate, issuingCa, trustedRoots } from "#control-plane/nodes/identity/issuing-ca.ts";
-import { claimAddress } from "#control-plane/operations/node-claims.ts";
-import { joinNode } from "#control-plane/operations/nodes.ts";
 import {
   checkFirstTunnel,
   checkNewManager,
@@ -19,7 +17,9 @@ import {
   checkSiteOfNewHost,
   checkTunnelHost,
   translatedSource,
-} from "#control-plane/operations/tunnels.ts";
+} from "#control-plane/operations/networks/tunnels.ts";
+import { claimAddress } from "#control-plane/operations/nodes/node-claims.ts";
+import { joinNode } from "#control-plane/operations/nodes/nodes.ts";
 import {
   acceptDescription,
   callerAddress,

@@ -2,7 +2,7 @@ import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
 import { createCallLimit } from "#control-plane/nodes/identity/call-limit.ts";
-import { WORKER_LIMITS } from "#control-plane/operations/worker-limits.ts";
+import { WORKER_LIMITS } from "#control-plane/operations/networks/worker-limits.ts";
 
 describe("the calls of a worker", () => {
   const worker = (nodeId: string) => ({

@@ -13,7 +13,7 @@ import {
   checkWorkerNetwork,
   checkWorkerUpdate,
   isBridge,
-} from "#control-plane/operations/worker-limits.ts";
+} from "#control-plane/operations/networks/worker-limits.ts";
 import { homeOf } from "#control-plane/state/keys.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";

@@ -2,7 +2,7 @@
 // task at one of its ends. Another node gets them together with its first such task.
 
 import { sameData } from "#base/same-data.ts";
-import { tasksAt } from "#control-plane/operations/fault-ends.ts";
+import { tasksAt } from "#control-plane/operations/networks/fault-ends.ts";
 import type { ReadTx, StateEvent } from "#control-plane/state/types.ts";
 import { isAddress } from "#net/model/cidr.ts";
 import { driverProperties } from "#net/model/drivers.ts";

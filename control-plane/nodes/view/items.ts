@@ -1,6 +1,6 @@
 // Creates the items of a node view from the state. The functions return undefined if the object belongs in no view.
 
-import { encryptionOf } from "#control-plane/operations/encryption.ts";
+import { encryptionOf } from "#control-plane/operations/networks/encryption.ts";
 import { isOnMesh, meshPorts, withoutLength } from "#control-plane/state/keys.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { driverProperties } from "#net/model/drivers.ts";

@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { repetitions } from "#base/testing/repetitions.ts";
-import { beginRekey } from "#control-plane/operations/encryption.ts";
+import { beginRekey } from "#control-plane/operations/networks/encryption.ts";
 import {
   createFakeCluster,
   makeKey,

@@ -8,7 +8,7 @@ import { checkPins, holderText, pinHolder } from "#control-plane/allocator/pins.
 import { needsSubnet } from "#control-plane/allocator/subnets.ts";
 import { checkTaskEnforceable } from "#control-plane/operations/policy/enforceable.ts";
 import { resolveNetwork, resolveTask, store } from "#control-plane/operations/references.ts";
-import { checkPinned, checkTarget } from "#control-plane/operations/services.ts";
+import { checkPinned, checkTarget } from "#control-plane/operations/services/services.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { parentFor } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";

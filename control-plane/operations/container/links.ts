@@ -1,7 +1,7 @@
 // Checks and changes the links of standalone containers on the default network. Links on other networks are only names.
 
 import { TswarmError } from "#base/errors.ts";
-import { checkWorkerUpdate } from "#control-plane/operations/worker-limits.ts";
+import { checkWorkerUpdate } from "#control-plane/operations/networks/worker-limits.ts";
 import { homeOf } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { NetworkAttachmentConfig, Task } from "#proto/gen/types.ts";

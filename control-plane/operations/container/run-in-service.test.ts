@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { nodeView } from "#control-plane/nodes/view/testing/node-view.ts";
-import { removeService } from "#control-plane/operations/services.ts";
+import { removeService } from "#control-plane/operations/services/services.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
 import { makeNetwork } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { homeOf } from "#control-plane/state/keys.ts";

@@ -3,7 +3,7 @@
 import { sha256 } from "#base/node/sha256.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
 import { nameKey } from "#base/text/same-name.ts";
-import { hasRunningTask, isMigration } from "#control-plane/operations/migrations.ts";
+import { hasRunningTask, isMigration } from "#control-plane/operations/services/migrations.ts";
 import { onPresentNetworks } from "#control-plane/orchestrator/rollout/present-networks.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Release, type ReleasedService, Revision, type Service, type ServiceSpec } from "#proto/gen/types.ts";

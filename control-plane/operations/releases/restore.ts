@@ -3,7 +3,7 @@
 import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { listSome } from "#control-plane/operations/list-some.ts";
-import { pausedRotationWarnings } from "#control-plane/operations/rollback.ts";
+import { pausedRotationWarnings } from "#control-plane/operations/services/rollback.ts";
 import {
   removedSecretOfService,
   withOwnSecrets,

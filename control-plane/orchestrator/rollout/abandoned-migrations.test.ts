@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { finish } from "#base/steps.ts";
-import { createFile } from "#control-plane/operations/files.ts";
 import * as ops from "#control-plane/operations/index.ts";
+import { createFile } from "#control-plane/operations/secrets/files.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
 import { FailureAction, RestartCondition, ServiceMode, SharedFileSpec } from "#proto/gen/types.ts";
 import { skippedWarnings } from "./abandoned-migrations.ts";

@@ -1,8 +1,8 @@
 import { expect } from "chai";
 import { finish } from "#base/steps.ts";
 import * as ops from "#control-plane/operations/index.ts";
+import { promoteService } from "#control-plane/operations/services/traffic.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
-import { promoteService } from "#control-plane/operations/traffic.ts";
 import { DeployStackRequest } from "#proto/gen/control.ts";
 import { NetworkSpec, NodeAvailability, SharedFileSpec, UpdateOrder } from "#proto/gen/types.ts";
 import { shareOfTask } from "#proto/model/canary.ts";

@@ -2,7 +2,7 @@ import { expect } from "chai";
 import { finish } from "#base/steps.ts";
 import { WorkQueue } from "#control-plane/controllers/work-queue.ts";
 import * as ops from "#control-plane/operations/index.ts";
-import { rollbackWarnings } from "#control-plane/operations/rollback.ts";
+import { rollbackWarnings } from "#control-plane/operations/services/rollback.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
 import { orchestrate } from "#control-plane/orchestrator/orchestrate.ts";
 import { DeployStackRequest, RolloutPhase } from "#proto/gen/control.ts";

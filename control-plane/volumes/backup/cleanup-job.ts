@@ -2,7 +2,7 @@
 
 import { TswarmError } from "#base/errors.ts";
 import { requireRemovableLocks, restic } from "#base/linux/restic.ts";
-import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
+import { repositoryOf } from "#control-plane/operations/cluster/backup-settings.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import { policiesIn, policyOf } from "#control-plane/volumes/copies.ts";
 import { type Job, type JobContext, write } from "#control-plane/volumes/job.ts";

@@ -3,7 +3,7 @@
 import { TswarmError } from "#base/errors.ts";
 import { restic, saveSnapshot } from "#base/linux/restic.ts";
 import { temporaryCache } from "#base/linux/restic-cache.ts";
-import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
+import { repositoryOf } from "#control-plane/operations/cluster/backup-settings.ts";
 import { hasCopy } from "#control-plane/state/node-images.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { JobContext } from "#control-plane/volumes/job.ts";

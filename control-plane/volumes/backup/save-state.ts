@@ -2,7 +2,7 @@
 
 import { openRepository, saveSnapshot } from "#base/linux/restic.ts";
 import { sleepWith } from "#base/sleep.ts";
-import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
+import { repositoryOf } from "#control-plane/operations/cluster/backup-settings.ts";
 import { encodeState } from "#control-plane/store/backup-file/encode-state.ts";
 import { type JobContext, write } from "#control-plane/volumes/job.ts";
 import { neededImages } from "#control-plane/volumes/needed-images.ts";

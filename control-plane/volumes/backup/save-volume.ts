@@ -2,8 +2,8 @@
 
 import { TswarmError } from "#base/errors.ts";
 import { interrupted, openUntil } from "#control-plane/nodes/dispatcher/ask-node.ts";
-import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
-import { lossesOf } from "#control-plane/operations/volume-losses.ts";
+import { repositoryOf } from "#control-plane/operations/cluster/backup-settings.ts";
+import { lossesOf } from "#control-plane/operations/volumes/volume-losses.ts";
 import type { Stopped } from "#control-plane/orchestrator/reasons/volume.ts";
 import { acceptSnapshot } from "#control-plane/state/reports/node-report.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";

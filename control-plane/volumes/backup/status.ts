@@ -1,6 +1,6 @@
 // Answers "would a recovery work?" by comparing what services use with what the repository has.
 
-import { lossesOf } from "#control-plane/operations/volume-losses.ts";
+import { lossesOf } from "#control-plane/operations/volumes/volume-losses.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Copy, currentCopies, hasLost, policiesIn, servicesWith } from "#control-plane/volumes/copies.ts";
 import { type NeededImage, neededImages } from "#control-plane/volumes/needed-images.ts";

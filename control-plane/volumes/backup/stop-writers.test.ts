@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { createFile } from "#control-plane/operations/files.ts";
+import { createFile } from "#control-plane/operations/secrets/files.ts";
 import { savedCluster, using } from "#control-plane/volumes/testing/saved-cluster.ts";
 import { BackupSeries, SharedFileSpec } from "#proto/gen/types.ts";
 import { stopWriters } from "./stop-writers.ts";

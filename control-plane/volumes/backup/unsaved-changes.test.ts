@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { createFile } from "#control-plane/operations/files.ts";
+import { createFile } from "#control-plane/operations/secrets/files.ts";
 import { afterFailure, changeSeries, updateSeries } from "#control-plane/volumes/series.ts";
 import { savedCluster, using } from "#control-plane/volumes/testing/saved-cluster.ts";
 import { BackupSnapshot, Recovery, SharedFileSpec, UpdateState, UpdateStatus } from "#proto/gen/types.ts";

@@ -2,7 +2,7 @@
 
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { findRepositoryDamage, findSnapshotDamage } from "#base/linux/restic-checks.ts";
-import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
+import { repositoryOf } from "#control-plane/operations/cluster/backup-settings.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type Listing, readListing, SETTINGS } from "#control-plane/volumes/repository.ts";
 import type { VerifyBackupsResponse } from "#proto/gen/control.ts";

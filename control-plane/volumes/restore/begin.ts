@@ -3,7 +3,7 @@
 import { fieldError } from "#base/errors.ts";
 import { listSome } from "#control-plane/operations/list-some.ts";
 import { resolveNode } from "#control-plane/operations/references.ts";
-import { recordLosses } from "#control-plane/operations/volume-losses.ts";
+import { recordLosses } from "#control-plane/operations/volumes/volume-losses.ts";
 import { movesOf } from "#control-plane/scheduler/moving-volumes.ts";
 import { restoresOf } from "#control-plane/scheduler/saved-volumes.ts";
 import { hasOneCopy, volumesOn } from "#control-plane/scheduler/volumes.ts";

@@ -1,7 +1,7 @@
 // The jobs that let a node restore a volume, and let others rename the copies that it replaces.
 
 import { ask, interrupted, isPassing, openUntil } from "#control-plane/nodes/dispatcher/ask-node.ts";
-import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
+import { repositoryOf } from "#control-plane/operations/cluster/backup-settings.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { activityOf, waitingFor } from "#control-plane/volumes/activity.ts";
 import { teamOf } from "#control-plane/volumes/admission.ts";

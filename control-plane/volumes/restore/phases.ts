@@ -2,7 +2,7 @@
 
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
-import { endLosses } from "#control-plane/operations/volume-losses.ts";
+import { endLosses } from "#control-plane/operations/volumes/volume-losses.ts";
 import { awaitCopies } from "#control-plane/scheduler/awaited-copies.ts";
 import { isPresent } from "#control-plane/scheduler/filters.ts";
 import { hasVolume } from "#control-plane/state/node-volumes.ts";

@@ -2,7 +2,7 @@
 
 import { fieldError } from "#base/errors.ts";
 import { listSome } from "#control-plane/operations/list-some.ts";
-import { removeNode } from "#control-plane/operations/nodes.ts";
+import { removeNode } from "#control-plane/operations/nodes/nodes.ts";
 import { isPresent } from "#control-plane/scheduler/filters.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { allCopies, currentCopies, servicesWith } from "#control-plane/volumes/copies.ts";

@@ -1,6 +1,6 @@
 import { expect } from "chai";
-import { giveUpVolumes } from "#control-plane/operations/lost-data.ts";
-import { applyNodeSession, removeNode } from "#control-plane/operations/nodes.ts";
+import { applyNodeSession, removeNode } from "#control-plane/operations/nodes/nodes.ts";
+import { giveUpVolumes } from "#control-plane/operations/volumes/lost-data.ts";
 import { savedCluster, using } from "#control-plane/volumes/testing/saved-cluster.ts";
 import { RestoreVolumeRequest } from "#proto/gen/control.ts";
 import { BackupSnapshot, NodeState, RestorePhase, ServiceMode } from "#proto/gen/types.ts";

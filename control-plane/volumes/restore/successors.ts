@@ -1,6 +1,6 @@
 // The volume that takes the place of a lost one is saved too. Its snapshots must not pass for the latest ones of the lost data.
 import { fieldError } from "#base/errors.ts";
-import { lossesOf } from "#control-plane/operations/volume-losses.ts";
+import { lossesOf } from "#control-plane/operations/volumes/volume-losses.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Copy, currentCopies, tasksWith } from "#control-plane/volumes/copies.ts";
 import type { BackupSnapshot, VolumeOwner } from "#proto/gen/types.ts";

@@ -1,5 +1,5 @@
 // A fake cluster with a repository for backups, whose nodes report the volumes that a test gives them.
-import { createFile } from "#control-plane/operations/files.ts";
+import { createFile } from "#control-plane/operations/secrets/files.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
 import { Cluster, type DeepPartial, type ServiceSpec, SharedFileSpec } from "#proto/gen/types.ts";
 

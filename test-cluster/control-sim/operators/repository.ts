@@ -1,5 +1,5 @@
 // The repository for backups, in place of restic.
-import { createFile } from "#control-plane/operations/files.ts";
+import { createFile } from "#control-plane/operations/secrets/files.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type BackupSnapshot, SharedFileSpec, type Task } from "#proto/gen/types.ts";
 import { mountsOf } from "#test-cluster/control-sim/operators/disk.ts";

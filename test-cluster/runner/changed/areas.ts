@@ -15,9 +15,9 @@ const none = (paths: string, needsNone: string): Area => ({ paths: words(paths),
 /** Code that reads what an earlier build has left on a disk or in the kernel. */
 const STORED_DATA = [
   area(
-    `base/node/{stored-format,identity-files,sealed-box,last-record,pki,x509}.ts proto/versions.* proto/v1/{store,types}.proto
-     control-plane/store/{backup-file,log/raft}/** control-plane/store/log/* control-plane/store/member-keys.ts control-plane/state/*
-     control-plane/operations/cluster-version.ts`,
+    `base/node/{stored-format,identity-files,sealed-box,last-record,pki,x509}.ts proto/versions.*
+     proto/v1/{store,types}.proto control-plane/store/{backup-file,log/raft}/** control-plane/store/log/*
+     control-plane/store/member-keys.ts control-plane/state/* control-plane/operations/cluster/cluster-version.ts`,
     "upgrade:{latest,format-3} upgrade:format-2 upgrade:format-1",
   ),
   area(
@@ -57,7 +57,8 @@ const CONTROL_PLANE = [
     "control properties scale/turns hosts/address-ranges e2e/full-subnet.long upgrade:latest",
   ),
   area(
-    `control-plane/state/node-volumes.ts control-plane/operations/{record-volumes,volume-losses,lost-data}.ts
+    `control-plane/state/node-volumes.ts
+     control-plane/operations/volumes/{record-volumes,volume-losses,lost-data}.ts
      node-agent/reports/description/*volume*.ts node-agent/storage/volumes/inventory.ts`,
     "e2e/{lost-volumes,file-remedies}.long operators",
   ),
@@ -89,8 +90,10 @@ const CONTROL_PLANE = [
     "e2e/{storage-faults,damaged-backups,newer-restic}.long",
   ),
   area(
-    `control-plane/api/access/** control-plane/manager/own-agent.ts control-plane/operations/user*.ts specs/grants.ts tsctl/user/**
-     tsctl/connection/{token-tls,with-token}.ts node-agent/build/{builders,base-images,build-network,sandbox}.ts`,
+    `control-plane/api/access/** control-plane/manager/own-agent.ts
+     control-plane/operations/services/user-warnings.ts control-plane/operations/cluster/users.ts specs/grants.ts
+     tsctl/user/** tsctl/connection/{token-tls,with-token}.ts
+     node-agent/build/{builders,base-images,build-network,sandbox}.ts`,
     "e2e/{users,dashboard}.long",
   ),
   area(
@@ -105,8 +108,8 @@ const CONTROL_PLANE = [
     "control e2e/{witnesses,silent-nodes}.long nemesis/agents scale/large-service mutation-gate/control-plane",
   ),
   area(
-    `control-plane/nodes/dispatcher/{second-hosts,same-host,ping-host}.ts control-plane/operations/second-hosts.ts
-     node-agent/cluster/membership/{host-identity,leave}.ts`,
+    `control-plane/nodes/dispatcher/{second-hosts,same-host,ping-host}.ts
+     control-plane/operations/nodes/second-hosts.ts node-agent/cluster/membership/{host-identity,leave}.ts`,
     "e2e/copied-disk.long hosts/node-health",
   ),
   area(
@@ -120,7 +123,8 @@ const CONTROL_PLANE = [
   ),
   area("control-plane/{store/backup-file,manager/recovery}/**", "e2e/recovery.long e2e/autolock.long fuzz/decoders"),
   area(
-    "control-plane/nodes/identity/** control-plane/controllers/follow-ca-rotation.ts control-plane/operations/ca-rotation.ts base/unlock-key.ts",
+    `control-plane/nodes/identity/** control-plane/controllers/follow-ca-rotation.ts
+     control-plane/operations/nodes/ca-rotation.ts base/unlock-key.ts`,
     "e2e/ca-rotation.long e2e/expired-certificates.long e2e/autolock.long",
   ),
   area("control-plane/orchestrator/**", "e2e/{overlapping-changes,overlapping-volumes,resumed-update}.long"),
@@ -130,12 +134,15 @@ const CONTROL_PLANE = [
     "e2e/overlapping-changes.long",
   ),
   area(
-    `control-plane/volumes/** control-plane/operations/{stack-volumes,volume-warnings}.ts control-plane/api/control/volumes.ts
-     diagnosis/findings/{placement,stranded-volumes}.ts tsctl/volume/**`,
+    `control-plane/volumes/** control-plane/operations/volumes/{stack-volumes,volume-warnings}.ts
+     control-plane/api/control/volumes.ts diagnosis/findings/{placement,stranded-volumes}.ts tsctl/volume/**`,
     "e2e/volume-remedies.long",
   ),
-  area("control-plane/operations/rebalance.ts control-plane/nodes/dispatcher/respread.ts", "e2e/rebalance.long"),
-  area("control-plane/operations/{images,service-images}.ts", "e2e/image-versions.long"),
+  area(
+    "control-plane/operations/services/rebalance.ts control-plane/nodes/dispatcher/respread.ts",
+    "e2e/rebalance.long",
+  ),
+  area("control-plane/operations/images/{images,service-images}.ts", "e2e/image-versions.long"),
   area("control-plane/api/control/postponed-tags.ts node-agent/storage/images/reports/*", "e2e/postponed-tags.long"),
   area("control-plane/api/* control-plane/{api/control,operations}/**", "control e2e/example-stacks.long clients"),
   area("control-plane/{monitoring,store/events,state/reports}/**", "e2e/findings.long e2e/example-stacks.long"),
@@ -153,7 +160,10 @@ const FEATURES = [
      node-agent/build/** node-agent/reports/usage/** tsctl/stack/** docs/guides/pipelines.md test-cluster/aged/**`,
     "e2e/{aged-cluster,lost-builder}.long",
   ),
-  area("control-plane/orchestrator/** control-plane/operations/{services,rollback}.ts", "e2e/upgraded-rollouts.long"),
+  area(
+    "control-plane/orchestrator/** control-plane/operations/services/{services,rollback}.ts",
+    "e2e/upgraded-rollouts.long",
+  ),
   area("control-plane/api/access/** node-agent/storage/images/supply.ts tsctl/build/**", "operators"),
   area(
     `control-plane/controllers/traffic/** control-plane/orchestrator/rollout/canary.ts
@@ -178,11 +188,12 @@ const FEATURES = [
   ),
   area(
     `node-agent/ingress/vpn/** tsctl/vpn/** {net/plan,net/model,proto/model}/vpn.ts net/kernel/wireguard.ts
-     control-plane/operations/vpn-clients.ts`,
+     control-plane/operations/networks/vpn-clients.ts`,
     "e2e/vpn.long",
   ),
   area(
-    "control-plane/api/floating/** node-agent/ingress/floating/** control-plane/operations/floating-addresses.ts",
+    `control-plane/api/floating/** node-agent/ingress/floating/**
+     control-plane/operations/networks/floating-addresses.ts`,
     "e2e/{floating-address,route-policy}.long hosts/{routes,profiles} vm:node-agent/ingress/floating",
   ),
   area(
@@ -197,23 +208,24 @@ const FEATURES = [
     "e2e/policy-{guide,denials}.long e2e/policy.long",
   ),
   area(
-    "control-plane/operations/fault*.ts control-plane/nodes/faults/** node-agent/network/faults/** net/*/fault*.ts",
+    `control-plane/operations/networks/{fault-ends,faults}.ts control-plane/nodes/faults/**
+     node-agent/network/faults/** net/*/fault*.ts`,
     "e2e/injected-faults.long vm:e2e/net-why.vm",
   ),
   area(
     `node-agent/network/tunnels/** net/*/wireguard*.ts net/plan/overlay/tunnel.ts
-     {control-plane/operations,specs/network,diagnosis/findings/kinds}/tunnels.ts
+     control-plane/operations/networks/tunnels.ts specs/network/tunnels.ts diagnosis/findings/kinds/tunnels.ts
      control-plane/controllers/follow-tunnels.ts`,
     "e2e/tunnels.long hosts/{homes,tunnel-addresses} vm:machines/tunnels",
   ),
   area("docs/guides/tunnels.md", "e2e/tunnels.long"),
   area(
-    "node-agent/network/encryption/** control-plane/operations/encryption.ts",
+    "node-agent/network/encryption/** control-plane/operations/networks/encryption.ts",
     "vm:machines/encrypted-networks vm:node-agent/network/reconciler",
   ),
   area(
     `node-agent/api/capture/** node-agent/tasks/debug/** node-agent/api/streams/debug.ts
-     control-plane/api/control/tools/** control-plane/operations/captures.ts tsctl/tunnel/**
+     control-plane/api/control/tools/** control-plane/operations/networks/captures.ts tsctl/tunnel/**
      tsctl/{debug,port-forward}.ts`,
     "e2e/inspect-traffic.long",
   ),
@@ -359,7 +371,7 @@ const SCENARIOS = [
      test-cluster/policy/**`,
     "e2e/policy",
   ),
-  area("node-agent/storage/images/** control-plane/operations/{images,service-images}.ts", "e2e/registry"),
+  area("node-agent/storage/images/** control-plane/operations/images/{images,service-images}.ts", "e2e/registry"),
   area(
     `{tsctl,control-plane/operations}/container/** node-agent/tasks/reconcile/** node-agent/tasks/steps/**
      node-agent/network/reconciler/*`,

@@ -1,6 +1,7 @@
 // The cluster of two-stacks.ts with a second manager and a worker, whose agents build and receive images.
+
+import { recordCopies } from "#control-plane/operations/images/record-copies.ts";
 import { applyNodeSession, registerNode } from "#control-plane/operations/index.ts";
-import { recordCopies } from "#control-plane/operations/record-copies.ts";
 import { recordTags } from "#control-plane/operations/tags/record.ts";
 import { forgetImages, planUpkeep } from "#control-plane/operations/tags/upkeep.ts";
 import { RecordTagsRequest, TagAction } from "#proto/gen/dispatcher.ts";

@@ -9,7 +9,7 @@ import {
   removeReceiver,
   resolveReceiver,
   silenceAlerts,
-} from "#control-plane/operations/alerts.ts";
+} from "#control-plane/operations/cluster/alerts.ts";
 import { KINDS } from "#diagnosis/findings/findings.ts";
 import { isAlerting } from "#diagnosis/findings/symptoms.ts";
 import { ReceiverSpec, SilenceSpec } from "#proto/gen/alert.ts";

@@ -1,6 +1,6 @@
 // The calls of the Control API that say whether a recovery would work.
 import { fieldError, TswarmError } from "#base/errors.ts";
-import { repositoryOf } from "#control-plane/operations/backup-settings.ts";
+import { repositoryOf } from "#control-plane/operations/cluster/backup-settings.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { backupStatus } from "#control-plane/volumes/backup/status.ts";
 import { type Verifying, verifyBackups } from "#control-plane/volumes/backup/verify.ts";

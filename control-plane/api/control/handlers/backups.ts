@@ -5,8 +5,8 @@ import {
   isBackupSecret,
   repositoryOf,
   repositoryWith,
-} from "#control-plane/operations/backup-settings.ts";
-import { resolveFile } from "#control-plane/operations/files.ts";
+} from "#control-plane/operations/cluster/backup-settings.ts";
+import { resolveFile } from "#control-plane/operations/secrets/files.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import {
   checkRepository,

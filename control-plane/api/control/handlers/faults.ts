@@ -2,7 +2,13 @@
 import type { Clock } from "#base/clock.ts";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { Dispatcher } from "#control-plane/nodes/dispatcher/dispatcher.ts";
-import { addFault, dropFaults, faultWarnings, nodesOfFault, removeFault } from "#control-plane/operations/faults.ts";
+import {
+  addFault,
+  dropFaults,
+  faultWarnings,
+  nodesOfFault,
+  removeFault,
+} from "#control-plane/operations/networks/faults.ts";
 import type { ConfirmFaultRequest, Fault } from "#proto/gen/fault.ts";
 import type { Node } from "#proto/gen/types.ts";
 import { faultsOf } from "#proto/model/fault.ts";

@@ -1,5 +1,5 @@
 // What the handlers of the Control API must respect in the call of a deployer. control-plane/api/access decides on it.
-import type { ImageLimits } from "#control-plane/operations/images.ts";
+import type { ImageLimits } from "#control-plane/operations/images/images.ts";
 import type { Tx } from "#control-plane/state/types.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 

@@ -1,7 +1,13 @@
 // The calls of the Control API for users.
 import { trustedDigests } from "#control-plane/nodes/identity/issuing-ca.ts";
-import { userWarnings } from "#control-plane/operations/user-warnings.ts";
-import { allUsers, createUser, removeUser, updateUser, withoutCredential } from "#control-plane/operations/users.ts";
+import {
+  allUsers,
+  createUser,
+  removeUser,
+  updateUser,
+  withoutCredential,
+} from "#control-plane/operations/cluster/users.ts";
+import { userWarnings } from "#control-plane/operations/services/user-warnings.ts";
 import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";
 import { User } from "#proto/gen/types.ts";
 import { ROOT, userName } from "#proto/model/user.ts";

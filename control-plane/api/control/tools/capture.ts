@@ -7,7 +7,7 @@ import { createQueue } from "#base/queue.ts";
 import { sleepWith } from "#base/sleep.ts";
 import type { StateAccess } from "#control-plane/api/control/handlers/state-access.ts";
 import type { Broker } from "#control-plane/nodes/dispatcher/broker.ts";
-import { isTargetGone, recordCapture, resolveCaptureTarget } from "#control-plane/operations/captures.ts";
+import { isTargetGone, recordCapture, resolveCaptureTarget } from "#control-plane/operations/networks/captures.ts";
 import type { ReplicatedLog } from "#control-plane/store/log/log.ts";
 import type { CaptureInput, CaptureOutput, CaptureStart } from "#proto/gen/tools.ts";
 import type { Task } from "#proto/gen/types.ts";

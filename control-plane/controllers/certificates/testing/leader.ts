@@ -5,7 +5,7 @@ import { realClock, systemRandom } from "#base/node/system.ts";
 import type { CertificateOptions } from "#control-plane/controllers/certificates/actions.ts";
 import { followCertificates } from "#control-plane/controllers/certificates/follow-certificates.ts";
 import { requestRenewal } from "#control-plane/controllers/certificates/renew.ts";
-import { createFile, rotateData } from "#control-plane/operations/files.ts";
+import { createFile, rotateData } from "#control-plane/operations/secrets/files.ts";
 import { createState } from "#control-plane/state/state.ts";
 import type { LeaderComponent } from "#control-plane/store/leadership.ts";
 import { createMemoryLog } from "#control-plane/store/log/testing/memory-log.ts";

@@ -1,0 +1,164 @@
+// Undoes the deployment of a stack: its services and networks return to what they were before.
+
+import { TswarmError } from "#base/errors.ts";
+import { forEachInSteps, type Steps } from "#base/steps.ts";
+import { refuseLeftBehind, restoreNetwork } from "#control-plane/operations/networks/networks.ts";
+import { watchOpenings } from "#control-plane/operations/openings/watch.ts";
+import { watchResets } from "#control-plane/operations/policy/resets.ts";
+import { refuseRouteConflicts } from "#control-plane/operations/routes/checks.ts";
+import { isMigration } from "#control-plane/operations/services/migrations.ts";
+import { updateService } from "#control-plane/operations/services/services.ts";
+import { updateAwaits } from "#control-plane/orchestrator/rollout/abandoned-migrations.ts";
+import { openingWarnings } from "#control-plane/orchestrator/rollout/openings.ts";
+import { routeConflicts, withSharedCertificates } from "#control-plane/orchestrator/rollout/route-conflicts.ts";
+import { isIrreversible, rollbackTarget } from "#control-plane/orchestrator/rollout/stable-revision.ts";
+import { amendStatus } from "#control-plane/orchestrator/rollout/status.ts";
+import type { Tx, WriteContext } from "#control-plane/state/types.ts";
+import type { RollBackStackRequest, RollBackStackResponse, StackAction } from "#proto/gen/control.ts";
+import { type Network, type Service, type ServiceSpec, StableRevision } from "#proto/gen/types.ts";
+import { objectName, stackOf } from "#proto/model/object-names.ts";
+import { stableRevisionOf } from "#proto/model/revision.ts";
+import { usedImages } from "#proto/model/used-images.ts";
+import { restoreConfigs } from "./restore-configs.ts";
+import { actionOf } from "./stacks.ts";
+
+/** A network that the deployment has created, and the former one that has its name again. */
+type Restored = { readonly network: Network; readonly former: Network };
+
+/** The spec with its attachment on another network. Pinned addresses are only in the subnets of the present one. */
+const movedSpec = (spec: ServiceSpec, { network, former }: Restored): ServiceSpec => ({
+  ...spec,
+  task: {
+    ...spec.task!,
+    networks: spec.task!.networks.map((config) =>
+      config.target === network.id ? { ...config, target: former.id, ipv4: [], ipv6: [] } : config,
+    ),
+  },
+});
+
+const moveService = (tx: Tx, ctx: WriteContext, service: Service, restored: Restored): void => {
+  const { id, meta, previousSpec } = service;
+  const spec = movedSpec(service.spec!, restored);
+  // The images stay the same, also if they were never pinned to a digest.
+  const answers = new Map(usedImages(spec.task!.container!).map(({ image }) => [image, ""]));
+  const moved = updateService(tx, ctx, { id, version: meta?.version ?? 0, spec, rollback: false, answers });
+  // The network is no other version of the service.
+  const stable = stableRevisionOf(service) ?? StableRevision.fromPartial({ specVersion: moved.specVersion });
+  const updateStatus = moved.updateStatus && { ...moved.updateStatus, stable };
+  tx.put("service", { ...moved, previousSpec, updateStatus });
+};
+
+const whyItStays = (tx: Tx, service: Service): string | undefined => {
+  const suspect = service.updateStatus?.suspectSecret;
+  if (suspect)
+    return `it would give all replicas the new version of secret ${suspect}, with which the update has failed`;
+  return isIrreversible(tx, service)
+    ? "only its secrets have changed, and it has become stable with them or they were rotated"
+    : undefined;
+};
+
+const migrationWarnings = (tx: Tx, undone: readonly Service[]): string[] =>
+  undone
+    .filter((service) => isMigration(tx, service, service.previousCompleted))
+    .flatMap((migration) => {
+      const name = objectName(migration);
+      const isLeftWaiting = ({ id, spec, awaitsMigration }: Service): boolean =>
+        awaitsMigration === true &&
+        spec!.dependsOn.some(({ service }) => service === name) &&
+        !undone.some((one) => one.id === id);
+      const mayStart = (other: Service): boolean => isLeftWaiting(other) && !updateAwaits(other, name);
+      const waiting = tx.servicesOfStack(stackOf(migration)).filter(mayStart).map(objectName);
+      return [
+        `migration ${name} returns to its previous version, which may run again. \`tsctl stack rollback\` runs no migration`,
+        ...waiting.map(
+          (other) =>
+            `service ${other} stays, and starts if that version of ${name} completes. To remove it: tsctl service rm ${other}`,
+        ),
+      ];
+    });
+
+/** The ids of the services whose previous routes and ports are free if all of these are rolled back. */
+const returningTogether = function* (tx: Tx, services: readonly Service[]): Steps<ReadonlySet<string>> {
+  const ids = new Set(services.filter(({ previousSpec }) => previousSpec !== undefined).map(({ id }) => id));
+  // A service that stays keeps its routes, which may hold back another one.
+  for (let before = 0; before !== ids.size; ) {
+    before = ids.size;
+    yield* forEachInSteps(services, (service) => {
+      const target = ids.has(service.id) ? rollbackTarget(tx, service) : undefined;
+      if (target && routeConflicts(tx, withSharedCertificates(tx, target, ids), ids).length > 0) ids.delete(service.id);
+    });
+  }
+  return ids;
+};
+
+/**
+ * Returns updated services to their previous specs and recreated networks to their former ones. Other services on these
+ * networks move with them. Services and networks for which that is not possible stay as they are, with a warning. Services
+ * that were changed since the deployment, for example by an automatic rollback, keep their version.
+ */
+export const rollBackStack = function* (
+  tx: Tx,
+  ctx: WriteContext,
+  { networks, services, releaseId = "" }: RollBackStackRequest,
+): Steps<RollBackStackResponse> {
+  const actions: StackAction[] = [];
+  const warnings: string[] = [];
+  const attempt = (kind: "network" | "service", object: Network | Service, work: () => void): void => {
+    try {
+      work();
+      actions.push(actionOf(kind, object, "roll back"));
+    } catch (error) {
+      if (!(error instanceof TswarmError)) throw error;
+      warnings.push(`${kind} ${objectName(object)} was not rolled back: ${error.message}`);
+    }
+  };
+  const resets = watchResets(
+    tx,
+    Object.keys(services)
+      .flatMap((id) => tx.get("service", id) ?? [])
+      .map(objectName),
+  );
+  const openings = watchOpenings(tx, {
+    networks: networks.flatMap((id) => tx.get("network", id) ?? []).map(objectName),
+    services: [
+      ...Object.keys(services).flatMap((id) => tx.get("service", id) ?? []),
+      ...networks.flatMap((id) => tx.servicesOfNetwork(id)),
+    ].map(objectName),
+  });
+  const restored: Restored[] = [];
+  for (const network of networks.map((id) => tx.get("network", id)))
+    if (network?.former !== undefined && !network.pendingDelete)
+      attempt("network", network, () => restored.push({ network, former: restoreNetwork(tx, network) }));
+  const deployed = Object.entries(services).flatMap(([id, specVersion]) => {
+    const service = tx.get("service", id);
+    if (service === undefined || service.pendingDelete || service.specVersion !== specVersion) return [];
+    const reason = whyItStays(tx, service);
+    if (reason === undefined) return [service];
+    warnings.push(`service ${objectName(service)} was not rolled back: ${reason}`);
+    return [];
+  });
+  warnings.push(...migrationWarnings(tx, deployed));
+  const together = yield* returningTogether(tx, deployed);
+  yield* forEachInSteps(deployed, (service) => {
+    const { id } = service;
+    const input = { id, version: service.meta?.version ?? 0, spec: undefined, rollback: true };
+    attempt("service", service, () => {
+      const undone = updateService(tx, ctx, together.has(id) ? { ...input, together } : input);
+      const message = service.updateStatus?.message || "the deployment of its stack has failed";
+      if (undone.updateStatus) amendStatus(tx, undone, { message });
+    });
+  });
+  yield* forEachInSteps([...together], (id) => refuseRouteConflicts(tx, tx.get("service", id)!));
+  for (const one of restored) {
+    const others = tx.servicesOfNetwork(one.network.id).filter(({ pendingDelete }) => !pendingDelete);
+    yield* forEachInSteps([...others], (service) => {
+      moveService(tx, ctx, service, one);
+      actions.push(actionOf("service", service, "move"));
+    });
+    refuseLeftBehind(tx, one.network);
+  }
+  yield* forEachInSteps(Object.keys(services), (id) => restoreConfigs(tx, tx.get("service", id)));
+  const release = tx.get("release", releaseId);
+  if (release?.services.length) tx.put("release", { ...release, status: "rolled back" });
+  return { actions, warnings: [...warnings, ...openingWarnings("rollback", openings()), ...resets()] };
+};

@@ -1,0 +1,117 @@
+// The removal of a node gives up its volumes. Their services then start without the data, which must not go unnoticed.
+
+import { sameData } from "#base/same-data.ts";
+import { naturalOrder } from "#base/text/natural-order.ts";
+import { listSome } from "#control-plane/operations/list-some.ts";
+import { awaitedBy, awaitedOn } from "#control-plane/scheduler/awaited-copies.ts";
+import { restoresOf } from "#control-plane/scheduler/saved-volumes.ts";
+import { volumesOfService, volumesOn } from "#control-plane/scheduler/volumes.ts";
+import { volumeKey, volumesBy, volumesOfNode } from "#control-plane/state/node-volumes.ts";
+import type { Tx, WriteContext } from "#control-plane/state/types.ts";
+import type { LostCopy, Node, Service, Task, VolumeRecord } from "#proto/gen/types.ts";
+import { isUnfinished } from "#proto/model/backup.ts";
+import { lossRemedy, withLoss } from "#proto/model/lost-data.ts";
+import { nodeName, objectName } from "#proto/model/object-names.ts";
+import { isGlobal } from "#proto/model/service.ts";
+import { byAge, hasEnded, isAssigned } from "#proto/model/task.ts";
+import { recordLoss, recordLosses } from "./volume-losses.ts";
+
+/** A message names at most this many volumes. */
+const MOST_NAMED = 20;
+
+const listed = (names: readonly string[]): string => listSome(names, MOST_NAMED);
+
+/** The first report of a node has no `createdAt`. The first owner of a volume never changes either. */
+const isSameVolume = (former: VolumeRecord, { createdAt, owners }: VolumeRecord): boolean => {
+  if (createdAt !== 0) return createdAt === former.createdAt;
+  return former.owners.length === 0 || sameData(former.owners[0], owners[0]);
+};
+
+/** Whether the node's host has joined again as another node, and still has this very volume. */
+const hasReturned = (tx: Tx, { description }: Node, former: VolumeRecord): boolean =>
+  Boolean(description?.linkMac && former.usedAt) &&
+  volumesBy(tx, volumeKey.name(former.name)).some(
+    (other) =>
+      tx.get("node", other.nodeId)?.description?.linkMac === description!.linkMac &&
+      isSameVolume(former, other) &&
+      other.usedAt >= former.usedAt &&
+      !other.isMissing,
+  );
+
+/** The volumes of a task that no move or restore has put on another node since. */
+const volumesLeftBy = (tx: Tx, task: Task): string[] => {
+  const elsewhere = awaitedBy(tx, task).filter(({ nodeId }) => nodeId !== task.nodeId);
+  return volumesOn(task).filter((name) => !elsewhere.some(({ volume }) => volume === name));
+};
+
+/** Records in each service which of its volumes were on a node that has just been removed. Returns the warnings for the user. */
+export const giveUpVolumes = (tx: Tx, ctx: WriteContext, node: Node): string[] => {
+  const tasks = tx.tasksOfNode(node.id);
+  const records = volumesOfNode(tx, node);
+  const volumes = new Set([
+    ...records.map(({ name }) => name),
+    ...tasks.filter((task) => !hasEnded(task)).flatMap(volumesOn),
+  ]);
+  for (const record of records) if (hasReturned(tx, node, record)) volumes.delete(record.name);
+  if (volumes.size === 0) return [];
+  const holdersOf = (name: string): Node[] =>
+    volumesBy(tx, volumeKey.name(name)).map(({ nodeId }) => tx.get("node", nodeId)!);
+  const saved = [...tx.all("backup")].filter(({ nodeId, last }) => nodeId === node.id && last !== undefined);
+  const snapshots = new Map(saved.map(({ volume, last }) => [volume, last!.id]));
+  const isLastOfSlot = ({ id, serviceId, slot }: Task): boolean =>
+    tx
+      .tasksOfService(serviceId)
+      .filter((other) => other.slot === slot && isAssigned(other))
+      .sort(byAge)[0]?.id === id;
+  // Their tasks wait for a snapshot.
+  const awaited = new Set(
+    restoresOf(tx, volumes).flatMap((restore) => (isUnfinished(restore) && restore.isRecovery ? restore.volume : [])),
+  );
+  const byService = Map.groupBy(tasks, ({ serviceId }) => serviceId);
+  const usersOf = ({ id }: Service): Task[] =>
+    (byService.get(id) ?? []).filter((task) => volumesOn(task).length > 0 && isLastOfSlot(task));
+  const copiesOf = (service: Service): LostCopy[] => [
+    ...usersOf(service).flatMap((task) => volumesLeftBy(tx, task).map((volume) => ({ volume, slot: task.slot }))),
+    ...awaitedOn(service, node.id).map(({ volume, slot }) => ({ volume, slot })),
+  ];
+  const lostBy = (service: Service): string[] => {
+    const names = [
+      ...copiesOf(service).map(({ volume }) => volume),
+      ...volumesOfService(service).filter((name) => holdersOf(name).length === 0),
+    ];
+    return [...new Set(names)].filter((name) => volumes.has(name) && !awaited.has(name)).sort(naturalOrder);
+  };
+  const name = nodeName(node);
+  const warnings = [
+    `the cluster no longer uses these volumes, whose files stay on the disk of ${name}: ${listed([...volumes].sort(naturalOrder))}`,
+  ];
+  for (const service of [...tx.all("service")]) {
+    const lost = service.pendingDelete || isGlobal(service.spec) ? [] : lostBy(service);
+    if (lost.length === 0) continue;
+    const used = copiesOf(service);
+    const losses = lost.flatMap((volume) => {
+      const slots = new Set(used.flatMap((copy) => (copy.volume === volume ? copy.slot : [])));
+      return slots.size === 0 ? { volume, slot: 0 } : [...slots].map((slot) => ({ volume, slot }));
+    });
+    const bereft = { ...service, lostData: withLoss(service.lostData, { node: name, at: ctx.now }, losses) };
+    tx.put("service", bereft);
+    recordLosses(tx, bereft, snapshots);
+    const copies = [...new Set(lost.flatMap(holdersOf))];
+    const instead =
+      copies.length === 0 ? "" : ` It may get the files on ${listed(copies.map(nodeName))} instead, which can be old.`;
+    const remedy = tx.cluster()?.spec?.backup
+      ? lost
+          .slice(0, MOST_NAMED)
+          .map((volume) => lossRemedy(volume, snapshots.get(volume)))
+          .join(". ")
+      : "To restore a backup, scale it to 0 and use tsctl volume restore";
+    warnings.push(`${objectName(service)} starts without the data of volume ${listed(lost)}.${instead} ${remedy}`);
+  }
+  // A replica that is removed or scaled down now would begin empty later, and its backups would hide the last good one.
+  for (const owner of records.flatMap(({ owners }) => owners.slice(0, 1))) {
+    const snapshot = snapshots.get(owner.volume);
+    if (snapshot !== undefined && volumes.has(owner.volume) && !awaited.has(owner.volume))
+      recordLoss(tx, { ...owner, snapshot, node: name, at: ctx.now });
+  }
+  return warnings;
+};
