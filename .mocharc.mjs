@@ -1,4 +1,4 @@
-// For `mocha FILE`. test-cluster/runner selects the files of each suite: see `make help`.
+// For `mocha FILE`. test-cluster/harness/runner selects the files of each suite: see `make help`.
 export default {
   // Only for tests that hang. On a busy machine, others can take ten times as long as usual.
   timeout: 300_000,

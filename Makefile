@@ -4,15 +4,15 @@ NODES ?= 3
 # Two managers would be worse than one: both must be up.
 MANAGERS ?= $(if $(filter 1 2,$(NODES))$(HOMES),1,3)
 NODEJS := node_modules/.bin/node
-TESTS := $(NODEJS) test-cluster/runner/main.ts
-CHANGED := $(NODEJS) test-cluster/runner/changed/main.ts
+TESTS := $(NODEJS) test-cluster/harness/runner/main.ts
+CHANGED := $(NODEJS) test-cluster/harness/runner/changed/main.ts
 PACKAGES := crun conmon nftables libnftables1 iproute2 iputils-ping tcpdump bind9-dnsutils dnsmasq-base curl iperf3 busybox-static conntrack jq procps util-linux tini openssh-client dropbear-bin man-db skopeo xz-utils bzip2 buildah python3-docker ca-certificates openssl haproxy rsync restic
 # To compile the C programs in node-agent/containers/runtime
 BUILD_PACKAGES := gcc libc6-dev
 CROSS_PACKAGES_amd64 := gcc-x86-64-linux-gnu libc6-dev-amd64-cross
 CROSS_PACKAGES_arm64 := gcc-aarch64-linux-gnu libc6-dev-arm64-cross
 OWN_ARCH = $(shell dpkg --print-architecture)
-# ufw, firewalld, dockerd and network managers are only unpacked (test-cluster/hosts/programs.ts). The second line has what they need.
+# ufw, firewalld, dockerd and network managers are only unpacked (test-cluster/release/hosts/programs.ts). The second line has what they need.
 TEST_PACKAGES := apache2-utils chromium tshark pebble python3-dnspython publicsuffix liblmdb0 libedit2 nghttp2-client libnss3-tools musl-tools socat strace clang-19 libbpf-dev bpftool \
 	iptables dbus-daemon dbus-bin python3-dbus python3-gi gir1.2-glib-2.0 python3-nftables libdevmapper1.02.1 libcurl3-gnutls libreadline8 wireguard-tools wireguard-go
 # Debian 13 has no lexicon, which only the long tests of DNS-01 need.
@@ -64,10 +64,10 @@ dist/.built: $(shell find base client control-plane dashboard diagnosis engine-a
 
 up: root build ## Start a cluster of NODES (3) nodes with MANAGERS (3) managers, and deploy the example stack; DATASTORE=etcd keeps the state in etcd, and HOMES=2 puts two nodes behind NAT
 	$(if $(HOMES),@$(call apt_install,wireguard-tools wireguard-go))
-	@$(NODEJS) test-cluster/netns/main.ts up --nodes $(NODES) --managers $(MANAGERS) --homes $(or $(HOMES),0)
+	@$(NODEJS) test-cluster/harness/namespaces/main.ts up --nodes $(NODES) --managers $(MANAGERS) --homes $(or $(HOMES),0)
 
 down: root ## Stop the cluster and remove everything it has created
-	@[ ! -x $(NODEJS) ] || $(NODEJS) test-cluster/netns/main.ts down
+	@[ ! -x $(NODEJS) ] || $(NODEJS) test-cluster/harness/namespaces/main.ts down
 
 node-kill: root ## Kill all processes on node NODE, like a power loss
 node-start: root ## Start node NODE again
@@ -75,7 +75,7 @@ node-cut: root ## Disconnect node NODE from the network; its containers keep run
 node-heal: root ## Reconnect node NODE
 node-kill node-start node-cut node-heal:
 	@[ -n "$(NODE)" ] || { echo "NODE is not set. Choose a node, for example: make $@ NODE=2"; exit 1; }
-	@$(NODEJS) test-cluster/netns/main.ts $@ $(NODE)
+	@$(NODEJS) test-cluster/harness/namespaces/main.ts $@ $(NODE)
 
 deb: build ## Build the Debian package build/tswarm_VERSION_ARCHITECTURE.deb, for ARCH (amd64 or arm64) or this machine
 	@$(call apt_install,$(if $(filter-out $(OWN_ARCH),$(ARCH)),$(CROSS_PACKAGES_$(ARCH))))
@@ -94,15 +94,15 @@ host: root build ## Install tswarm on this machine, and create a cluster of one 
 	@bin/tsctl host init --allow-downgrade $(ADVERTISE_ADDR:%=--advertise-addr %)
 
 images: root install ## Build the example images in build/images, which `vagrant up` loads
-	@$(NODEJS) test-cluster/images/build.ts
+	@$(NODEJS) test-cluster/harness/images/build.ts
 
 vagrant-box: vm-packages ## Build the box for `vagrant up` from Debian packages, for PROVIDER (libvirt or virtualbox) or for both
 	@$(call apt_install,vagrant qemu-utils syslinux syslinux-common mtools dosfstools fdisk)
-	@$(NODEJS) test-cluster/install/vagrant-box.ts $(PROVIDER)
+	@$(NODEJS) test-cluster/release/install/vagrant-box.ts $(PROVIDER)
 
 node-run: root ## Run shell command CMD on node NODE
 	@[ -n "$(NODE)" ] && [ -n "$$CMD" ] || { echo "NODE or CMD is not set. For example: make $@ NODE=2 CMD='ip addr'"; exit 1; }
-	@$(NODEJS) test-cluster/netns/main.ts $@ $(NODE) "$$CMD"
+	@$(NODEJS) test-cluster/harness/namespaces/main.ts $@ $(NODE) "$$CMD"
 
 vm-up: export TSWARM_TEST_CLUSTER := machines
 vm-up: vm-packages up ## Like `make up`, with virtual machines as nodes
@@ -124,14 +124,14 @@ check: node_modules/.installed ## Check types, style, unused code, import rules,
 	@npm run --silent check
 
 record-cases: test-packages ## Record the evidence of the planted cases of `net why` again. CASES=PATTERN selects some
-	@$(NODEJS) test-cluster/planted/record.ts "$$CASES"
+	@$(NODEJS) test-cluster/faults/planted/record.ts "$$CASES"
 
 unit: node_modules/.installed ## Run the tests of pure code, without root
 	@npm run --silent test:unit
 
 test-packages: root build
 	@$(call apt_install,$(TEST_PACKAGES))
-	@$(NODEJS) test-cluster/runner/prepare.ts
+	@$(NODEJS) test-cluster/harness/runner/prepare.ts
 
 test: root build ## Run all checks, and the tests that every change must pass
 	@$(MAKE) --no-print-directory --jobs=2 test-packages check
@@ -152,17 +152,17 @@ bench-against: root build ## Compare the headline figures with those of COMMIT w
 	@$(NODEJS) bench/against/main.ts --commit="$$COMMIT" --figures="$$FIGURES" --percent=$(PERCENT)
 
 sim: install ## Simulate raft clusters for SECONDS (60) each, with SEEDS (1000) seeds or for MINUTES, beginning with seed FIRST
-	@$(NODEJS) test-cluster/sim/main.ts --seconds $(or $(SECONDS),60) $(SEEDS:%=--seeds %) $(MINUTES:%=--minutes %) $(FIRST:%=--first %)
+	@$(NODEJS) test-cluster/simulators/raft/main.ts --seconds $(or $(SECONDS),60) $(SEEDS:%=--seeds %) $(MINUTES:%=--minutes %) $(FIRST:%=--first %)
 
 nemesis: root build ## Inject faults into a cluster of NODES (3) managers for MINUTES (10) while clients write, with DATASTORE=etcd also into etcd; SEED repeats a run
-	@$(NODEJS) test-cluster/nemesis/main.ts --minutes $(or $(MINUTES),10) --nodes $(NODES) $(if $(SEED),--seed $(SEED))
+	@$(NODEJS) test-cluster/faults/nemesis/main.ts --minutes $(or $(MINUTES),10) --nodes $(NODES) $(if $(SEED),--seed $(SEED))
 
 nemesis-agents: root build ## Inject faults into the agents of NODES (3) nodes for MINUTES (10) while services change; SEED repeats a run
-	@$(NODEJS) test-cluster/nemesis/main.ts --agents --minutes $(or $(MINUTES),10) --nodes $(NODES) $(if $(SEED),--seed $(SEED))
+	@$(NODEJS) test-cluster/faults/nemesis/main.ts --agents --minutes $(or $(MINUTES),10) --nodes $(NODES) $(if $(SEED),--seed $(SEED))
 
 upgrade-test: root build ## Create a cluster with the commit FROM, upgrade it node by node under traffic, and compare what scripts read from both
 	@[ -n "$(FROM)" ] || { echo "FROM is not set. Choose a commit, for example: make $@ FROM=b30b4d39"; exit 1; }
-	@$(NODEJS) test-cluster/upgrade/main.ts --from $(FROM)
+	@$(NODEJS) test-cluster/release/upgrade/main.ts --from $(FROM)
 
 PERCENT := 100
 part = $(shell expr \( $(1) \* $(PERCENT) + 99 \) / 100)
@@ -188,17 +188,17 @@ verify-mutants: install ## Check that the simulators find bugs that are planted 
 	@$(TESTS) mutants
 
 verify-raft: install ## Simulate raft with 3,000 seeds
-	@$(NODEJS) test-cluster/sim/main.ts --first 1 --seeds $(call part,3000)
+	@$(NODEJS) test-cluster/simulators/raft/main.ts --first 1 --seeds $(call part,3000)
 
 verify-control: install ## Simulate the control plane with 1,000 seeds, and its operators with 2,000
 	@seq $(CORES) | xargs -P $(CORES) -I {} \
-		$(NODEJS) test-cluster/control-sim/main.ts --first {} --step $(CORES) --seeds $(call part,1000 / $(CORES))
+		$(NODEJS) test-cluster/simulators/control-plane/main.ts --first {} --step $(CORES) --seeds $(call part,1000 / $(CORES))
 	@$(MAKE) --no-print-directory simulate-operators
 
 .PHONY: simulate-operators
 simulate-operators: install
 	@seq $(CORES) | xargs -P $(CORES) -I {} \
-		$(NODEJS) test-cluster/control-sim/operators/main.ts --first {} --step $(CORES) --seeds $(call part,2000 / $(CORES))
+		$(NODEJS) test-cluster/simulators/operators/main.ts --first {} --step $(CORES) --seeds $(call part,2000 / $(CORES))
 
 verify-properties: install ## Run the unit tests with five times as many random cases
 	@THOROUGH=1 $(TESTS) unit
@@ -212,7 +212,7 @@ verify-network: root build ## Damage the kernel's networking at random, and chec
 NFTABLES_TESTS = $(filter-out %.vm.test.ts,$(wildcard net/exec/*.test.ts net/kernel/nft*.test.ts))
 verify-nftables: test-packages ## Run the tests of net/exec with nftables of other releases of Debian: RELEASES (trixie)
 	@$(call apt_install,mmdebstrap)
-	@for release in $(or $(RELEASES),trixie); do test-cluster/hosts/with-debian.sh $$release $(TESTS) $(NFTABLES_TESTS) || exit; done
+	@for release in $(or $(RELEASES),trixie); do test-cluster/release/hosts/with-debian.sh $$release $(TESTS) $(NFTABLES_TESTS) || exit; done
 
 verify-scale: test-packages ## Test large services, many nodes and large streams
 	@$(TESTS) scale
@@ -222,7 +222,7 @@ verify-faults: test-packages ## Inject faults into managers and agents
 	@$(MAKE) --no-print-directory nemesis nemesis-agents MINUTES=$(call part,8)
 
 verify-interruptions: test-packages ## Kill clients and the agent at each step of a request, and look for leftovers
-	@$(NODEJS) test-cluster/interruptions/main.ts --steps $(PERCENT) --kills $(call part,12) --containers $(call part,500)
+	@$(NODEJS) test-cluster/faults/interruptions/main.ts --steps $(PERCENT) --kills $(call part,12) --containers $(call part,500)
 
 verify-clusters: test-packages ## Run the tests of clusters with the default timers and all repetitions, and the long ones
 	@THOROUGH=1 $(TESTS) clusters scenarios long
@@ -246,7 +246,7 @@ verify-upgrade: root build ## Upgrade clusters of each released commit, and of t
 	@$(MAKE) --no-print-directory upgrade-test FROM=HEAD
 
 verify-vm: test-packages vm-packages ## Run the tests that need Debian's kernel or cgroup v2, or FILES, in virtual machines
-	@$(NODEJS) test-cluster/vm/main.ts test $(or $(FILES),$$($(TESTS) --list vm))
+	@$(NODEJS) test-cluster/harness/machines/main.ts test $(or $(FILES),$$($(TESTS) --list vm))
 
 verify-bpf: ## Run the tests of the eBPF programs on the kernels of Debian 12 and 13
 	@for release in bookworm trixie; do TSWARM_TEST_KERNEL=$$release $(MAKE) --no-print-directory verify-vm \

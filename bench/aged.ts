@@ -2,11 +2,11 @@
 // further releases on the aged one, and fails if the state or a disk keeps growing. Each has a new build, but no replicas.
 // Usage, as root: node bench/aged.ts [releases = 500] [rounds = 9]
 import { join } from "node:path";
-import { ageCluster } from "#test-cluster/aged/age-cluster.ts";
-import { createPipeline, type Pipeline, SCRIPTS } from "#test-cluster/aged/pipeline.ts";
 import { list } from "#test-cluster/e2e/fixture.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
-import { run } from "#test-cluster/netns/system.ts";
+import { ageCluster } from "#test-cluster/harness/aged/age-cluster.ts";
+import { createPipeline, type Pipeline, SCRIPTS } from "#test-cluster/harness/aged/pipeline.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
+import { run } from "#test-cluster/harness/namespaces/system.ts";
 import { type Contender, compare } from "./measure/alternate.ts";
 import { parseCount } from "./measure/arguments.ts";
 import { cpuSeconds, withCluster } from "./measure/cluster.ts";

@@ -4,7 +4,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { ReceiverSpec } from "#proto/gen/alert.ts";
 import { startReceivers } from "#test-cluster/e2e/alert-receivers.ts";
-import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+import { type TestCluster, tsctl } from "#test-cluster/harness/namespaces/cluster.ts";
 import { parseCount } from "./measure/arguments.ts";
 import { type Control, cpuSeconds, withCluster } from "./measure/cluster.ts";
 import { printFigures } from "./measure/figures.ts";

@@ -3,7 +3,7 @@
 // Usage, as root: node bench/busy-leader.ts
 import { join } from "node:path";
 import { etcdProgram, TestEtcd } from "#control-plane/store/log/etcd/testing/etcd-server.ts";
-import { sleep } from "#test-cluster/netns/system.ts";
+import { sleep } from "#test-cluster/harness/namespaces/system.ts";
 import { leaderOf, MEMBERS, type PutMember, startMember } from "./measure/put-cluster.ts";
 import { enterOwnNamespace, inSandbox } from "./measure/sandbox.ts";
 

@@ -3,8 +3,8 @@
 // Usage, as root: node bench/docker-polling.ts
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";
-import { tsctl } from "#test-cluster/netns/cluster.ts";
-import { sleep } from "#test-cluster/netns/system.ts";
+import { tsctl } from "#test-cluster/harness/namespaces/cluster.ts";
+import { sleep } from "#test-cluster/harness/namespaces/system.ts";
 import { cpuSeconds, withCluster } from "./measure/cluster.ts";
 import { cpuMs } from "./measure/cpu.ts";
 import { dockerCommand } from "./measure/dockerd.ts";

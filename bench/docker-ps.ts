@@ -4,7 +4,7 @@ import { get } from "node:http";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { RunContainerRequest } from "#proto/gen/control.ts";
-import { sleep } from "#test-cluster/netns/system.ts";
+import { sleep } from "#test-cluster/harness/namespaces/system.ts";
 import { cpuSeconds, withCluster } from "./measure/cluster.ts";
 import { cpuMs } from "./measure/cpu.ts";
 import { docker } from "./measure/dockerd.ts";

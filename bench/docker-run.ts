@@ -3,8 +3,8 @@
 // Usage, as root: node bench/docker-run.ts
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";
-import { ensureImages } from "#test-cluster/images/images.ts";
-import { tsctl } from "#test-cluster/netns/cluster.ts";
+import { ensureImages } from "#test-cluster/harness/images/images.ts";
+import { tsctl } from "#test-cluster/harness/namespaces/cluster.ts";
 import { type Contender, compare } from "./measure/alternate.ts";
 import { withHosts } from "./measure/cluster.ts";
 import { cpuSecondsOf } from "./measure/cpu-time.ts";

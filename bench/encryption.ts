@@ -97,7 +97,14 @@ const compare = async (): Promise<void> => {
 };
 
 const inMachine = (): number => {
-  const script = ["test-cluster/vm/main.ts", "run", "node", "bench/encryption.ts", String(SECONDS), String(RUNS)];
+  const script = [
+    "test-cluster/harness/machines/main.ts",
+    "run",
+    "node",
+    "bench/encryption.ts",
+    String(SECONDS),
+    String(RUNS),
+  ];
   return spawnSync(process.execPath, script, { cwd: ROOT, stdio: "inherit" }).status ?? 1;
 };
 

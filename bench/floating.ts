@@ -10,8 +10,8 @@ import { createInterface } from "node:readline";
 import { unpackPackage } from "#base/testing/debian-package.ts";
 import { eventually, list, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { fixSwitchMac, nodesWith, setSwitched } from "#test-cluster/e2e/floating-lan.ts";
-import { createRouter } from "#test-cluster/hosts/outside.ts";
-import { joinCgroup, sleep } from "#test-cluster/netns/system.ts";
+import { joinCgroup, sleep } from "#test-cluster/harness/namespaces/system.ts";
+import { createRouter } from "#test-cluster/release/hosts/outside.ts";
 import { parseCount } from "./measure/arguments.ts";
 import { printFigures } from "./measure/figures.ts";
 

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { seededRandom } from "#base/random.ts";
 import type { Route } from "#proto/gen/route.ts";
 import { RequestLogsRequest } from "#proto/gen/traffic.ts";
-import { tsctl } from "#test-cluster/netns/cluster.ts";
+import { tsctl } from "#test-cluster/harness/namespaces/cluster.ts";
 import { withCluster } from "./measure/cluster.ts";
 import { mediansOfParts, printFigures } from "./measure/figures.ts";
 import { startOtherProxies } from "./measure/https/other-proxies.ts";

@@ -6,9 +6,9 @@
 // --losses is the number of rounds that lose a worker and then the leader. --replicas is the size of their service.
 import { execFileSync } from "node:child_process";
 import { parseArgs } from "node:util";
-import { tsctl } from "#test-cluster/netns/cluster.ts";
-import type { NodeLayout } from "#test-cluster/netns/layout.ts";
-import { sleep } from "#test-cluster/netns/system.ts";
+import { tsctl } from "#test-cluster/harness/namespaces/cluster.ts";
+import type { NodeLayout } from "#test-cluster/harness/namespaces/layout.ts";
+import { sleep } from "#test-cluster/harness/namespaces/system.ts";
 import { parseCount } from "./measure/arguments.ts";
 import { BARE_START } from "./measure/bare-node.ts";
 import { engineClient } from "./measure/engine-client.ts";

@@ -6,8 +6,8 @@
 // Usage, as root: node bench/managers.ts [--agents 1000,…] [--services 100] [--datastores embedded,etcd] [--idle 15]
 //   [--until-idle] [--commit COMMIT] [--number 81]
 import { parseArgs } from "node:util";
-import type { DatastoreKind } from "#test-cluster/netns/datastore.ts";
-import { buildCommit, WORKING_TREE } from "#test-cluster/upgrade/builds.ts";
+import type { DatastoreKind } from "#test-cluster/harness/namespaces/datastore.ts";
+import { buildCommit, WORKING_TREE } from "#test-cluster/release/upgrade/builds.ts";
 import { parseCount } from "./measure/arguments.ts";
 import { comparePlacements, failOver, readPlacement } from "./measure/managers/fail-over.ts";
 import { type IdleCluster, measureIdleLeader, withIdleAgents } from "./measure/managers/idle-leader.ts";

@@ -1,9 +1,9 @@
 // Compares each operation on one volume among 2,000 others and among 20, in alternating runs on two clusters.
 // Usage, as root: node bench/many-volumes.ts [rounds = 7]
 import { cpSync } from "node:fs";
-import { ageVolumes } from "#test-cluster/aged/age-cluster.ts";
 import { folderStorage } from "#test-cluster/e2e/backup-storage.ts";
-import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+import { ageVolumes } from "#test-cluster/harness/aged/age-cluster.ts";
+import { type TestCluster, tsctl } from "#test-cluster/harness/namespaces/cluster.ts";
 import { type Contender, compare } from "./measure/alternate.ts";
 import { parseCount } from "./measure/arguments.ts";
 import { cpuSeconds, withCluster } from "./measure/cluster.ts";

@@ -5,8 +5,8 @@
 import type { Page } from "playwright-core";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { openDashboard } from "#test-cluster/e2e/browser.ts";
-import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
-import { run, sleep } from "#test-cluster/netns/system.ts";
+import { type TestCluster, tsctl } from "#test-cluster/harness/namespaces/cluster.ts";
+import { run, sleep } from "#test-cluster/harness/namespaces/system.ts";
 import { type Control, withCluster } from "./measure/cluster.ts";
 import { printFigures } from "./measure/figures.ts";
 

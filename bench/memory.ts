@@ -8,9 +8,9 @@
 import { copyFileSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import type { NodeLayout } from "#test-cluster/netns/layout.ts";
-import { startInNode } from "#test-cluster/netns/namespace-hosts.ts";
-import { cgroupProcesses, sleep } from "#test-cluster/netns/system.ts";
+import type { NodeLayout } from "#test-cluster/harness/namespaces/layout.ts";
+import { startInNode } from "#test-cluster/harness/namespaces/namespace-hosts.ts";
+import { cgroupProcesses, sleep } from "#test-cluster/harness/namespaces/system.ts";
 import { parseCount } from "./measure/arguments.ts";
 import { BARE_PROCESSES } from "./measure/bare-node.ts";
 import { MANAGERS, startCluster } from "./measure/engine-nodes.ts";

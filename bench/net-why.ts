@@ -2,8 +2,8 @@
 // faults: those in which nothing answers.
 // Usage, as root: node bench/net-why.ts [--rounds 3]
 import { parseArgs } from "node:util";
-import { type Change, filter, stopped } from "#test-cluster/planted/changes.ts";
-import { ask, startSite } from "#test-cluster/planted/site.ts";
+import { type Change, filter, stopped } from "#test-cluster/faults/planted/changes.ts";
+import { ask, startSite } from "#test-cluster/faults/planted/site.ts";
 import { parseCount } from "./measure/arguments.ts";
 
 const NUMBER = 243;

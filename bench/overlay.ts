@@ -4,8 +4,8 @@
 
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
-import { sleep } from "#test-cluster/netns/system.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
+import { sleep } from "#test-cluster/harness/namespaces/system.ts";
 import { type Control, withCluster } from "./measure/cluster.ts";
 import { printFigures, spread } from "./measure/figures.ts";
 import { createOverlay, idleService, isRunning, watchTasks } from "./measure/tasks.ts";

@@ -10,7 +10,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { Policy, type PolicyRule } from "#proto/gen/policy.ts";
 import { Placement } from "#proto/gen/types.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
 import { type Control, withCluster } from "./measure/cluster.ts";
 import { mediansOfParts, printFigures } from "./measure/figures.ts";
 import { entriesFor } from "./measure/policy-entries.ts";

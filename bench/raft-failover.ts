@@ -2,7 +2,7 @@
 // is killed (SIGKILL), suspended (SIGSTOP) or shut down (SIGTERM), in which case it transfers the leadership first.
 // There is no other load. Members wait longer for a silent leader for 30 s after an election.
 // Usage, as root: node bench/raft-failover.ts [runs of each kind = 10] [seconds before each SIGSTOP = 0]
-import { isAlive, sleep } from "#test-cluster/netns/system.ts";
+import { isAlive, sleep } from "#test-cluster/harness/namespaces/system.ts";
 import { parseCount } from "./measure/arguments.ts";
 import { printFigures } from "./measure/figures.ts";
 import { openPutClient, type PutClient } from "./measure/put-client.ts";

@@ -9,7 +9,7 @@ import { createState } from "#control-plane/state/state.ts";
 import { openRaftLog, type RaftLog } from "#control-plane/store/log/raft/raft-log.ts";
 import { createReplicatedState, type ReplicatedState } from "#control-plane/store/replicated-state.ts";
 import { Task } from "#proto/gen/types.ts";
-import { sleep } from "#test-cluster/netns/system.ts";
+import { sleep } from "#test-cluster/harness/namespaces/system.ts";
 import { printFigures } from "./measure/figures.ts";
 import { benchKeys } from "./measure/keys.ts";
 import { inSandbox } from "./measure/sandbox.ts";

@@ -6,7 +6,7 @@ import { execFileSync } from "node:child_process";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { RunContainerRequest } from "#proto/gen/control.ts";
-import { ROOT } from "#test-cluster/netns/cluster.ts";
+import { ROOT } from "#test-cluster/harness/namespaces/cluster.ts";
 import { withCluster } from "./measure/cluster.ts";
 import { runWithCrun } from "./measure/crun.ts";
 import { spread } from "./measure/figures.ts";

@@ -9,7 +9,7 @@ import { createNetwork, createService, updateService } from "#control-plane/oper
 import { MANAGER_HEAP } from "#node-agent/cluster/manager/manager-process.ts";
 import { NetworkSpec, PortConfig, ServiceSpec, type Task, TaskState } from "#proto/gen/types.ts";
 import { isLost } from "#proto/model/node.ts";
-import { type Cost, createLeader, IMAGE, type Leader } from "#test-cluster/scale/leader.ts";
+import { type Cost, createLeader, IMAGE, type Leader } from "#test-cluster/release/scale/leader.ts";
 import { spread } from "./measure/figures.ts";
 
 // The longest turns depend on the settings of the garbage collector, so they must be those of a manager.

@@ -11,7 +11,7 @@ import { runNft } from "#net/kernel/nft.ts";
 import { renderInterimElements } from "#net/plan/nat/ruleset.ts";
 import { planHost } from "#net/plan/plan-host.ts";
 import { attach, container, emptyHost, host, overlayNetwork } from "#net/plan/testing/testdata.ts";
-import { sleep } from "#test-cluster/netns/system.ts";
+import { sleep } from "#test-cluster/harness/namespaces/system.ts";
 import { printFigures, spread } from "./measure/figures.ts";
 
 const ROUNDS = Number(process.argv[2] ?? 100);

@@ -6,7 +6,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { tsctl } from "#test-cluster/netns/cluster.ts";
+import { tsctl } from "#test-cluster/harness/namespaces/cluster.ts";
 import { parseCount } from "./measure/arguments.ts";
 import { cpuSeconds } from "./measure/cluster.ts";
 import { type NextStarts, watchContainerStarts } from "./measure/container-starts.ts";

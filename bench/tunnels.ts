@@ -4,13 +4,13 @@
 
 import { eventually, list } from "#test-cluster/e2e/fixture.ts";
 import { containerOf, createEchoServer, startEchoes } from "#test-cluster/e2e/tunnel-traffic.ts";
-import { changePublicAddress, formOptionsOf, placeHosts } from "#test-cluster/hosts/homes.ts";
-import type { Host } from "#test-cluster/hosts/host.ts";
-import { createNamespace, inNamespace, runAt } from "#test-cluster/hosts/outside.ts";
-import { usualArchives } from "#test-cluster/images/images.ts";
-import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
-import { formCluster, loadImages } from "#test-cluster/netns/form.ts";
-import { sleep } from "#test-cluster/netns/system.ts";
+import { usualArchives } from "#test-cluster/harness/images/images.ts";
+import { type TestCluster, tsctl } from "#test-cluster/harness/namespaces/cluster.ts";
+import { formCluster, loadImages } from "#test-cluster/harness/namespaces/form.ts";
+import { sleep } from "#test-cluster/harness/namespaces/system.ts";
+import { changePublicAddress, formOptionsOf, placeHosts } from "#test-cluster/release/hosts/homes.ts";
+import type { Host } from "#test-cluster/release/hosts/host.ts";
+import { createNamespace, inNamespace, runAt } from "#test-cluster/release/hosts/outside.ts";
 import { parseCount } from "./measure/arguments.ts";
 import { withHosts } from "./measure/cluster.ts";
 import { mediansOfParts, printFigures } from "./measure/figures.ts";

@@ -4,7 +4,7 @@
 import { readFileSync } from "node:fs";
 import { untilNextMultiple } from "#base/next-multiple.ts";
 import { SAMPLE_INTERVAL_MS } from "#proto/model/usage-history.ts";
-import { sleep } from "#test-cluster/netns/system.ts";
+import { sleep } from "#test-cluster/harness/namespaces/system.ts";
 import { withCluster } from "./measure/cluster.ts";
 import { printFigures } from "./measure/figures.ts";
 import { createOverlay, idleService, isRunning, watchTasks } from "./measure/tasks.ts";

@@ -11,7 +11,7 @@ import { ControlDefinition } from "#proto/gen/control.ts";
 import { Task } from "#proto/gen/types.ts";
 import { createClient, openChannel } from "#proto/rpc/client.ts";
 import { addService, type Handlers } from "#proto/rpc/server.ts";
-import { sleep } from "#test-cluster/netns/system.ts";
+import { sleep } from "#test-cluster/harness/namespaces/system.ts";
 import { printFigures } from "./measure/figures.ts";
 import { inSandbox } from "./measure/sandbox.ts";
 

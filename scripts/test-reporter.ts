@@ -1,10 +1,10 @@
 // Mocha's reporter for all tests: dots, and each failure as soon as it happens. With the option `results=FILE`, it also
-// writes the results for test-cluster/runner.
+// writes the results for test-cluster/harness/runner.
 import { writeFileSync } from "node:fs";
 import { relative } from "node:path";
 import { inspect } from "node:util";
 import { type MochaOptions, Runner, reporters, type Test } from "mocha";
-import type { Failure, TestResults } from "#test-cluster/runner/results.ts";
+import type { Failure, TestResults } from "#test-cluster/harness/runner/results.ts";
 import { watchTests } from "./test-watchdog.ts";
 
 const { EVENT_RUN_END, EVENT_TEST_FAIL, EVENT_TEST_PASS } = Runner.constants;

@@ -2,7 +2,7 @@
 // their files, in the file `format`. tsctl's configuration has it in a field. Data without a version is format 1 or 2.
 //
 // Raise the version with every change that an earlier build would misread or take for damage, and record a sample of it
-// (test-cluster/upgrade). A build reads all earlier formats, and refuses later ones before it touches anything.
+// (test-cluster/release/upgrade). A build reads all earlier formats, and refuses later ones before it touches anything.
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fieldError } from "#base/errors.ts";

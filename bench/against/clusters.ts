@@ -1,7 +1,7 @@
 // The cluster of one side. It is formed through the Engine API, as in the comparisons with Swarm.
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { createClient, openChannel } from "#proto/rpc/client.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
 import { type Control, withHosts } from "../measure/cluster.ts";
 import type { EngineClient } from "../measure/engine-client.ts";
 import { MANAGERS, startCluster } from "../measure/engine-nodes.ts";

@@ -1,6 +1,6 @@
 // A group of figures is measured on the same pairs of clusters. A pair has one new cluster of each build.
-import type { ClusterOptions } from "#test-cluster/netns/cluster.ts";
-import type { Build } from "#test-cluster/upgrade/builds.ts";
+import type { ClusterOptions } from "#test-cluster/harness/namespaces/cluster.ts";
+import type { Build } from "#test-cluster/release/upgrade/builds.ts";
 
 export type Figure = {
   readonly title: string;

@@ -3,8 +3,8 @@
 // statistics.ts explains the noise.
 // Usage, as root: make bench-against COMMIT=88d3740b [FIGURES=services,nodes,ports,routes,leader] [PERCENT=100]
 import { parseArgs } from "node:util";
-import { ensureImages } from "#test-cluster/images/images.ts";
-import { type Build, buildCommit, WORKING_TREE } from "#test-cluster/upgrade/builds.ts";
+import { ensureImages } from "#test-cluster/harness/images/images.ts";
+import { type Build, buildCommit, WORKING_TREE } from "#test-cluster/release/upgrade/builds.ts";
 import { parseCount } from "../measure/arguments.ts";
 import { secondsFor } from "../measure/timing.ts";
 import { withManagers } from "./clusters.ts";

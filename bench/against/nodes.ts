@@ -1,5 +1,5 @@
 // Figures of three managers without services, as in bench/lifecycle.ts and bench/memory.ts.
-import { sleep } from "#test-cluster/netns/system.ts";
+import { sleep } from "#test-cluster/harness/namespaces/system.ts";
 import { engineClient } from "../measure/engine-client.ts";
 import { listNodes, MANAGERS } from "../measure/engine-nodes.ts";
 import { createOverlay } from "../measure/engine-services.ts";

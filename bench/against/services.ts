@@ -1,5 +1,5 @@
 // Figures of new services, as in bench/services.ts.
-import { sleep } from "#test-cluster/netns/system.ts";
+import { sleep } from "#test-cluster/harness/namespaces/system.ts";
 import { cpuSeconds } from "../measure/cluster.ts";
 import { type NextStarts, watchContainerStarts } from "../measure/container-starts.ts";
 import { MANAGERS } from "../measure/engine-nodes.ts";

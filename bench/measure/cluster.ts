@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync } from "node:fs";
 import { join } from "node:path";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { createClient, openChannel, type RpcClient } from "#proto/rpc/client.ts";
-import { ensureImages } from "#test-cluster/images/images.ts";
+import { ensureImages } from "#test-cluster/harness/images/images.ts";
 import {
   type ClusterOptions,
   createCluster,
@@ -12,9 +12,9 @@ import {
   keepLogs,
   ROOT,
   type TestCluster,
-} from "#test-cluster/netns/cluster.ts";
-import { formCluster, loadImages } from "#test-cluster/netns/form.ts";
-import { sleep } from "#test-cluster/netns/system.ts";
+} from "#test-cluster/harness/namespaces/cluster.ts";
+import { formCluster, loadImages } from "#test-cluster/harness/namespaces/form.ts";
+import { sleep } from "#test-cluster/harness/namespaces/system.ts";
 import { cpuSecondsOf } from "./cpu-time.ts";
 import { until } from "./timing.ts";
 

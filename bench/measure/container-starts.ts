@@ -1,7 +1,7 @@
 // Counts the containers that start on the hosts, from the Engine API's events. Polling the tasks while they start would
 // use a large part of the CPU time that is being measured.
 import { createInterface } from "node:readline";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
 import { engineClient } from "./engine-client.ts";
 
 const FILTERS = JSON.stringify({ type: ["container"], event: ["start"] });

@@ -1,7 +1,7 @@
 // The CPU time of all processes in a control group and the groups below it.
 import { existsSync, mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { cgroupRoots } from "#test-cluster/netns/system.ts";
+import { cgroupRoots } from "#test-cluster/harness/namespaces/system.ts";
 
 /** The hierarchy that counts CPU time, and how to read it. */
 const hierarchy = (): { readonly root: string; readonly seconds: (folder: string) => number } => {

@@ -8,7 +8,7 @@ import { hostFacts } from "#node-agent/containers/runtime/host-facts.ts";
 import { ociConfig } from "#node-agent/containers/runtime/oci/bundle.ts";
 import { idleContainer } from "#node-agent/containers/runtime/testing/idle-container.ts";
 import { makeRootfs } from "#node-agent/containers/runtime/testing/with-crun.ts";
-import { removeCgroup } from "#test-cluster/netns/system.ts";
+import { removeCgroup } from "#test-cluster/harness/namespaces/system.ts";
 import { cpuSecondsOf, createCpuGroup } from "./cpu-time.ts";
 
 const LAUNCHER = resolve(import.meta.dirname, "../../bin/tswarm-private-mounts");

@@ -4,10 +4,10 @@ import { copyFileSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from "nod
 import { basename, join } from "node:path";
 import { unpackPackage } from "#base/testing/debian-package.ts";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
-import { buildOnce } from "#test-cluster/images/build-once.ts";
-import { ROOT, type TestCluster } from "#test-cluster/netns/cluster.ts";
-import { startInNode } from "#test-cluster/netns/namespace-hosts.ts";
-import { run } from "#test-cluster/netns/system.ts";
+import { buildOnce } from "#test-cluster/harness/images/build-once.ts";
+import { ROOT, type TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
+import { startInNode } from "#test-cluster/harness/namespaces/namespace-hosts.ts";
+import { run } from "#test-cluster/harness/namespaces/system.ts";
 import { engineSocket } from "./engine-client.ts";
 
 const RELEASE = "trixie";

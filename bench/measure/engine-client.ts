@@ -2,7 +2,7 @@
 import { type IncomingMessage, request } from "node:http";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
-import type { NodeLayout } from "#test-cluster/netns/layout.ts";
+import type { NodeLayout } from "#test-cluster/harness/namespaces/layout.ts";
 
 /** The newest version that both support. */
 const VERSION = "v1.44";

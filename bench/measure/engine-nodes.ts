@@ -1,8 +1,8 @@
 // Forms a cluster of tswarm or Swarm through the Engine API.
 import { readFileSync } from "node:fs";
-import { testImages } from "#test-cluster/images/images.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
-import type { NodeLayout } from "#test-cluster/netns/layout.ts";
+import { testImages } from "#test-cluster/harness/images/images.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
+import type { NodeLayout } from "#test-cluster/harness/namespaces/layout.ts";
 import { type EngineClient, engineClient } from "./engine-client.ts";
 import type { Orchestrator } from "./orchestrators.ts";
 import { IMAGE } from "./tasks.ts";

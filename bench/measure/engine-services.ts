@@ -1,6 +1,6 @@
 // Runs idle services on tswarm or Swarm through the Engine API.
 import { existsSync } from "node:fs";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
 import { type EngineClient, engineClient } from "./engine-client.ts";
 import { COMMAND, IMAGE, STOP_SIGNAL, SUBNET } from "./tasks.ts";
 import { until } from "./timing.ts";

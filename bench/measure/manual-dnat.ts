@@ -2,7 +2,7 @@
 // server over a veth, and the other over VXLAN and that veth. There is no bridge and no filter.
 import { execFileSync } from "node:child_process";
 import { scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
-import type { ClusterLayout } from "#test-cluster/netns/layout.ts";
+import type { ClusterLayout } from "#test-cluster/harness/namespaces/layout.ts";
 
 export type ManualDnat = {
   readonly serverNs: string;

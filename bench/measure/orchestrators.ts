@@ -1,9 +1,9 @@
 // The two systems that benchmarks compare. Once their daemons run, the same requests drive both.
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
-import type { NodeLayout } from "#test-cluster/netns/layout.ts";
-import { startInNode } from "#test-cluster/netns/namespace-hosts.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
+import type { NodeLayout } from "#test-cluster/harness/namespaces/layout.ts";
+import { startInNode } from "#test-cluster/harness/namespaces/namespace-hosts.ts";
 import { prepareDockerd } from "./dockerd.ts";
 import { engineClient } from "./engine-client.ts";
 import { secondsFor, until } from "./timing.ts";

@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Peer } from "#control-plane/store/log/raft/peers.ts";
 import type { Datastore } from "#proto/gen/datastore.ts";
-import { sleep } from "#test-cluster/netns/system.ts";
+import { sleep } from "#test-cluster/harness/namespaces/system.ts";
 
 export const MEMBERS = [1, 2, 3] as const;
 export const grpcPort = (base: number, raftId: number): number => base + raftId;

@@ -1,6 +1,6 @@
 // The paths to a service in a cluster of three nodes: its backend's address, its virtual IP and its published ports.
 import { PortMode, PortProtocol, ServiceSpec } from "#proto/gen/types.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
 import type { Control } from "./cluster.ts";
 import { createOverlay, idleService, isRunning, watchTasks } from "./tasks.ts";
 import type { TrafficPath } from "./turns.ts";

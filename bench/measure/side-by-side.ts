@@ -2,8 +2,8 @@
 // hosts and the machine to itself, so that one system's background work is never counted against the other.
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";
-import { ensureImages } from "#test-cluster/images/images.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
+import { ensureImages } from "#test-cluster/harness/images/images.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
 import { withHosts } from "./cluster.ts";
 import { ensureDocker } from "./dockerd.ts";
 import { ENDPOINT_MODE } from "./engine-services.ts";

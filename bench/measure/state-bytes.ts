@@ -3,7 +3,7 @@ import { createReadStream, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { SnapshotReader } from "#control-plane/state/snapshot.ts";
 import { decodeBackup, openBackup } from "#control-plane/store/backup-file/format.ts";
-import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+import { type TestCluster, tsctl } from "#test-cluster/harness/namespaces/cluster.ts";
 
 /** Leaves out the bounded list of command ids, whose size would hide a leak of objects. Each id has a tag and a length. */
 export const stateBytes = async (cluster: TestCluster): Promise<number> => {

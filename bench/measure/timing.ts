@@ -1,5 +1,5 @@
 // Times operations whose end can only be observed by polling.
-import { sleep } from "#test-cluster/netns/system.ts";
+import { sleep } from "#test-cluster/harness/namespaces/system.ts";
 
 const SHORTEST_PAUSE_MS = 10;
 /** Pauses grow with the time waited. Long waits then cause little load, and a pause adds at most 2% to them. */

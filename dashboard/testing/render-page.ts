@@ -51,7 +51,7 @@ export const renderPage = async (
       controller.enqueue(new TextEncoder().encode(`id: test.1\ndata: ${JSON.stringify(message)}\n\n`)),
   });
   const document = new DOMParser().parseFromString("<html><body></body></html>", "text/html");
-  // linkedom has no layout and no dialogs. These are tested in Chromium (test-cluster/e2e/events.test.ts).
+  // linkedom has no layout and no dialogs. These are tested in Chromium (test-cluster/e2e/observing/events.test.ts).
   Object.assign(Element.prototype, { clientWidth: 1_000, clientHeight: 700, scrollTo: ignore, close: ignore });
   const rendered = Promise.withResolvers<void>();
   let waiting = 0;

@@ -97,7 +97,7 @@ export const ALLOWED: Readonly<Record<string, readonly string[]>> = {
   "test-cluster": PRODUCT,
   bench: [...PRODUCT, "test-cluster"],
   // The pages of the reference import the tables and constants that they describe.
-  scripts: [...PRODUCT, "test-cluster/runner/results.ts", "test-cluster/planted"],
+  scripts: [...PRODUCT, "test-cluster/harness/runner/results.ts", "test-cluster/faults/planted"],
 };
 
 /** Folders and packages with the only code that may import them. */

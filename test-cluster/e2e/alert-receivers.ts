@@ -3,8 +3,8 @@ import { spawn } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
-import { run } from "#test-cluster/netns/system.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
+import { run } from "#test-cluster/harness/namespaces/system.ts";
 
 export type Receivers = Disposable & {
   readonly address: string;

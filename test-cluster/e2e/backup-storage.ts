@@ -2,10 +2,10 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { eventually, ROOT } from "#test-cluster/e2e/fixture.ts";
-import { unpackPackages } from "#test-cluster/images/debian-root.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
-import { startInNode } from "#test-cluster/netns/namespace-hosts.ts";
-import { run } from "#test-cluster/netns/system.ts";
+import { unpackPackages } from "#test-cluster/harness/images/debian-root.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
+import { startInNode } from "#test-cluster/harness/namespaces/namespace-hosts.ts";
+import { run } from "#test-cluster/harness/namespaces/system.ts";
 
 const PASSWORD = "correct horse";
 

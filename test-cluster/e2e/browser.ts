@@ -1,8 +1,8 @@
 // Opens the dashboard in Debian's Chromium.
 import type { ChildProcess } from "node:child_process";
 import { type Browser, chromium, type Page } from "playwright-core";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
-import { startDashboard } from "#test-cluster/netns/dashboard.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
+import { startDashboard } from "#test-cluster/harness/namespaces/dashboard.ts";
 
 export type Dashboard = {
   readonly url: string;

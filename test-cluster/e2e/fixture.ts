@@ -1,7 +1,7 @@
 // Helpers for end-to-end tests: clusters, and functions to query them.
 import { resolve } from "node:path";
 import { withShortTimers } from "#test-cluster/e2e/short-timers.ts";
-import { usualArchives } from "#test-cluster/images/images.ts";
+import { usualArchives } from "#test-cluster/harness/images/images.ts";
 import {
   createCluster,
   findCluster,
@@ -9,10 +9,10 @@ import {
   scaleTimeout,
   type TestCluster,
   tsctl as tsctlWithDefaults,
-} from "#test-cluster/netns/cluster.ts";
-import { type FormOptions, formCluster } from "#test-cluster/netns/form.ts";
-import type { NodeLayout } from "#test-cluster/netns/layout.ts";
-import { sleep } from "#test-cluster/netns/system.ts";
+} from "#test-cluster/harness/namespaces/cluster.ts";
+import { type FormOptions, formCluster } from "#test-cluster/harness/namespaces/form.ts";
+import type { NodeLayout } from "#test-cluster/harness/namespaces/layout.ts";
+import { sleep } from "#test-cluster/harness/namespaces/system.ts";
 
 export type Row = Readonly<Record<string, string>>;
 

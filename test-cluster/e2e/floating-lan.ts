@@ -1,6 +1,6 @@
 // Observes floating addresses of a test cluster, and cuts nodes off.
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
-import { run } from "#test-cluster/netns/system.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
+import { run } from "#test-cluster/harness/namespaces/system.ts";
 
 /** The nodes whose kernel has the address. */
 export const nodesWith = (cluster: TestCluster, address: string): string[] =>

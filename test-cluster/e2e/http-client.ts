@@ -2,7 +2,7 @@
 // reports every failure.
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { sleep } from "#test-cluster/netns/system.ts";
+import { sleep } from "#test-cluster/harness/namespaces/system.ts";
 
 export type HttpResult = {
   readonly answered: number;

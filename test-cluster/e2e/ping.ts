@@ -1,8 +1,8 @@
 // A ping that runs during a test and reports the packets that were never answered.
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import type { LiveContainer } from "#test-cluster/netns/containers.ts";
-import { sleep } from "#test-cluster/netns/system.ts";
+import type { LiveContainer } from "#test-cluster/harness/namespaces/containers.ts";
+import { sleep } from "#test-cluster/harness/namespaces/system.ts";
 
 export type Ping = {
   /** Returns the sequence numbers of the lost packets. Rejects if the target no longer answers. */

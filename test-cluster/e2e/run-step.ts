@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { ROOT } from "#test-cluster/e2e/fixture.ts";
 import { isAsShown, type Step } from "#test-cluster/e2e/tutorial-page.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
 
 /** The test runs as root, and the machine may have no `sudo`. */
 const PRELUDE = 'exec 2>&1; sudo() { "$@"; }';

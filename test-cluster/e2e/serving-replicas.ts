@@ -1,8 +1,8 @@
 // Two independent counts of the replicas that serve: by the processes on the hosts, and by the events of the managers.
 import { readFileSync } from "node:fs";
 import { tsctl } from "#test-cluster/e2e/fixture.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
-import { liveContainers } from "#test-cluster/netns/containers.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
+import { liveContainers } from "#test-cluster/harness/namespaces/containers.ts";
 
 const SAMPLE_MS = 100;
 

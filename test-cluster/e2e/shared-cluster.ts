@@ -1,6 +1,6 @@
 // The files in one-node/ share a cluster, and so do those in two-nodes/. Each file finds it empty.
 import { eventually, list, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
 
 const clusters = new Map<number, TestCluster>();
 

@@ -2,8 +2,8 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { tsctl } from "#test-cluster/e2e/fixture.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
-import { sleep } from "#test-cluster/netns/system.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
+import { sleep } from "#test-cluster/harness/namespaces/system.ts";
 
 const ECHO_PORT = 7;
 const ECHO_COMMAND = ["socat", `tcp6-listen:${ECHO_PORT},fork,reuseaddr`, "pipe"];

@@ -1,7 +1,7 @@
 import { expect } from "chai";
-import { IMAGE } from "#test-cluster/control-sim/images.ts";
-import { typeCommand } from "#test-cluster/control-sim/operators/terminal.ts";
-import { QuietCluster } from "#test-cluster/control-sim/quiet-cluster.ts";
+import { IMAGE } from "#test-cluster/simulators/control-plane/images.ts";
+import { QuietCluster } from "#test-cluster/simulators/control-plane/quiet-cluster.ts";
+import { typeCommand } from "#test-cluster/simulators/operators/terminal.ts";
 
 describe("a comment in the secret of a DNS provider", () => {
   let cluster: QuietCluster;

@@ -1,4 +1,4 @@
-// The whole command against hosts in memory. test-cluster/install/cluster-upgrade.test.ts runs its scripts on real ones.
+// The whole command against hosts in memory. test-cluster/release/install/cluster-upgrade.test.ts runs its scripts on real ones.
 
 import { text } from "node:stream/consumers";
 import { expect } from "chai";

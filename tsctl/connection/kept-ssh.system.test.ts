@@ -1,4 +1,4 @@
-// The real ssh with a proxy that fails. Tests with a server are in test-cluster/e2e/kept-ssh.long.test.ts.
+// The real ssh with a proxy that fails. Tests with a server are in test-cluster/e2e/clients/kept-ssh.long.test.ts.
 import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";

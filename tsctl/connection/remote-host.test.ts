@@ -1,4 +1,4 @@
-// With programs in place of `ssh` and others. test-cluster/install/ uses a real server.
+// With programs in place of `ssh` and others. test-cluster/release/install/ uses a real server.
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

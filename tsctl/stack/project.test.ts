@@ -6,7 +6,7 @@ import { expect } from "chai";
 import { unpackTree } from "#proto/file-tree.ts";
 import { draftStack, finishStack } from "#specs/stack/parse.ts";
 import { renderStack } from "#specs/stack/render.ts";
-import { writeProject } from "#test-cluster/write-project.ts";
+import { writeProject } from "#test-cluster/harness/write-project.ts";
 import { projectIn } from "./project.ts";
 
 describe("shipping the files of a stack", () => {

@@ -258,7 +258,7 @@ export type FakeOptions = {
   readonly interrupt?: AbortSignal;
   readonly control?: FakeMethods<Control>;
   readonly quorum?: Partial<Quorum>;
-  /** The host that the command reaches over SSH. test-cluster/install/ tests SSH with a real server. */
+  /** The host that the command reaches over SSH. test-cluster/release/install/ tests SSH with a real server. */
   readonly remote?: RemoteHost | Cli["remote"];
   /** Receives the files that the command writes, also the configuration: /config.json. */
   readonly saved?: Map<string, Uint8Array>;

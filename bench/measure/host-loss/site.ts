@@ -1,10 +1,10 @@
 // A cluster of three managers and two workers with default timers, and a web service that is spread over it.
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { ensureImages } from "#test-cluster/images/images.ts";
-import { type ClusterOptions, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
-import { formCluster, loadImages } from "#test-cluster/netns/form.ts";
-import { cgroupRoots } from "#test-cluster/netns/system.ts";
+import { ensureImages } from "#test-cluster/harness/images/images.ts";
+import { type ClusterOptions, type TestCluster, tsctl } from "#test-cluster/harness/namespaces/cluster.ts";
+import { formCluster, loadImages } from "#test-cluster/harness/namespaces/form.ts";
+import { cgroupRoots } from "#test-cluster/harness/namespaces/system.ts";
 import { withHosts } from "../cluster.ts";
 import { MANAGERS } from "../engine-nodes.ts";
 

@@ -6,8 +6,8 @@ import { openSync } from "node:fs";
 import { join } from "node:path";
 import { installDockerClients } from "#base/testing/docker-clients.ts";
 import { splitPrefix } from "#net/model/cidr.ts";
-import { tsctl } from "#test-cluster/netns/cluster.ts";
-import { joinCgroup, run } from "#test-cluster/netns/system.ts";
+import { tsctl } from "#test-cluster/harness/namespaces/cluster.ts";
+import { joinCgroup, run } from "#test-cluster/harness/namespaces/system.ts";
 import { COMMAND } from "../tasks.ts";
 import { bindMount, HOST, type HttpsProxy, PASSED_HOST, type Site, tasksOf, writeOnNode } from "./site.ts";
 

@@ -4,11 +4,11 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Task } from "#proto/gen/types.ts";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
-import { testImages } from "#test-cluster/images/images.ts";
-import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
-import { loadImages } from "#test-cluster/netns/form.ts";
-import type { NodeLayout } from "#test-cluster/netns/layout.ts";
-import { run } from "#test-cluster/netns/system.ts";
+import { testImages } from "#test-cluster/harness/images/images.ts";
+import { type TestCluster, tsctl } from "#test-cluster/harness/namespaces/cluster.ts";
+import { loadImages } from "#test-cluster/harness/namespaces/form.ts";
+import type { NodeLayout } from "#test-cluster/harness/namespaces/layout.ts";
+import { run } from "#test-cluster/harness/namespaces/system.ts";
 import type { Control } from "../cluster.ts";
 
 export const HOST = "web.test";

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { TswarmError } from "#base/errors.ts";
 import { TaskState } from "#proto/gen/types.ts";
 import { isReady } from "#proto/model/node.ts";
-import type { SimulatedAgents } from "#test-cluster/scale/simulated-agents.ts";
+import type { SimulatedAgents } from "#test-cluster/release/scale/simulated-agents.ts";
 import type { Control } from "../cluster.ts";
 
 const RECONNECT_MS = 150_000;

@@ -3,12 +3,12 @@
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { QuorumDefinition } from "#proto/gen/quorum.ts";
 import { createClient, openChannel } from "#proto/rpc/client.ts";
-import type { ClusterOptions, TestCluster } from "#test-cluster/netns/cluster.ts";
-import type { DatastoreKind } from "#test-cluster/netns/datastore.ts";
-import { formCluster } from "#test-cluster/netns/form.ts";
-import { sleep } from "#test-cluster/netns/system.ts";
-import { type SimulatedAgents, startSimulatedAgents } from "#test-cluster/scale/simulated-agents.ts";
-import type { Build } from "#test-cluster/upgrade/builds.ts";
+import type { ClusterOptions, TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
+import type { DatastoreKind } from "#test-cluster/harness/namespaces/datastore.ts";
+import { formCluster } from "#test-cluster/harness/namespaces/form.ts";
+import { sleep } from "#test-cluster/harness/namespaces/system.ts";
+import { type SimulatedAgents, startSimulatedAgents } from "#test-cluster/release/scale/simulated-agents.ts";
+import type { Build } from "#test-cluster/release/upgrade/builds.ts";
 import { type Control, withHosts } from "../cluster.ts";
 import { type Meter, memoryMibOf, startMeter } from "./meter.ts";
 

@@ -3,9 +3,9 @@ import { readFileSync } from "node:fs";
 import { loadavg } from "node:os";
 import type { QuorumDefinition } from "#proto/gen/quorum.ts";
 import type { RpcClient } from "#proto/rpc/client.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
-import { findEtcd } from "#test-cluster/netns/etcd.ts";
-import { sleep } from "#test-cluster/netns/system.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
+import { findEtcd } from "#test-cluster/harness/namespaces/etcd.ts";
+import { sleep } from "#test-cluster/harness/namespaces/system.ts";
 import { cpuMicros } from "../put-cluster.ts";
 
 const LEADER_MS = 30_000;

@@ -1,7 +1,7 @@
 // Creates and updates services on simulated agents. Each service has its own overlay network.
 import { NetworkSpec, ServiceSpec, UpdateState } from "#proto/gen/types.ts";
-import { sleep } from "#test-cluster/netns/system.ts";
-import { SIMULATED_IMAGE, SIMULATED_ONLY } from "#test-cluster/scale/simulated-agents.ts";
+import { sleep } from "#test-cluster/harness/namespaces/system.ts";
+import { SIMULATED_IMAGE, SIMULATED_ONLY } from "#test-cluster/release/scale/simulated-agents.ts";
 import type { Control } from "../cluster.ts";
 
 export const REPLICAS = 100;

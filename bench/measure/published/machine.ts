@@ -3,10 +3,10 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
 import { unpackPackage } from "#base/testing/debian-package.ts";
-import { ensureImages } from "#test-cluster/images/images.ts";
-import { ROOT } from "#test-cluster/netns/cluster.ts";
-import { run } from "#test-cluster/netns/system.ts";
-import { isEmulated } from "#test-cluster/vm/accelerator.ts";
+import { ensureImages } from "#test-cluster/harness/images/images.ts";
+import { isEmulated } from "#test-cluster/harness/machines/accelerator.ts";
+import { ROOT } from "#test-cluster/harness/namespaces/cluster.ts";
+import { run } from "#test-cluster/harness/namespaces/system.ts";
 import { ensureDocker } from "../dockerd.ts";
 import { IMAGE } from "../tasks.ts";
 
@@ -49,7 +49,16 @@ export const runInMachine = async (program: string, ...args: string[]): Promise<
     TSWARM_TEST_MEMORY_MIB: String(MEMORY_MIB),
     TSWARM_TEST_BUILT: [ensureDocker(), unpackPackage("runc"), busybox].join(":"),
   };
-  const words = [join(ROOT, "test-cluster/vm/main.ts"), "run", "sh", "-ec", GUEST, "sh", program, ...args];
+  const words = [
+    join(ROOT, "test-cluster/harness/machines/main.ts"),
+    "run",
+    "sh",
+    "-ec",
+    GUEST,
+    "sh",
+    program,
+    ...args,
+  ];
   const [code] = await once(spawn(process.execPath, words, { env, stdio: "inherit" }), "exit");
   if (code !== 0) throw new Error("the benchmark failed in the virtual machine");
 };

@@ -1,10 +1,10 @@
 // Publishes ports with tswarm and with Docker, on hosts of one switch. The last host is the client of both.
 import { readFileSync } from "node:fs";
 import { unlessMissing } from "#base/node/files.ts";
-import { testImages } from "#test-cluster/images/images.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
-import type { NodeLayout } from "#test-cluster/netns/layout.ts";
-import { cgroupProcesses, run } from "#test-cluster/netns/system.ts";
+import { testImages } from "#test-cluster/harness/images/images.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
+import type { NodeLayout } from "#test-cluster/harness/namespaces/layout.ts";
+import { cgroupProcesses, run } from "#test-cluster/harness/namespaces/system.ts";
 import { engineClient } from "../engine-client.ts";
 import { initCluster, joinCluster } from "../engine-nodes.ts";
 import { createOverlay } from "../engine-services.ts";

@@ -1,5 +1,5 @@
 // Checks with the kernel's counters that traffic to a published port takes the path that a benchmark claims to measure.
-import { run } from "#test-cluster/netns/system.ts";
+import { run } from "#test-cluster/harness/namespaces/system.ts";
 import { until } from "../timing.ts";
 import { ratesInTurns, type TrafficPath } from "../turns.ts";
 

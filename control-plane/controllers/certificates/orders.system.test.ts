@@ -1,4 +1,4 @@
-// More cases are in test-cluster/e2e/acme-orders.long.test.ts.
+// More cases are in test-cluster/e2e/ingress/acme-orders.long.test.ts.
 import { expect } from "chai";
 import { CONCURRENT_ORDERS } from "./actions.ts";
 import { ADDRESSES, type Site, startSite } from "./testing/site.ts";

@@ -10,7 +10,7 @@ import { createBudget } from "#diagnosis/paths/gather/budget.ts";
 import { smallCluster } from "#diagnosis/paths/testing/small-cluster.ts";
 import { FlowsResponse, ProbeKind, ProbeResult, ServiceView } from "#proto/gen/control.ts";
 import { TaskSpec, TaskState } from "#proto/gen/types.ts";
-import { inVirtualTime } from "#test-cluster/planted/replay/virtual-timers.ts";
+import { inVirtualTime } from "#test-cluster/faults/planted/replay/virtual-timers.ts";
 
 const failing = (code) => () => {
   throw new TswarmError(code, "not here");

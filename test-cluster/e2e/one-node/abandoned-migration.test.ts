@@ -4,7 +4,7 @@ import { expect } from "chai";
 import { killBackground, startTsctl } from "#test-cluster/e2e/background-tsctl.ts";
 import { eventually, exec, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { sharedCluster } from "#test-cluster/e2e/shared-cluster.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
 
 const stackFile = (version: number, migration: string): string => `services:
   migrate:

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { eventually, list, ROOT, refused, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { sharedCluster } from "#test-cluster/e2e/shared-cluster.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
 
 const IMAGE = "localhost/busybox:1";
 

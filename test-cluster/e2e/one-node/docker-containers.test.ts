@@ -15,7 +15,7 @@ import { type RecordingProxy, startRecordingProxy } from "#engine-api/testing/re
 import { debianCompose } from "#test-cluster/e2e/debian-compose.ts";
 import { eventually, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { sharedCluster } from "#test-cluster/e2e/shared-cluster.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
 
 const TOOLS = "localhost/tools:1";
 

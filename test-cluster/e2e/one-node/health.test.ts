@@ -3,7 +3,7 @@
 import { expect } from "chai";
 import { eventually, exec, list, type Row, refused, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { sharedCluster } from "#test-cluster/e2e/shared-cluster.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
 
 const LIMIT_MS = 60_000;
 const REQUESTS = 20;

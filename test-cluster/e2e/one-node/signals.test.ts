@@ -2,7 +2,7 @@
 import { expect } from "chai";
 import { eventually, exec, list, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { sharedCluster } from "#test-cluster/e2e/shared-cluster.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
 
 const LIMIT_MS = 60_000;
 

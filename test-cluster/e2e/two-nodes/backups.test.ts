@@ -5,7 +5,7 @@ import { expect } from "chai";
 import { folderStorage, type Storage } from "#test-cluster/e2e/backup-storage.ts";
 import { exec, list, refused, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { sharedCluster } from "#test-cluster/e2e/shared-cluster.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
 
 const STACK = `
 services:

@@ -6,7 +6,7 @@ import { debianDocker } from "#base/testing/debian-package.ts";
 import { manyImages } from "#node-agent/storage/images/testing/testdata-archives.ts";
 import { eventually, list, refused, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { sharedCluster } from "#test-cluster/e2e/shared-cluster.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
 
 const IMAGE = "localhost/built-app";
 const composeWith = (replicas: number): string => `

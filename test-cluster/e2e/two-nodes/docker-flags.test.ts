@@ -8,8 +8,8 @@ import { expect } from "chai";
 import { debianDocker } from "#base/testing/debian-package.ts";
 import { eventually, list, ROOT, refused, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { sharedCluster } from "#test-cluster/e2e/shared-cluster.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
-import { sleep } from "#test-cluster/netns/system.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
+import { sleep } from "#test-cluster/harness/namespaces/system.ts";
 
 const IMAGE = "localhost/tools:1";
 

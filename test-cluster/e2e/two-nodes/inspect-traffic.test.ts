@@ -7,7 +7,7 @@ import { expect } from "chai";
 import { exchange, killBackground, localPort, startTsctl } from "#test-cluster/e2e/background-tsctl.ts";
 import { eventually, list, refused, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { sharedCluster } from "#test-cluster/e2e/shared-cluster.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
 
 const SERVERS = `echo mine > /tmp/file
 socat -t 60 TCP-LISTEN:7001,bind=127.0.0.1,fork,backlog=200 PIPE &

@@ -3,10 +3,10 @@ import { expect } from "chai";
 import type { Finding } from "#diagnosis/findings/findings.ts";
 import { eventually, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { sharedCluster } from "#test-cluster/e2e/shared-cluster.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
-import { inNetworkOf, liveContainers } from "#test-cluster/netns/containers.ts";
-import { APP } from "#test-cluster/routes/app/container.ts";
-import { type Load, withoutLoss } from "#test-cluster/routes/load/without-loss.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
+import { inNetworkOf, liveContainers } from "#test-cluster/harness/namespaces/containers.ts";
+import { APP } from "#test-cluster/harness/routes/app/container.ts";
+import { type Load, withoutLoss } from "#test-cluster/harness/routes/load/without-loss.ts";
 import {
   curlArgs,
   endAgent,
@@ -15,7 +15,7 @@ import {
   proxyPids,
   type Visitor,
   visit,
-} from "#test-cluster/routes/visitor.ts";
+} from "#test-cluster/harness/routes/visitor.ts";
 
 const URL = "https://shop.test/";
 const METRICS = "127.0.0.1:9323";

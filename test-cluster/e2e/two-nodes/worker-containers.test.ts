@@ -10,7 +10,7 @@ import { NodeLocalDefinition } from "#proto/gen/node.ts";
 import { createClient, openChannel } from "#proto/rpc/client.ts";
 import { list, refused, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { sharedCluster } from "#test-cluster/e2e/shared-cluster.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
 
 const IMAGE = "localhost/busybox:1";
 

@@ -1,3 +1,0 @@
-import { describeRows, inThird } from "#test-cluster/planted/trial.ts";
-
-describe("tsctl net why, for the other planted faults (2 of 3)", () => describeRows("tswplant2", 242, inThird(2)));

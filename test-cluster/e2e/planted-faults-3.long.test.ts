@@ -1,3 +1,0 @@
-import { describeRows, inThird } from "#test-cluster/planted/trial.ts";
-
-describe("tsctl net why, for the other planted faults (3 of 3)", () => describeRows("tswplant3", 249, inThird(3)));

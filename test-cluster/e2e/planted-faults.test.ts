@@ -1,3 +1,0 @@
-import { describeRows } from "#test-cluster/planted/trial.ts";
-
-describe("tsctl net why, for some planted faults", () => describeRows("tswplant", 207, (row) => row.isQuick === true));

@@ -1,5 +1,0 @@
-import { describeOracle } from "#test-cluster/policy/suite.ts";
-
-describeOracle("overlay", 227, [3, 4, 5, 6, 7, 8]);
-describeOracle("bridge", 227, [9, 10, 11]);
-describeOracle("macvlan", 227, [12, 13, 14]);

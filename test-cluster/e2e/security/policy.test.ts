@@ -1,0 +1,3 @@
+import { describeOracle } from "#test-cluster/harness/policy/suite.ts";
+
+describeOracle("overlay", 226, [1, 2]);

@@ -1,0 +1,319 @@
+// Switches a cluster from an earlier build to the working tree, node by node under traffic, and checks what has survived.
+import { deepStrictEqual, equal, ok } from "node:assert/strict";
+import { cpSync, existsSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { eventually } from "#test-cluster/e2e/fixture.ts";
+import { liveContainers } from "#test-cluster/harness/namespaces/containers.ts";
+import { run, sleep } from "#test-cluster/harness/namespaces/system.ts";
+import { type Build, descendsFrom, FORMAT_2, FORMAT_3, WORKING_TREE } from "#test-cluster/release/upgrade/builds.ts";
+import { type Client, lines, type MixedCluster } from "#test-cluster/release/upgrade/mixed-cluster.ts";
+import { type Route, startTraffic } from "#test-cluster/release/upgrade/traffic.ts";
+import {
+  fillCluster,
+  formCluster,
+  HOST_PORT,
+  INGRESS_PORT,
+  lanAddress,
+  MANAGERS,
+  NODES,
+  WORKERS,
+} from "#test-cluster/release/upgrade/workload.ts";
+import { addFormat3 } from "#test-cluster/release/upgrade/workload-format-3.ts";
+
+export type Reporter = {
+  /** Runs a check, and counts it as passed unless it throws. */
+  check(title: string, body: () => unknown): Promise<void>;
+  note(text: string): void;
+};
+
+export type UpgradeOptions = {
+  readonly from: Build;
+  /** Switch back to `from` after the upgrade, and then upgrade again. */
+  readonly goesBack: boolean;
+  /** Use the order that the upgrade guide warns of. Failed requests are then only reported. */
+  readonly isLeaderFirst: boolean;
+};
+
+type Run = UpgradeOptions &
+  Reporter & {
+    readonly cluster: MixedCluster;
+    readonly isFormat2: boolean;
+    /** The earlier build's tsctl on node1, and the working tree's. */
+    readonly old: Client;
+    readonly tsctl: Client;
+  };
+
+/** Requests continue for this long after each switch. */
+const DWELL_MS = 2_000;
+
+const inspect = async (tsctl: Client, line: string) => JSON.parse(await tsctl(line))[0];
+
+/** What users have stored, as the earlier build prints it. */
+const storedObjects = async ({ old, cluster, from, isFormat2 }: Run): Promise<unknown[]> => {
+  const objects: unknown[] = [];
+  for (const kind of ["node", "network", "service", ...(isFormat2 ? ["secret", "config"] : [])]) {
+    const ids = lines(await old(`${kind} ls -q`)).sort();
+    for (const { id, spec, subnets, vni, vips, ports } of JSON.parse(await old(`${kind} inspect`, ...ids))) {
+      ok(id !== undefined && spec !== undefined, `${kind} inspect prints no id or spec`);
+      objects.push({ id, spec, subnets, vni, vips, ports });
+    }
+  }
+  for (const node of NODES) objects.push(lines(await cluster.client(from, node)("image ls -q --no-trunc")).sort());
+  return objects;
+};
+
+/**
+ * Format 1 resets a connection through the routing mesh if its client uses the same port for another node, which happens by chance.
+ * So each node is asked from an address of its own.
+ */
+const separateClients = ({ hosts }: MixedCluster): void => {
+  const ip = (...args: string[]): unknown => run("ip", ["-n", hosts.layout.switchNetns, ...args, "dev", "br0"]);
+  for (const [i, node] of NODES.entries()) {
+    const { ipv4 } = hosts.node(node);
+    const source = ipv4.replace(/\d+$/, `${240 + i}`);
+    ip("addr", "add", `${source}/24`);
+    ip("route", "add", ipv4, "src", source);
+  }
+};
+
+const routesOf = async ({ cluster, old, isFormat2 }: Run): Promise<Route[]> => {
+  const { hosts } = cluster;
+  const { switchNetns } = hosts.layout;
+  run("ip", ["-n", switchNetns, "addr", "add", hosts.node("node1").ipv4.replace(/\d+$/, "254/24"), "dev", "br0"]);
+  if (!isFormat2) separateClients(cluster);
+  const outside = `/run/netns/${switchNetns}`;
+  const { vips } = await inspect(old, "service inspect web");
+  const vip: string = vips.find(({ ipv4 }: { ipv4: string }) => ipv4.startsWith("10.77.")).ipv4;
+  const routes: Route[] = [
+    { name: "host port", netns: outside, address: hosts.node("node4").ipv4, port: HOST_PORT },
+    { name: "macvlan", netns: outside, address: lanAddress(cluster), port: 80 },
+  ];
+  for (const node of NODES) {
+    const { status } = await inspect(old, `inspect client-${node}`);
+    routes.push(
+      { name: `published port of ${node}`, netns: outside, address: hosts.node(node).ipv4, port: INGRESS_PORT },
+      { name: `virtual IP from ${node}`, netns: `/proc/${status.pid}/ns/net`, address: vip, port: 80 },
+    );
+  }
+  return [...routes, ...routes.map((route) => ({ ...route, name: `${route.name}, slowly`, isSlow: true }))];
+};
+
+/** Waits until all managers vote, and the leader can reach every node. */
+const untilHealthy = async ({ old }: Run): Promise<void> => {
+  const status = async (): Promise<string[]> => lines(await old("node ls --format {{.ManagerStatus}}")).sort();
+  const hasQuorum = async (): Promise<boolean> => (await status()).join() === "Leader,Reachable,Reachable";
+  await eventually("all managers are reachable", 15_000, hasQuorum);
+  const reach = (node: string): Promise<string> =>
+    eventually(`${node} is connected`, 15_000, () => old(`exec client-${node} true`));
+  await Promise.all(NODES.map(reach));
+};
+
+/** Whether the agents of a build keep the DNS sockets of their containers open when they stop. */
+const handsOver = ({ root }: Build): boolean =>
+  ["runtime", "networking"].some((folder) => existsSync(join(root, "node-agent", folder, "handover.ts")));
+
+const switchNodes = async (context: Run, build: Build, enter: (phase: string) => void): Promise<void> => {
+  const { cluster, from, old, isLeaderFirst, note } = context;
+  const rows = lines(await old("node ls --format {{.Hostname}}:{{.ManagerStatus}}"));
+  const leader = MANAGERS.find((node) => rows.includes(`${node}:Leader`))!;
+  const leaderLast = [...WORKERS, ...MANAGERS.filter((node) => node !== leader), leader];
+  for (const node of isLeaderFirst ? leaderLast.toReversed() : leaderLast) {
+    note(`switching ${node}${node === leader ? ", the leader," : ""} to ${build.name}`);
+    enter(`while ${node} switched to ${build.name}`);
+    if (build === WORKING_TREE && !handsOver(from)) await cluster.keepDnsSockets(node);
+    const began = performance.now();
+    await cluster.stop(node);
+    await cluster.start(build, node);
+    // Earlier agents keep the DNS sockets open only for HANDOVER_MS, so this time can explain failed requests by name.
+    note(`its agent was away for ${((performance.now() - began) / 1000).toFixed(1)} s`);
+    await untilHealthy(context);
+    enter(`after ${node} had switched to ${build.name}`);
+    await sleep(DWELL_MS);
+  }
+};
+
+const counted = (texts: readonly string[]): string =>
+  [...Map.groupBy(texts, (text) => text)].map(([text, same]) => `${same.length} × ${text}`).join(", ");
+
+const switchUnderTraffic = async (context: Run, routes: readonly Route[]): Promise<void> => {
+  const { from, goesBack, isLeaderFirst, check, note } = context;
+  let phase = "before the first switch";
+  const traffic = startTraffic(routes, () => phase);
+  const titleOf = (name: string, answered: number): string =>
+    routes.some((route) => route.name === name && route.isDenied)
+      ? `no request gets through: ${name} (${answered} refused)`
+      : `no request fails: ${name} (${answered} answered)`;
+  try {
+    for (const build of goesBack ? [WORKING_TREE, from, WORKING_TREE] : [WORKING_TREE])
+      await switchNodes(context, build, (next) => void (phase = next));
+  } finally {
+    for (const { name, answered, failed } of await traffic.stop())
+      if (isLeaderFirst) note(`${name}: ${answered} answered, ${failed.length} failed. ${counted(failed)}`);
+      else await check(titleOf(name, answered), () => equal(counted(failed), ""));
+  }
+};
+
+/** The exit codes of wget in the log of each client. Throws if a line is missing. */
+const requestsByName = async (tsctl: Client): Promise<string[][]> => {
+  const ofNode = async (node: string): Promise<string[]> => {
+    const log = lines(await tsctl(`logs client-${node}`)).map((line) => /(\d+) (\d+)$/.exec(line)!);
+    ok(log.length > 0 && log.every(([, number], i) => Number(number) === i + 1), `the log on ${node} has a gap`);
+    return log.map((match) => match[2]!);
+  };
+  return Promise.all(NODES.map(ofNode));
+};
+
+/** @param before the requests before the first switch, whose failures are those of the earlier build alone */
+const checkNames = async (context: Run, before: readonly string[][]): Promise<void> => {
+  const { tsctl, check, note, from, goesBack, isLeaderFirst } = context;
+  await check("logs have no gap", () => requestsByName(tsctl));
+  const codes = (await requestsByName(tsctl).catch(() => [])).flatMap((all, i) => all.slice(before[i]!.length));
+  const failed = codes.filter((code) => code !== "0").map((code) => `exit code ${code} of wget`);
+  // The time leads to the cause in the logs of the nodes.
+  for (const node of failed.length > 0 ? NODES : []) {
+    const log = lines(await tsctl(`logs --timestamps client-${node}`));
+    const first = log.slice(before[NODES.indexOf(node)]!.length).find((line) => !line.endsWith(" 0"));
+    if (first !== undefined) note(`first failed request by name on ${node}: ${first}`);
+  }
+  // Earlier agents don't take over the DNS sockets of their containers.
+  if (!isLeaderFirst && (handsOver(from) || !goesBack))
+    await check(`no request by name fails (${codes.length})`, () => equal(counted(failed), ""));
+  else note(`requests by name: ${failed.length} of ${codes.length} failed. ${counted(failed)}`);
+  await check("names resolve on every node", async () => {
+    for (const node of NODES) await tsctl(`exec client-${node} timeout 20 wget -q -O - http://web/hostname`);
+    await tsctl("exec client-node1 ping -c 1 -W 10 client-node5");
+  });
+};
+
+const checkContainers = async ({ tsctl, check, isFormat2 }: Run): Promise<void> => {
+  const endsWith = (name: string, code: number): Promise<void> =>
+    eventually(`${name} has ended`, 15_000, async () => {
+      const { status } = await inspect(tsctl, `inspect ${name}`);
+      return status.state !== "running" && status;
+    }).then(({ exitCode }) => equal(exitCode, code));
+
+  await check("exec works, and files in containers are kept", async () =>
+    equal(await tsctl("exec client-node4 cat /tmp/file"), "kept\n"),
+  );
+  await check("a container that ended before keeps its exit code and its log", async () => {
+    await endsWith("ended", 3);
+    ok((await tsctl("logs ended")).includes("bye"));
+  });
+  await check("a container that ends afterwards has its exit code", async () => {
+    await tsctl("exec ends sh -c", "(sleep 1; touch /tmp/end) >&- 2>&- &");
+    await endsWith("ends", 7);
+  });
+  await check("a container is stopped with its own signal, and can be started again", async () => {
+    await tsctl("stop stops");
+    await endsWith("stops", 9);
+    await tsctl("start stops");
+    await tsctl("exec stops true");
+  });
+  await check("a task that succeeds afterwards does not run again", async () => {
+    await tsctl("exec job.1 sh -c", "(sleep 1; touch /tmp/end) >&- 2>&- &");
+    const states = async (): Promise<string[]> => lines(await tsctl("service ps job --format {{.CurrentState}}"));
+    await eventually("the job has ended", 15_000, async () => (await states()).some((s) => !s.startsWith("Running")));
+    deepStrictEqual(
+      (await states()).map((state) => state.split(" ")[0]),
+      ["Complete"],
+    );
+  });
+  if (!isFormat2) return;
+  await check("a new task finds its volume, secret and config", async () => {
+    await tsctl("service update -q --force --update-monitor 1s store");
+    equal(await tsctl("exec store.1 cat /files/file /run/secrets/password /settings"), "kept\n".repeat(4));
+  });
+};
+
+/** Each of these replaces certificates of the earlier build. */
+const checkCertificates = async (context: Run): Promise<void> => {
+  const { tsctl, check } = context;
+  const hasStatus = (status: string): Promise<unknown> =>
+    eventually(`node4 is "${status}"`, 30_000, async () =>
+      lines(await tsctl("node ls --format {{.Hostname}}:{{.ManagerStatus}}")).includes(`node4:${status}`),
+    );
+  await check("a worker can be promoted and demoted", async () => {
+    await tsctl("node promote node4");
+    await hasStatus("Reachable");
+    await tsctl("node demote node4");
+    await hasStatus("");
+  });
+  await check("the CA can be rotated", async () => {
+    await tsctl("cluster ca --rotate --quiet");
+    await untilHealthy(context);
+  });
+};
+
+/** Takes a backup. The returned function destroys the cluster, and restores it with the working tree. */
+const prepareRestore = async ({ cluster, old, tsctl }: Run): Promise<() => Promise<void>> => {
+  const { hosts } = cluster;
+  const backup = join(hosts.layout.dir, "backup");
+  const [identity, kept] = [join(hosts.node("node5").dir, "data/identity"), join(hosts.layout.dir, "identity")];
+  await old("cluster backup", backup);
+  cpSync(identity, kept, { recursive: true });
+  const services = await old("service ls -q");
+  return async () => {
+    await cluster.stop("node5");
+    for (const node of NODES.slice(0, -1)) await hosts.kill(node);
+    for (const name of ["identity", "manager"])
+      rmSync(join(hosts.node("node1").dir, "data", name), { recursive: true });
+    await cluster.start(WORKING_TREE, "node1");
+    await tsctl(`cluster restore --advertise-addr ${hosts.node("node1").ipv4}`, backup);
+    equal(await tsctl("service ls -q"), services);
+    // A node returns with the certificate that it had then. The manager must still open its log afterwards.
+    cpSync(kept, identity, { recursive: true });
+    await cluster.start(WORKING_TREE, "node5");
+    await eventually("node5 is connected", 15_000, () => tsctl("exec client-node5 true"));
+    await cluster.stop("node1");
+    await cluster.start(WORKING_TREE, "node1");
+    equal(await eventually("the manager answers", 15_000, () => tsctl("service ls -q")), services);
+  };
+};
+
+export const testUpgrade = async (
+  cluster: MixedCluster,
+  options: UpgradeOptions,
+  reporter: Reporter,
+): Promise<void> => {
+  const { from } = options;
+  const { check, note } = reporter;
+  const isFormat2 = descendsFrom(from.name, FORMAT_2);
+  const [old, tsctl] = [cluster.client(from, "node1"), cluster.client(WORKING_TREE, "node1")];
+  const context: Run = { ...options, ...reporter, cluster, isFormat2, old, tsctl };
+  note(`starting ${NODES.length} nodes with ${from.name}`);
+  await formCluster(cluster, from);
+  await fillCluster(cluster, from, isFormat2);
+  await untilHealthy(context);
+  const routes = await routesOf(context);
+  const format3 = descendsFrom(from.name, FORMAT_3) ? await addFormat3(cluster, old) : undefined;
+  routes.push(...(format3?.routes ?? []));
+  const restore = await prepareRestore(context);
+  const objects = await storedObjects(context);
+  const processes = liveContainers(cluster.hosts);
+  const earlierRequests = await requestsByName(old);
+
+  await switchUnderTraffic(context, routes);
+
+  await check(`all ${processes.length} containers have the same processes`, () => {
+    ok(processes.length > 0);
+    deepStrictEqual(liveContainers(cluster.hosts), processes);
+  });
+  await check("all objects and images are unchanged", async () =>
+    deepStrictEqual(await storedObjects(context), objects),
+  );
+  await check("net doctor finds no differences", () => eventually("net doctor", 5_000, () => tsctl("net doctor")));
+  await checkNames(context, earlierRequests);
+  await checkContainers(context);
+  await check("a service can be updated, and no request fails", async () => {
+    const traffic = startTraffic(routes, () => "during the update");
+    const update = async (): Promise<void> => {
+      for (const service of format3 ? ["web", "shop"] : ["web"])
+        await tsctl(`service update -q --force --update-parallelism 2 --update-monitor 1s ${service}`);
+    };
+    const results = await update().finally(traffic.stop).then(traffic.stop);
+    equal(counted(results.flatMap(({ name, failed }) => failed.map((text) => `${name}: ${text}`))), "");
+  });
+  await format3?.checkAfterUpgrade(tsctl, check);
+  await checkCertificates(context);
+  await check(`the backup of ${from.name} can be restored`, restore);
+};

@@ -1,4 +1,0 @@
-// Loaded with `node --import` by `runMutated`. Applies the edits in MUTATION_EDITS (JSON) to the program.
-import { installMutations } from "#test-cluster/sim-kit/mutation.ts";
-
-installMutations(JSON.parse(process.env.MUTATION_EDITS!));

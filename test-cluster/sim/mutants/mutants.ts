@@ -1,5 +1,0 @@
-// Deliberately broken variants of the raft code. The simulator must detect each of them.
-import { coreMutants } from "#test-cluster/sim/mutants/core-mutants.ts";
-import { hostMutants } from "#test-cluster/sim/mutants/host-mutants.ts";
-
-export const mutants = [...coreMutants, ...hostMutants];
