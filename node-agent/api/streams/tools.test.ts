@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { expect } from "chai";
 import { messageBytes } from "#base/message-bytes.ts";
 import { createQueue } from "#base/queue.ts";
-import { serveCapture } from "#node-agent/api/capture/serve-capture.ts";
+import { serveCapture } from "#node-agent/api/streams/capture/serve-capture.ts";
 import { prepareDebug } from "#node-agent/api/streams/debug.ts";
 import { serveTunnel } from "#node-agent/api/streams/tunnel.ts";
 import { CaptureStart } from "#proto/gen/tools.ts";

@@ -1,7 +1,8 @@
 // Requests of a manager node to the other managers about itself. It authenticates with its own certificate.
+
+import { closing } from "#base/closing.ts";
 import { TswarmError } from "#base/errors.ts";
 import type { Membership } from "#base/node/identity-files.ts";
-import { closing } from "#node-agent/closing.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { NodeRole } from "#proto/gen/types.ts";
 import { createClient, openChannel, type RpcClient } from "#proto/rpc/client.ts";

@@ -1,9 +1,9 @@
 // Requests a new certificate for a node that is already a member. The node authenticates with its current certificate.
 // The new one contains the role that the cluster has assigned to the node.
 import type { Client } from "@grpc/grpc-js";
+import { closing } from "#base/closing.ts";
 import { TswarmError } from "#base/errors.ts";
 import { createKeyAndRequest } from "#base/node/x509-thread.ts";
-import { closing } from "#node-agent/closing.ts";
 import { issuedIdentity } from "#node-agent/cluster/membership/identity.ts";
 import type { Identity } from "#node-agent/cluster/membership/state/node-state.ts";
 import { CaDefinition } from "#proto/gen/ca.ts";

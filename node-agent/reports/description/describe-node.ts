@@ -2,6 +2,7 @@
 
 import { arch, availableParallelism, release, totalmem } from "node:os";
 import { VERSION } from "#base/version.ts";
+import { hostRoutes } from "#net/kernel/host-routes.ts";
 import { listListeners } from "#net/kernel/listeners.ts";
 import { wireGuardProblem } from "#net/kernel/wireguard.ts";
 import { bridgeOptions } from "#net/model/driver-options.ts";
@@ -11,7 +12,6 @@ import type { AgentConfig } from "#node-agent/config.ts";
 import { appArmorProblem } from "#node-agent/containers/apparmor/profiles.ts";
 import { cgroupFeatures, detectCgroups } from "#node-agent/containers/runtime/cgroup.ts";
 import type { NetworkParts } from "#node-agent/network/reconciler/parts.ts";
-import { hostRoutes } from "#node-agent/reports/description/host-routes.ts";
 import { byImportance, limitLists } from "#node-agent/reports/description/limit-lists.ts";
 import type { NodeHealth } from "#node-agent/reports/health/node-health.ts";
 import { imageUse } from "#node-agent/reports/usage/disk.ts";

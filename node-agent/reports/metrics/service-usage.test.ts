@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import type { Counters } from "#node-agent/reports/usage/counters.ts";
+import type { Counters } from "#node-agent/containers/usage/counters.ts";
 import { createServiceUsage } from "./service-usage.ts";
 
 const counters = (cpuUsageUs: number, memoryBytes = 100) =>

@@ -1,5 +1,5 @@
 // The resource usage of services on this node, for metrics. Sums of all containers, so that their number does not matter.
-import type { Counters } from "#node-agent/reports/usage/counters.ts";
+import type { Counters } from "#node-agent/containers/usage/counters.ts";
 
 const COUNTED = ["cpuUsageUs", "receivedBytes", "sentBytes", "readBytes", "writtenBytes"] as const;
 

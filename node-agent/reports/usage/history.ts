@@ -1,5 +1,5 @@
 // The usage of the last minutes, of the node and of each service on it. Pure.
-import { type Counters, usageSince } from "#node-agent/reports/usage/counters.ts";
+import { type Counters, usageSince } from "#node-agent/containers/usage/counters.ts";
 import type { UsageHistory, UsageSample } from "#proto/gen/control.ts";
 import { MAX_SAMPLES } from "#proto/model/usage-history.ts";
 

@@ -1,8 +1,8 @@
 // The resource usage of the host, for `tsctl node stats`.
 import { existsSync, readFileSync } from "node:fs";
 import { freemem, totalmem } from "node:os";
-import type { Counters } from "#node-agent/reports/usage/counters.ts";
-import { hostTraffic } from "#node-agent/reports/usage/traffic.ts";
+import type { Counters } from "#node-agent/containers/usage/counters.ts";
+import { hostTraffic } from "#node-agent/containers/usage/traffic.ts";
 
 /** /proc/stat counts in hundredths of a second on all architectures that tswarm supports. */
 const US_PER_TICK = 10_000;

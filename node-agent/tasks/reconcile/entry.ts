@@ -3,7 +3,7 @@
 import type { Clock } from "#base/clock.ts";
 import { isSameName } from "#base/text/same-name.ts";
 import { type ContainerSpec, type ExitStatus, UNKNOWN_EXIT_CODE } from "#node-agent/containers/runtime/runtime.ts";
-import type { Counters } from "#node-agent/reports/usage/counters.ts";
+import type { Counters } from "#node-agent/containers/usage/counters.ts";
 import { type Changes, createChanges } from "#node-agent/tasks/reconcile/changes.ts";
 import type { End } from "#node-agent/tasks/steps/local-restart.ts";
 import type { Observed, Shutdown } from "#node-agent/tasks/steps/step.ts";

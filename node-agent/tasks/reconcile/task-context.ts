@@ -7,7 +7,6 @@ import type { ManagerContact } from "#node-agent/cluster/session/manager-contact
 import type { View } from "#node-agent/cluster/session/view.ts";
 import type { LogForwarder } from "#node-agent/containers/logs/forward-log.ts";
 import type { Runtime } from "#node-agent/containers/runtime/runtime.ts";
-import type { UserNamespaces } from "#node-agent/containers/userns/user-namespaces.ts";
 import type { Networking } from "#node-agent/network/reconciler/networking.ts";
 import type { VolumeReports } from "#node-agent/reports/description/volume-reports.ts";
 import type { Rootfs } from "#node-agent/storage/images/rootfs.ts";
@@ -18,6 +17,7 @@ import type { ContainerSockets } from "#node-agent/tasks/reconcile/container-soc
 import type { Entry } from "#node-agent/tasks/reconcile/entry.ts";
 import type { SharedFiles } from "#node-agent/tasks/reconcile/shared-files.ts";
 import type { saveTask } from "#node-agent/tasks/reconcile/task-files.ts";
+import type { UserNamespaces } from "#node-agent/tasks/reconcile/user-namespaces.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import type { Task } from "#proto/gen/types.ts";
 

@@ -1,7 +1,7 @@
 // Situations from public bug reports of other programs: VPNs, small MTUs, and routes that change.
 
 import { expect } from "chai";
-import { hostRoutes } from "#node-agent/reports/description/host-routes.ts";
+import { hostRoutes } from "#net/kernel/host-routes.ts";
 import {
   expectEchoes,
   IN_VPN,

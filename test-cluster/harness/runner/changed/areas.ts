@@ -31,6 +31,7 @@ const STORED_DATA = [
   ),
   area(
     `net/policy/{layout,maps,kernel}.ts node-agent/containers/userns/**
+     node-agent/tasks/reconcile/{task-namespace,user-namespaces}.ts
      node-agent/ingress/proxy/haproxy/{folder,processes}.ts`,
     "upgrade:{latest,format-3}",
   ),
@@ -186,8 +187,8 @@ const FEATURES = [
   area("node-agent/ingress/proxy/haproxy/{haproxy,processes}.ts deploy/debian/etc/**", "release/hosts/updates"),
   area(
     `control-plane/**/*{image,release,stack}*.ts control-plane/state/reports/** node-agent/storage/images/**
-     node-agent/build/** node-agent/reports/usage/** tsctl/stack/** docs/guides/pipelines.md
-     test-cluster/harness/aged/**`,
+     node-agent/build/** node-agent/reports/usage/** node-agent/containers/usage/{container,counters,traffic}.ts
+     tsctl/stack/** docs/guides/pipelines.md test-cluster/harness/aged/**`,
     "e2e/workloads/aged-cluster.long e2e/data/lost-builder.long",
   ),
   area(
@@ -256,7 +257,7 @@ const FEATURES = [
     "vm:release/machines/encrypted-networks vm:node-agent/network/reconciler",
   ),
   area(
-    `node-agent/api/capture/** node-agent/tasks/debug/** node-agent/api/streams/debug.ts
+    `node-agent/api/streams/capture/** node-agent/tasks/debug/** node-agent/api/streams/debug.ts
      control-plane/api/control/tools/** control-plane/operations/networks/captures.ts tsctl/tunnel/**
      tsctl/{debug,port-forward}.ts`,
     "e2e/observing/inspect-traffic.long",
@@ -322,7 +323,7 @@ const NETWORKING = [
 
 const AGENT = [
   area(
-    "node-agent/*.ts node-agent/cluster/manager/** node-agent/cluster/membership/**",
+    "node-agent/*.ts base/closing.ts node-agent/cluster/manager/** node-agent/cluster/membership/**",
     `faults/nemesis/agents e2e/security/{autolock,ca-rotation}.long e2e/nodes/recovery.long
      release/hosts/node-on-its-own`,
   ),
@@ -339,14 +340,15 @@ const AGENT = [
      vm:release/machines/{containers,host-memory}`,
   ),
   area(
-    `node-agent/containers/userns/** node-agent/containers/apparmor/**
-     node-agent/containers/runtime/oci/user-namespace.ts`,
-    `e2e/security/user-namespaces.long vm:node-agent/containers/{userns,apparmor}
+    `node-agent/containers/userns/** node-agent/tasks/reconcile/{task-namespace,user-namespaces}.ts
+     node-agent/containers/apparmor/** node-agent/containers/runtime/oci/user-namespace.ts`,
+    `e2e/security/user-namespaces.long vm:node-agent/tasks/reconcile vm:node-agent/containers/apparmor
      vm:e2e/security/user-namespaces.long vm:e2e/security/isolation.vm`,
   ),
   area(
     `node-agent/storage/images/** node-agent/build/** node-agent/storage/container-files/**
-     node-agent/storage/volumes/** node-agent/containers/runtime/places.ts base/node/tar/**`,
+     node-agent/api/streams/{commit,read-files}.ts node-agent/storage/volumes/**
+     node-agent/containers/runtime/places.ts base/node/tar/**`,
     "e2e/data/{files-and-images,image-versions,other-builders}.long clients interruptions",
   ),
   area("tsctl/{build,image,volume}/**", "e2e/data/{files-and-images,image-versions}.long upgrade:{latest,format-3}"),
@@ -356,7 +358,8 @@ const AGENT = [
     "e2e/clients/{slow-clients,remote-clients}.long release/scale/streams",
   ),
   area(
-    "node-agent/reports/description/** node-agent/reports/metrics/** node-agent/reports/usage/**",
+    `node-agent/reports/description/** net/kernel/host-routes.ts node-agent/reports/metrics/**
+     node-agent/reports/usage/** node-agent/containers/usage/{container,counters,traffic}.ts`,
     "release/hosts/node-health e2e/observing/findings.long",
   ),
   area(

@@ -1,11 +1,11 @@
 // The steps in the preparation of a task that only those with a user namespace have.
 import { fieldError } from "#base/errors.ts";
+import type { UserNamespace } from "#node-agent/containers/userns/namespace.ts";
 import { type Entry, isWanted, pidOf } from "#node-agent/tasks/reconcile/entry.ts";
 import type { NamespaceOwners } from "#node-agent/tasks/reconcile/namespace-owners.ts";
 import type { TaskContext } from "#node-agent/tasks/reconcile/task-context.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { joinedContainers } from "#proto/model/shared-namespaces.ts";
-import type { UserNamespace } from "./namespace.ts";
 
 /** Waits until nobody uses the root filesystem, which must be mounted anew. False if the task should no longer run by then. */
 export const waitForCopies = async (entry: Entry): Promise<boolean> => {

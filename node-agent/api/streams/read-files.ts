@@ -2,10 +2,10 @@
 import { posix } from "node:path";
 import type { RawPath } from "#base/node/file-names.ts";
 import { withPlace } from "#node-agent/containers/runtime/places.ts";
+import { describeFile } from "#node-agent/storage/container-files/file-info.ts";
+import { packFiles } from "#node-agent/storage/container-files/pack-files.ts";
 import type { OpenFiles } from "#node-agent/tasks/reconcile/open-files.ts";
 import type { FileInfo } from "#proto/gen/control.ts";
-import { describeFile } from "./file-info.ts";
-import { packFiles } from "./pack-files.ts";
 
 /** Calls `use` with the description of what is at `path`, and with its archive, which need not be read. */
 export const readFiles = (

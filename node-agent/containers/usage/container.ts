@@ -4,8 +4,8 @@ import { totalmem } from "node:os";
 import type { Clock } from "#base/clock.ts";
 import type { Traffic } from "#net/codec/link.ts";
 import type { Runtime } from "#node-agent/containers/runtime/runtime.ts";
-import type { Counters } from "#node-agent/reports/usage/counters.ts";
-import { containerTraffic, threadInterfaces, totalTraffic } from "#node-agent/reports/usage/traffic.ts";
+import type { Counters } from "#node-agent/containers/usage/counters.ts";
+import { containerTraffic, threadInterfaces, totalTraffic } from "#node-agent/containers/usage/traffic.ts";
 
 export type CounterSource = { readonly runtime: Pick<Runtime, "stats">; readonly clock: Clock };
 

@@ -1,4 +1,7 @@
 // Creates an image from a container, as `docker commit` does.
+
+import { mountPointsOf } from "#node-agent/storage/container-files/mount-points.ts";
+import { packFiles } from "#node-agent/storage/container-files/pack-files.ts";
 import { createImage } from "#node-agent/storage/images/create-image.ts";
 import { changeSettings, type ImageSettings } from "#node-agent/storage/images/image-settings.ts";
 import type { ImageStore } from "#node-agent/storage/images/store.ts";
@@ -7,8 +10,6 @@ import type { OpenFiles } from "#node-agent/tasks/reconcile/open-files.ts";
 import type { CommitContainer } from "#proto/gen/control.ts";
 import type { HealthCheck } from "#proto/gen/types.ts";
 import { expandExposed, portKey } from "#specs/network/exposed-ports.ts";
-import { mountPointsOf } from "./mount-points.ts";
-import { packFiles } from "./pack-files.ts";
 
 /** Those that are set. Docker stores nanoseconds. */
 const healthSettings = (check: HealthCheck): Record<string, unknown> => {

@@ -1,6 +1,6 @@
 import { expect } from "chai";
+import { hostRoutes } from "#net/kernel/host-routes.ts";
 import { type ScratchNetns, scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
-import { hostRoutes } from "#node-agent/reports/description/host-routes.ts";
 
 describe("routes of a host", () => {
   let netns: ScratchNetns;

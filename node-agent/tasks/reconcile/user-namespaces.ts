@@ -8,13 +8,13 @@ import { errnoOf } from "#base/linux/errno.ts";
 import { readTextIfExists, unlessMissing } from "#base/node/files.ts";
 import { offerNetns, withdrawNetnsOffers } from "#net/kernel/netns.ts";
 import { containerNs } from "#net/model/ifname.ts";
+import { holdNetwork, holdUsers } from "#node-agent/containers/userns/holder.ts";
+import { openNamespace, type UserNamespace } from "#node-agent/containers/userns/namespace.ts";
+import { accountIds, delegatedIds, freeRange, type IdRange, rangeOf } from "#node-agent/containers/userns/ranges.ts";
+import { removeStage } from "#node-agent/containers/userns/stage.ts";
 import { mergedPath, mountRootfs, unmountRootfs } from "#node-agent/storage/images/rootfs.ts";
 import { taskPaths } from "#node-agent/tasks/reconcile/task-files.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { holdNetwork, holdUsers } from "./holder.ts";
-import { openNamespace, type UserNamespace } from "./namespace.ts";
-import { accountIds, delegatedIds, freeRange, type IdRange, rangeOf } from "./ranges.ts";
-import { removeStage } from "./stage.ts";
 
 export type UserNamespaces = {
   /** Why containers can't have user namespaces on this node. Empty if they can. */

@@ -5,7 +5,7 @@ import type { Queue } from "#base/queue.ts";
 import { type CaptureFilter, openCaptureSocket } from "#net/kernel/capture-socket.ts";
 import { runningThread } from "#net/kernel/running-thread.ts";
 import type { StreamContext } from "#node-agent/api/streams/stream-context.ts";
-import { isHostNetwork } from "#node-agent/reports/usage/container.ts";
+import { isHostNetwork } from "#node-agent/containers/usage/container.ts";
 import type { AgentFrame, ClientFrame } from "#proto/gen/dispatcher.ts";
 import type { AgentCaptureRequest, CaptureOutput } from "#proto/gen/tools.ts";
 import type { Task } from "#proto/gen/types.ts";
