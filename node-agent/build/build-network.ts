@@ -12,9 +12,8 @@ import type { Networking } from "#node-agent/network/reconciler/networking.ts";
 import { createImage } from "#node-agent/storage/images/create-image.ts";
 import { nodeArchitecture } from "#node-agent/storage/images/platform.ts";
 import type { ImageStore } from "#node-agent/storage/images/store.ts";
-import type { ContainerFeed } from "#node-agent/tasks/reconcile/container-feed.ts";
 import { ControlDefinition, RunContainerRequest } from "#proto/gen/control.ts";
-import type { BuildStart } from "#proto/gen/node.ts";
+import type { BuildStart, ListContainersResponse, WatchContainersResponse } from "#proto/gen/node.ts";
 import { NetworkSpec, type Task, TaskState } from "#proto/gen/types.ts";
 import { AUTO_REMOVE_LABEL } from "#proto/model/container.ts";
 import { createClient } from "#proto/rpc/client.ts";
@@ -37,7 +36,10 @@ export type BuildNetworks = {
 
 export type BuildNetworkOptions = {
   readonly images: Pick<ImageStore, "receive" | "remove">;
-  readonly containers: Pick<ContainerFeed, "list" | "watch">;
+  readonly containers: {
+    list(ref: string): ListContainersResponse;
+    watch(id: string, signal: AbortSignal): AsyncIterable<WatchContainersResponse>;
+  };
   readonly networking: Pick<Networking, "namespaceOf" | "hostGateway">;
   readonly nodeId: () => string;
   readonly logger: Logger;

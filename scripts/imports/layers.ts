@@ -1,11 +1,11 @@
-// The direction of imports in the control plane. docs/architecture.md says what each layer does.
+// The direction of imports in the control plane and the agent. docs/architecture.md says what each layer does.
 import { type Source, within } from "./sources.ts";
 
 /** The files that are directly in a folder. */
 const OWN_FILES = ".";
 
 /**
- * The subfolders of each folder, from top to bottom. Each may import only those after it. In a row without
+ * The subfolders of each folder, from top to bottom. A single file can be a layer too. Each may import only those after it. In a row without
  * `OWN_FILES`, the subfolders are parts of one module: its files call them, and they use its files.
  */
 const LAYERS: Readonly<Record<string, readonly string[]>> = {
@@ -36,7 +36,35 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   "control-plane/store/log": ["etcd", "raft", "raft-algorithm", OWN_FILES],
   "control-plane/operations": ["releases", "container", "openings", "policy", "routes", "tags"],
   "control-plane/orchestrator": ["reasons", "balance", "jobs", "rollout"],
-  "control-plane/state": ["reports", OWN_FILES],
+  "control-plane/state": ["migrations", "reports", OWN_FILES],
+  "node-agent": [
+    "main.ts",
+    "missing-packages.ts",
+    "migrations",
+    "api",
+    "reports",
+    "tasks",
+    "build",
+    "ingress",
+    "network",
+    "storage",
+    "containers",
+    "cluster",
+    OWN_FILES,
+  ],
+  "node-agent/api": [OWN_FILES, "streams"],
+  "node-agent/api/streams": ["capture", "probes"],
+  "node-agent/reports": ["description", "metrics", "health", "usage"],
+  "node-agent/tasks": ["shutdown", "reconcile", "debug", "steps"],
+  "node-agent/ingress": ["floating", "vpn", "proxy"],
+  "node-agent/ingress/proxy": ["requests", "haproxy"],
+  "node-agent/storage": ["container-files", "volumes", "images"],
+  "node-agent/storage/volumes": ["backup"],
+  "node-agent/storage/images": ["reports", "store", "layers", "client"],
+  "node-agent/containers": ["usage", "runtime", "logs", "userns", "apparmor"],
+  "node-agent/containers/runtime": ["oci"],
+  "node-agent/cluster": ["membership", "session", "manager"],
+  "node-agent/cluster/membership": [OWN_FILES, "state"],
 };
 
 /** Subfolders that only sort the files of their folder by subject. They count as its own files. */
@@ -48,11 +76,12 @@ type Place = { readonly folder: string; readonly layer: string };
 
 /** The layer of a file in each folder around it, outermost first. */
 const placesOf = (path: string): Place[] => {
-  const names = path.split("/").slice(0, -1);
-  return names.map((_, depth) => {
-    const folder = names.slice(0, depth + 1).join("/");
-    const subfolder = names[depth + 1] ?? OWN_FILES;
-    return { folder, layer: SUBJECTS[folder]?.includes(subfolder) ? OWN_FILES : subfolder };
+  const [top, ...names] = path.split("/");
+  return names.map((name, depth) => {
+    const folder = [top, ...names.slice(0, depth)].join("/");
+    const isFile = depth === names.length - 1;
+    const isOwn = isFile ? !LAYERS[folder]?.includes(name) : SUBJECTS[folder]?.includes(name);
+    return { folder, layer: isOwn ? OWN_FILES : name };
   });
 };
 

@@ -2,6 +2,7 @@
 import { closeSync, constants, fstatSync, openSync } from "node:fs";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { closeFd } from "#base/linux/descriptors.ts";
+import { isMounted } from "#base/linux/mount-table.ts";
 import type { Queue } from "#base/queue.ts";
 import { commitContainer } from "#node-agent/api/streams/commit.ts";
 import { readFiles } from "#node-agent/api/streams/read-files.ts";
@@ -14,7 +15,6 @@ import { packFiles } from "#node-agent/storage/container-files/pack-files.ts";
 import { unpackFiles } from "#node-agent/storage/container-files/unpack-files.ts";
 import { createWriteGuard } from "#node-agent/storage/images/layers/write-guard.ts";
 import { verifyChecksum, withChecksum } from "#node-agent/storage/volumes/archive-checksum.ts";
-import { isMounted } from "#node-agent/storage/volumes/filesystem.ts";
 import type { OpenFiles } from "#node-agent/tasks/reconcile/open-files.ts";
 import type { TaskRunner } from "#node-agent/tasks/reconcile/task-runner.ts";
 import type { CommitContainer, FilesOutput, FilesStart, WriteFiles } from "#proto/gen/control.ts";

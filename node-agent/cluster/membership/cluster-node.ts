@@ -40,7 +40,6 @@ import { type NodeState, subjectOf } from "#node-agent/cluster/membership/state/
 import type { SessionOptions } from "#node-agent/cluster/session/options.ts";
 import { type Session, startSession } from "#node-agent/cluster/session/session.ts";
 import type { AgentConfig } from "#node-agent/config.ts";
-import type { Tunnels } from "#node-agent/network/tunnels/tunnels.ts";
 import type {
   InfoResponse,
   InitRequest,
@@ -82,7 +81,11 @@ export type NodeOptions = {
   readonly onMember: (member: Member) => void;
   /** Called whenever `access` may have changed. */
   readonly onAccess?: (access: ManagerAccess | undefined) => void;
-  readonly tunnels?: Pick<Tunnels, "connected" | "forgetKey">;
+  readonly tunnels?: {
+    /** Waits for the first tunnel. Resolves with the reason if none works. */
+    connected(): Promise<string | undefined>;
+    forgetKey(): void;
+  };
   /** Stops all tasks and removes their resources. */
   readonly removeTasks: () => Promise<void>;
   /** Replaces these functions in tests, so that they start no processes and don't depend on the host's addresses. */

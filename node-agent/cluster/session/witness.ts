@@ -2,7 +2,6 @@
 // loss of the leader's own host, long before the session's heartbeat would.
 import type { Clock } from "#base/clock.ts";
 import { sameData } from "#base/same-data.ts";
-import type { PeerWatch } from "#node-agent/network/reconciler/peers/peer-watch.ts";
 import type { SilentHosts, WatchHosts } from "#proto/gen/dispatcher.ts";
 
 /**
@@ -14,7 +13,11 @@ const REPORT_FOR_MS = 10_000;
 const LEADER_ANSWER_MS = 600;
 
 /** Probes hosts by their advertised addresses. */
-export type HostProbes = Pick<PeerWatch, "watchAlso" | "onChange">;
+export type HostProbes = {
+  watchAlso(hosts: readonly string[]): void;
+  /** The listener gets the hosts that have answered before, and don't now. */
+  onChange(listener: (silent: readonly string[]) => void): void;
+};
 
 export type WitnessStream = {
   report(hosts: SilentHosts): void;

@@ -2,7 +2,7 @@
 // It also refuses "rro" for anything but a folder.
 import { realpathSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { mountPoints } from "#node-agent/storage/volumes/filesystem.ts";
+import { mountPoints } from "#base/linux/mount-table.ts";
 import type { OciConfig } from "./oci/bundle.ts";
 
 /** Leaves out "rro" where it only gets in the way: for files, and if crun may have to create a path in a source without submounts. */

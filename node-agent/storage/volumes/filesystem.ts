@@ -3,6 +3,7 @@
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { lookUpHost } from "#base/linux/look-up-host.ts";
+import { escapeField, isMounted, mountPoints, unescapeField } from "#base/linux/mount-table.ts";
 import { runProgram } from "#base/linux/program.ts";
 
 /** Type, device and mount options of a filesystem. Empty: the volume's files are in its folder. */
@@ -14,10 +15,6 @@ export const LIMIT_MS = 30_000;
 export const ANSWER_LIMIT_MS = 10_000;
 /** Types whose server the kernel only finds by its address, in the option "addr". */
 const NETWORK_TYPES = new Set(["nfs", "nfs4", "cifs", "smb3"]);
-
-/** Spaces and backslashes are octal in /etc/fstab and /proc/self/mountinfo. A leading # would begin a comment. */
-const escapeField = (text: string): string =>
-  text.replace(/[ \t\n\r\v\f\\]|^#/g, (character) => `\\${character.charCodeAt(0).toString(8).padStart(3, "0")}`);
 
 /** The line of fstab(5) for a filesystem. `address` is the address of its server, if it has one. */
 export const fstabLine = (target: string, { type = "", device = "", o = "" }: DriverOptions, address = ""): string => {
@@ -32,19 +29,6 @@ export const serverOf = ({ type = "", device = "", o = "" }: DriverOptions): str
   const written = /(?:^|,)addr=([^,]+)/.exec(o)?.[1];
   return written ?? /^\/\/([^/]+)\//.exec(device)?.[1] ?? /^\[?([^/]+?)\]?:\//.exec(device)?.[1] ?? "";
 };
-
-const unescapeField = (field: string): string =>
-  field.replace(/\\(\d{3})/g, (_, octal) => String.fromCharCode(Number.parseInt(octal, 8)));
-
-/** Returns the mount points whose paths begin with `prefix`. Does not access the filesystems. */
-export const mountPoints = (prefix: string): string[] => {
-  const start = ` ${escapeField(prefix)}`;
-  const lines = readFileSync("/proc/self/mountinfo", "utf8").split("\n");
-  const found = lines.flatMap((line) => (line.includes(start) ? unescapeField(line.split(" ")[4]!) : []));
-  return [...new Set(found)].filter((path) => path.startsWith(prefix));
-};
-
-export const isMounted = (target: string): boolean => mountPoints(target).includes(target);
 
 /**
  * Only the program waits for the server. statfs(2) always asks it, while the kernel may answer other calls from its

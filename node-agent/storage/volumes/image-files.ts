@@ -7,9 +7,10 @@ import { existsSync, lstatSync, mkdirSync, readdirSync, renameSync, statSync } f
 import { basename, dirname, join, relative } from "node:path";
 import { TswarmError } from "#base/errors.ts";
 import { resolveBelow, syncFilesystem } from "#base/linux/files.ts";
+import { isMounted } from "#base/linux/mount-table.ts";
 import { programOutput, runProgram } from "#base/linux/program.ts";
 import { removeFolders } from "#base/linux/remove-folders.ts";
-import { ANSWER_LIMIT_MS, isMounted } from "#node-agent/storage/volumes/filesystem.ts";
+import { ANSWER_LIMIT_MS } from "#node-agent/storage/volumes/filesystem.ts";
 import { filesPath } from "#node-agent/storage/volumes/volume-folder.ts";
 
 /** A folder of an image, whose files an empty volume gets. */

@@ -6,7 +6,7 @@
 import { join } from "node:path";
 import { attempt } from "#base/attempt.ts";
 import { fieldError } from "#base/errors.ts";
-import { isMounted, mountPoints } from "#node-agent/storage/volumes/filesystem.ts";
+import { isMounted, mountPoints } from "#base/linux/mount-table.ts";
 import { Marks, namesIn } from "#node-agent/storage/volumes/marks.ts";
 import {
   DATA,

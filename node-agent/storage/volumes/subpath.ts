@@ -15,8 +15,9 @@ import {
   UMOUNT_NOFOLLOW,
   umount,
 } from "#base/linux/mount.ts";
+import { isMounted } from "#base/linux/mount-table.ts";
 import { runProgram } from "#base/linux/program.ts";
-import { ANSWER_LIMIT_MS, isMounted } from "#node-agent/storage/volumes/filesystem.ts";
+import { ANSWER_LIMIT_MS } from "#node-agent/storage/volumes/filesystem.ts";
 import { DATA } from "#node-agent/storage/volumes/volume-folder.ts";
 
 /** The mount points are in folders with this prefix, which is not possible for volumes. */

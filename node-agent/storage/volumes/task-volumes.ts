@@ -5,12 +5,12 @@ import { existsSync, mkdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { fieldError } from "#base/errors.ts";
+import { isMounted } from "#base/linux/mount-table.ts";
 import type { Logger } from "#base/log.ts";
 import {
   checkBindSource,
   checkFilesystem,
   type DriverOptions,
-  isMounted,
   mountFilesystem,
   unmountFilesystem,
 } from "#node-agent/storage/volumes/filesystem.ts";

@@ -24,8 +24,9 @@ import {
 import { dirname, join } from "node:path";
 import { attempt } from "#base/attempt.ts";
 import { decodeOrThrow, fieldError } from "#base/errors.ts";
+import { mountPoints } from "#base/linux/mount-table.ts";
 import { syncFolder, unlessMissing, writeFileDurably } from "#base/node/files.ts";
-import { type DriverOptions, mountPoints } from "#node-agent/storage/volumes/filesystem.ts";
+import type { DriverOptions } from "#node-agent/storage/volumes/filesystem.ts";
 import type { Owner } from "#node-agent/storage/volumes/owners.ts";
 import { Volume } from "#proto/gen/control.ts";
 import { isNot } from "#proto/model/reasons.ts";

@@ -4,11 +4,12 @@ import { lstatSync, mkdtempSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { attempt } from "#base/attempt.ts";
 import { fieldError } from "#base/errors.ts";
+import { mountPoints } from "#base/linux/mount-table.ts";
 import { removeFolders } from "#base/linux/remove-folders.ts";
 import { openRepository, saveSnapshot } from "#base/linux/restic.ts";
 import type { Repository } from "#base/restic-repository.ts";
 import { copyConsistently, type Source } from "#node-agent/storage/volumes/backup/local-copy.ts";
-import { checkFilesystem, mountPoints } from "#node-agent/storage/volumes/filesystem.ts";
+import { checkFilesystem } from "#node-agent/storage/volumes/filesystem.ts";
 import { type ClaimRoom, measure, type Progress } from "#node-agent/storage/volumes/room.ts";
 import { mountView } from "#node-agent/storage/volumes/subpath.ts";
 import {
