@@ -52,8 +52,6 @@ export type AgentConfig = {
   readonly diskWarningPercent?: number | undefined;
   /** Remove the containers and networks of an earlier agent process, and exit. */
   readonly removeContainers: boolean;
-  /** The process id of a running agent: keep its DNS sockets open for the next one, and exit. */
-  readonly keepDnsSocketsOf?: number | undefined;
 };
 
 export const AGENT_HELP = `Usage: tswarm-agent [OPTIONS]
@@ -87,8 +85,6 @@ Options:
   --log-level LEVEL                Minimum level of log messages: debug, info, warn or error (default info)
   --remove-containers              Remove all containers and networks of this node, and exit. The node remains a member
                                    of its cluster
-  --keep-dns-sockets PID           Keep the DNS sockets of the running agent PID open for 10 s, and exit. Use it right
-                                   before you replace an agent of version 0.1.0, so that no lookup fails
   --version                        Show the version
   -h, --help                       Show this help`;
 
@@ -111,7 +107,6 @@ export const AGENT_FLAGS = {
   "disk-warning": { type: "string", default: "90" },
   "log-level": { type: "string", default: "info" },
   "remove-containers": { type: "boolean", default: false },
-  "keep-dns-sockets": { type: "string" },
   version: { type: "boolean", default: false },
   help: { type: "boolean", short: "h", default: false },
 } satisfies ParseArgsOptionsConfig;
@@ -135,13 +130,6 @@ const parseTransitRange = (text: string | undefined): string | undefined => {
   if (text === undefined) return undefined;
   throwIfInvalid("The command", transitRangeIssues("--transit-range", text));
   return canonicalPrefix(text);
-};
-
-const parsePid = (flag: string, text: string | undefined): number | undefined => {
-  if (text === undefined) return undefined;
-  if (!/^[1-9]\d{0,6}$/.test(text))
-    throw fieldError("invalid", flag, `"${text}" is not a process id`, "Use the process id of the running agent");
-  return Number(text);
 };
 
 const parsePercent = (flag: string, text: string, remedy: string): number => {
@@ -239,6 +227,5 @@ export const parseAgentConfig = (argv: readonly string[]): AgentConfig => {
     diskWarningPercent: parseThreshold("--disk-warning", values["disk-warning"]),
     logLevel: parseLogLevel(values["log-level"]),
     removeContainers: values["remove-containers"],
-    keepDnsSocketsOf: parsePid("--keep-dns-sockets", values["keep-dns-sockets"]),
   };
 };

@@ -41,13 +41,13 @@ import { createFloating, type Floating } from "#node-agent/ingress/floating/floa
 import { VpnClients } from "#node-agent/ingress/vpn/clients.ts";
 import { createVpnGateway } from "#node-agent/ingress/vpn/gateway.ts";
 import { withoutVpnClients } from "#node-agent/ingress/vpn/views.ts";
+import { migrateFolders } from "#node-agent/migrations/migrate.ts";
 import { checkPackages, checkVersions } from "#node-agent/missing-packages.ts";
 import { createDenials } from "#node-agent/network/flows/denials/denials.ts";
 import { createFlowMeter } from "#node-agent/network/flows/flow-meter.ts";
 import type { ResolvedNames } from "#node-agent/network/flows/resolved-names.ts";
 import { withUnfilteredNotices } from "#node-agent/network/policy/unfiltered-notices.ts";
 import { managerAddress, type Self } from "#node-agent/network/reconciler/desired-networks.ts";
-import { keepDnsSockets } from "#node-agent/network/reconciler/keep-dns-sockets.ts";
 import type { Networking } from "#node-agent/network/reconciler/networking.ts";
 import { startNetworkParts } from "#node-agent/network/reconciler/parts.ts";
 import { connectVolumes } from "#node-agent/reports/description/cluster-volumes.ts";
@@ -79,10 +79,6 @@ const readConfig = (): AgentConfig => {
   const config = parseAgentConfig(process.argv.slice(2));
   if (process.getuid?.() !== 0)
     throw new TswarmError("forbidden", "the agent must run as root, because it creates namespaces and mounts");
-  if (config.keepDnsSocketsOf !== undefined) {
-    keepDnsSockets(config.keepDnsSocketsOf, config.runDir);
-    process.exit(0);
-  }
   // Containers' users must be able to read files in /etc and to enter mount points, which this process and crun create.
   process.umask(0o022);
   mkdirSync(config.dataDir, { recursive: true, mode: 0o700 });
@@ -426,6 +422,7 @@ const main = async (): Promise<void> => {
   const logger = jsonLogger(writeTo(process.stderr), config.logLevel).with({ process: "agent" });
   checkPackages(logger);
   void checkVersions(logger);
+  await migrateFolders({ dataDir: config.dataDir, runDir: config.runDir, logger });
   const core = createCore(config, logger);
   const { supervisor, descriptionChanges, membership, kept } = core;
   const imageParts = await openImages(core);

@@ -1,0 +1,57 @@
+// Runs the steps that the data folder has not seen yet. Its file `migrations` names the finished ones, one on each line. That file
+// also speaks for the run folder, which has no old files after a boot.
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { attempt } from "#base/attempt.ts";
+import { fieldError } from "#base/errors.ts";
+import { writeFileDurably } from "#base/node/files.ts";
+import type { Step, StepContext } from "./step.ts";
+
+/** Unlike damage, such an error may be gone at the next start. The errors of Node.js and `SyscallError` both name the call. */
+const isSystemError = (error: unknown): error is Error => error instanceof Error && "syscall" in error;
+
+/** Migrates all items that it can. Returns the first error that leaves the step unfinished. */
+const runStep = async (step: Step, context: StepContext): Promise<Error | undefined> => {
+  let items: readonly string[];
+  try {
+    items = step.items(context);
+  } catch (error) {
+    return error as Error;
+  }
+  let failure: Error | undefined;
+  for (const item of items)
+    try {
+      await step.migrate(item, context);
+    } catch (error) {
+      if (isSystemError(error)) failure ??= error;
+      else context.logger.warn("skipped migration of a damaged item", { step: step.name, item, error });
+    }
+  return failure;
+};
+
+/** Throws `unavailable` if a step that can't wait is unfinished. The folders must be locked. */
+export const runSteps = async (steps: readonly Step[], context: StepContext): Promise<void> => {
+  const { dataDir, logger } = context;
+  const path = join(dataDir, "migrations");
+  // A lost or damaged record only repeats steps.
+  const finished = attempt(() => readFileSync(path, "utf8").match(/.+/g)) ?? [];
+  const pending = steps.filter(({ name }) => !finished.includes(name));
+  const done: string[] = [];
+  for (const step of pending) {
+    const error = await runStep(step, context);
+    if (error === undefined) done.push(step.name);
+    else if (step.canWait) logger.warn("migration is unfinished until the next start", { step: step.name, error });
+    else {
+      const reason = `failed to migrate the files of an earlier version (${step.name}): ${error.message}`;
+      const remedy = "Free some space on this disk, or make it writable. Containers keep running meanwhile";
+      throw fieldError("unavailable", dataDir, reason, remedy, error);
+    }
+  }
+  if (done.length === 0) return;
+  try {
+    writeFileDurably(path, `${[...finished, ...done].join("\n")}\n`);
+  } catch (error) {
+    // The agent must start on a full or read-only disk, so that users can remove containers.
+    logger.warn("failed to record finished migrations", { error });
+  }
+};
