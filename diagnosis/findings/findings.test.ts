@@ -513,9 +513,6 @@ describe("the kinds of findings", () => {
     const cluster = clusterWith(service({ memoryLimit: 1 }), task({ state: "failed", error: "out of memory" }));
     expect(findingsOf(cluster)[0]!.command).to.equal("tsctl service logs --tail 50 service-2");
   });
-
-  it("don't include what an agent of an earlier version has repaired", () =>
-    expect(codesWith(drift({ outcome: undefined, action: "repaired" }))).to.eql([]));
 });
 
 describe("risks in a cluster that works", () => {

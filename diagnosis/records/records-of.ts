@@ -30,8 +30,6 @@ import { hasFailedCheck, unsavedImages } from "#proto/model/backup-checks.ts";
 import { isObserved } from "#proto/model/canary.ts";
 import { CERTIFICATE_FAILURES, isLocalName } from "#proto/model/certificate.ts";
 import { isAtRest } from "#proto/model/container.ts";
-import { withFields } from "#proto/model/earlier-drift.ts";
-import { eventInfoOf } from "#proto/model/event-info.ts";
 import { faultEffects, faultTarget, isAtEnd } from "#proto/model/fault.ts";
 import { componentErrors, diskWarningText, isReady, nodeAvailability, nodeRole, nodeState } from "#proto/model/node.ts";
 import { nodeName, objectName, specName, stackOf } from "#proto/model/object-names.ts";
@@ -49,7 +47,7 @@ import {
   statusTime,
   writtenVolumes,
 } from "#proto/model/task.ts";
-import { errorInfoOf, PROGRAM_ENDED, restartInfoOf, withoutTaskPrefix } from "#proto/model/task-error.ts";
+import { PROGRAM_ENDED, withoutTaskPrefix } from "#proto/model/task-error.ts";
 import { shownReason } from "#proto/model/task-reasons.ts";
 import { authorText } from "#proto/model/user.ts";
 import { volumesText } from "#proto/model/volume-move.ts";
@@ -353,7 +351,7 @@ export const taskRecord = (task: Task) => {
     isWanted: task.desiredState <= TaskState.TASK_COMPLETE && (failures > 0 || !isAtRest(task)),
     error: withoutTaskPrefix(task.status?.error) || healthError(task) || error,
     /** See proto/model/task-error.ts. May be empty. */
-    errorCode: (errorInfoOf(task.status) ?? restartInfoOf(task.status))?.code ?? "",
+    errorCode: (task.status?.errorInfo ?? task.status?.restartInfo)?.code ?? "",
     /** Why it can't leave its drained node. */
     ...(task.drainError && isRunning(task) && { drainError: task.drainError }),
     ...(task.vpn && { isVpnClient: true }),
@@ -389,7 +387,7 @@ export const eventRecord = (event: Event) => {
   const { at, type, action, id, name, service, node, image } = event;
   const reason = shownReason(event);
   const user = authorText(event);
-  const info = eventInfoOf(event);
+  const { info } = event;
   return { at, type, action, id, name, reason, service, node, image, user, ...(info && { code: info.code }) };
 };
 
@@ -533,19 +531,16 @@ export const managerRecord = ({ leader, reachable, lag, own }: QuorumManager) =>
 });
 
 /** How the kernel of a node differs from the cluster state, by node id. */
-export const driftRecord = ({ notices, mtus, checked, findings, failingRequests }: DoctorResponse) => {
-  const all = findings.map(withFields);
-  return {
-    checked,
-    /** By network id. */
-    mtus,
-    failingRequests,
-    /** Upstream resolvers that fail. `taskId` is empty for those of the node. `since` is in ms. */
-    resolvers: notices.flatMap(({ resolver, found, since }) => (resolver ? { ...resolver, found, since } : [])),
-    /** The ids of tasks that can send past their `allow_to`. */
-    unfiltered: notices.flatMap(({ unfilteredTaskId }) => unfilteredTaskId ?? []),
-    differences: all.filter(({ outcome }) => outcome !== "repaired"),
-    /** Differences that were repaired in the last minutes. */
-    repaired: all.filter(({ outcome }) => outcome === "repaired"),
-  };
-};
+export const driftRecord = ({ notices, mtus, checked, findings, failingRequests }: DoctorResponse) => ({
+  checked,
+  /** By network id. */
+  mtus,
+  failingRequests,
+  /** Upstream resolvers that fail. `taskId` is empty for those of the node. `since` is in ms. */
+  resolvers: notices.flatMap(({ resolver, found, since }) => (resolver ? { ...resolver, found, since } : [])),
+  /** The ids of tasks that can send past their `allow_to`. */
+  unfiltered: notices.flatMap(({ unfilteredTaskId }) => unfilteredTaskId ?? []),
+  differences: findings.filter(({ outcome }) => outcome !== "repaired"),
+  /** Differences that were repaired in the last minutes. */
+  repaired: findings.filter(({ outcome }) => outcome === "repaired"),
+});

@@ -12,7 +12,6 @@ import { type DoctorResponse, type Probe, ProbeKind } from "#proto/gen/control.t
 import { Series } from "#proto/gen/series.ts";
 import { PortProtocol, type Task } from "#proto/gen/types.ts";
 import type { Drift } from "#proto/model/drift.ts";
-import { withFields } from "#proto/model/earlier-drift.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { CLOSED_PORT, isSignOfLife } from "#proto/model/silent-path.ts";
 import { isStarted } from "#proto/model/task.ts";
@@ -93,7 +92,7 @@ export const ignoredPings = async <P extends UnansweredPing>(
 
 /** The ping that a node has reported. It knows some containers only by the names of their services. */
 const reportedPing = (cluster: ClusterView, nodeId: string, drift: Drift): UnansweredPing | undefined => {
-  const { path, network } = withFields(drift);
+  const { path, network } = drift;
   if (path === undefined) return undefined;
   const peer = cluster.nodes.find((node) => hasNodeAddress(node, path.node))?.id;
   const named = (name: string): Task[] =>

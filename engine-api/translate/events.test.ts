@@ -65,14 +65,15 @@ describe("the events of the managers", () => {
   });
 
   it("are updates with Docker's attributes if a service or node has changed", () => {
+    const changes = { "image.old": "web:1", "image.new": "web:2", "replicas.old": "1", "replicas.new": "3" };
     const events = [
-      { type: "service", action: "update", reason: "image: web:1 -> web:2, deploy.replicas: 1 -> 3, environment" },
+      { type: "service", action: "update", info: { code: "changed", args: changes } },
       { type: "service", action: "pending" },
       { type: "service", action: "update_completed" },
       { type: "node", action: "down" },
     ].map((event) => Event.fromPartial({ ...event, name: "a" }));
     expect(clusterEvents(events).map(({ Action, Actor }) => [Action, Actor.Attributes])).to.deep.equal([
-      ["update", { name: "a", "image.old": "web:1", "image.new": "web:2", "replicas.old": "1", "replicas.new": "3" }],
+      ["update", { name: "a", ...changes }],
       ["update", { name: "a", "updatestate.new": "completed" }],
       ["update", { name: "a", "state.new": "down", "state.old": "ready" }],
     ]);

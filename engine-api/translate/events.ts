@@ -7,7 +7,6 @@ import type { Event } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { containerHealth, containerState, hasProcess } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
-import { eventInfoOf } from "#proto/model/event-info.ts";
 import { dockerNetworkId } from "#proto/model/network.ts";
 import { hasEnded, isStoppedForBackup, isWithdrawn } from "#proto/model/task.ts";
 import { isOomKilled } from "#proto/model/task-error.ts";
@@ -186,7 +185,7 @@ const clusterEvent = (event: Event): DockerEvent => {
     if (scope === "swarm") return dockerEvent(type, action, id, attributes, at, scope);
     return dockerEvent(type, action === "remove" ? "destroy" : action, containerId(id), attributes, at);
   }
-  const changes = action === "update" ? eventInfoOf(event)?.args : UPDATES[action];
+  const changes = action === "update" ? event.info?.args : UPDATES[action];
   return dockerEvent(type, changes === undefined ? action : "update", id, { name, ...changes }, at, "swarm");
 };
 

@@ -9,7 +9,7 @@ const lost = Finding.fromPartial({
   ...{ kind: "fdb", object: "02:42:00:00:00:09 on vxlan0 in overlay backend", problem: "missing" },
   ...{ expected: "192.0.2.2", since: SINCE, action: "will be repaired" },
 });
-const repaired = { ...lost, action: "repaired; changed again 3 times by others", at: SINCE + 200 };
+const repaired = { ...lost, outcome: "repaired", action: "repaired; changed again 3 times by others", at: SINCE + 200 };
 
 describe("tsctl net doctor", () => {
   const doctor = async (answers: readonly Partial<DoctorResponse>[], ...argv: string[]) => {

@@ -8,14 +8,13 @@ import { pingFilter, pingWarning } from "#diagnosis/sources/ignored-pings.ts";
 import type { DoctorResponse } from "#proto/gen/control.ts";
 import type { Drift } from "#proto/model/drift.ts";
 import { driftSentence } from "#proto/model/drift-sentence.ts";
-import { withFields } from "#proto/model/earlier-drift.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { escapeLine, warn, writeLine } from "#tsctl/output/control-characters.ts";
 import { layoutTable } from "#tsctl/output/table.ts";
 
 type Options = { node?: string; repair?: boolean; watch?: boolean; format?: string };
 
-const isRepaired = (drift: Drift): boolean => withFields(drift).outcome === "repaired";
+const isRepaired = (drift: Drift): boolean => drift.outcome === "repaired";
 const timeOf = (ms: number): string => {
   if (ms === 0) return "";
   const iso = new Date(ms).toISOString();

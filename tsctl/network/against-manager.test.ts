@@ -62,14 +62,6 @@ describe("tsctl network with a manager", () => {
     expect((await run("network inspect -f {{.Nodes}} bridge")).out).to.equal("[]\n");
   });
 
-  it("also shows the quarantined addresses as resting", async () => {
-    const { view } = await control.getNetwork({ ref: "ingress" });
-    const usage = [{ ...view!.usage[0]!, quarantined: 4 }];
-    const getNetwork = async () => ({ view: { ...view!, usage } });
-    const { out } = await tsctl(new FakeCluster(), ["network", "inspect", "ingress"], { control: { getNetwork } });
-    expect(JSON.parse(out)[0].usage[0]).to.include({ quarantined: 4, resting: 4 });
-  });
-
   it("passes on the filters for tasks that the help leaves out", async () => {
     const filters = ["service=x", "network=x", "stack=x", "label=x", "is-task=true", "status=running"];
     for (const line of ["node ps alpha", "ps"])

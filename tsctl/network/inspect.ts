@@ -1,6 +1,5 @@
 import type { NetworkView, NodeView } from "#proto/gen/control.ts";
 import type { Network, Node, Task } from "#proto/gen/types.ts";
-import { listedAddress } from "#proto/model/listed-addresses.ts";
 import { specName } from "#proto/model/object-names.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { networkDetails, networkWarnings } from "#tsctl/network/details.ts";
@@ -11,10 +10,8 @@ import { type InspectOptions, inspectOptions, printWithDockerPaths } from "#tsct
 import { plain } from "#tsctl/output/plain.ts";
 
 /** The address of a node, if it has one. Nodes have addresses only on the ingress network. */
-const addressOn = (network: Network, { id, ingress }: Node): object[] => {
-  const address = ingress?.networkId === network.id ? ingress : listedAddress(network, id);
-  return address === undefined ? [] : [{ nodeId: id, ipv4: address.ipv4, ipv6: address.ipv6 }];
-};
+const addressOn = (network: Network, { id, ingress }: Node): object[] =>
+  ingress?.networkId === network.id ? [{ nodeId: id, ipv4: ingress.ipv4, ipv6: ingress.ipv6 }] : [];
 
 /** The network with its address usage, services and tasks. */
 const summary = (view: NetworkView, nodes: readonly NodeView[]): object => {
@@ -35,12 +32,7 @@ const summary = (view: NetworkView, nodes: readonly NodeView[]): object => {
   return {
     ...(plain(view.network) as object),
     nodes: nodes.flatMap(({ node }) => addressOn(view.network!, node!)),
-    // `resting` is the former name of `quarantined`.
-    usage: view.usage.map((u) => ({
-      ...u,
-      resting: u.quarantined,
-      free: Math.max(u.size - u.used - u.quarantined, 0),
-    })),
+    usage: view.usage.map((u) => ({ ...u, free: Math.max(u.size - u.used - u.quarantined, 0) })),
     services: view.services.map((service) => ({
       id: service.id,
       name: specName(service.spec),

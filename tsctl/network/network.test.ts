@@ -191,9 +191,7 @@ describe("tsctl network", () => {
     const control = fakeControl({ listNodes: async () => ({ nodes }) });
     const inspect = async (line: string) => JSON.parse((await run(line, { control })).out)[0];
     const brief = await inspect("network inspect backend");
-    expect(brief.usage).to.deep.equal([
-      { subnet: "10.77.0.0/24", used: 4, quarantined: 1, resting: 1, size: 254, free: 249 },
-    ]);
+    expect(brief.usage).to.deep.equal([{ subnet: "10.77.0.0/24", used: 4, quarantined: 1, size: 254, free: 249 }]);
     expect(brief.tasks[0]).to.include({ name: "web.1", hostname: "node-1", ipv4: "10.77.0.3/24" });
     expect(brief.services[0].vip[0].ipv4).to.equal("10.77.0.2");
     expect(brief.warnings).to.deep.equal([

@@ -4,7 +4,6 @@ import { findingsOf as findAll } from "#diagnosis/findings/findings.ts";
 import { applyMessage, type Changes, emptyRecords } from "#diagnosis/records/changes.ts";
 import { clusterOf } from "#diagnosis/records/cluster.ts";
 import type { ProbeRecord } from "#diagnosis/records/records.ts";
-import { withFields } from "#proto/model/earlier-drift.ts";
 
 const SMALL = sampleCluster({ nodes: 3, services: 6, tasksPerService: 1 });
 
@@ -84,8 +83,11 @@ describe("findings from pings", () => {
       expected: "",
       found: "",
       since: NOW,
+      action: "",
+      outcome: "open",
+      path: { scope: "node", node: address, from: "", to: "" },
     };
-    const drift = { "node-1": { checked: 9, differences: [withFields({ ...missing, action: "" })], repaired: [] } };
+    const drift = { "node-1": { checked: 9, differences: [missing], repaired: [] } };
     const node = { ...SMALL.node, "node-2": sampleNode({ name: "node-2", address }) };
     expect(titlesWith({ drift, node })).to.deep.equal(["The containers of node-1 and node-2 can't reach each other"]);
     const down = { ...SMALL.node, "node-2": sampleNode({ name: "node-2", isReady: false, problem: "no heartbeat" }) };

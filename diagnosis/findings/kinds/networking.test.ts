@@ -5,22 +5,22 @@ import { findingsOf } from "#diagnosis/findings/findings.ts";
 import { brokenPaths } from "#diagnosis/findings/node-paths.ts";
 import { applyMessage, type Changes, emptyRecords } from "#diagnosis/records/changes.ts";
 import { clusterOf } from "#diagnosis/records/cluster.ts";
-import { withFields } from "#proto/model/earlier-drift.ts";
 
 const NUMBERS = [1, 2, 3, 4];
 
-/** A cluster of four nodes. `silent` has what each node reports as not answering, by its number, as earlier versions wrote it. */
+/** A cluster of four nodes. `silent` has what each node reports as not answering, by its number. */
 const read = (silent: Readonly<Record<number, string>>, more: Changes = {}) => {
   const node = NUMBERS.map((n) => [`node-${n}`, sampleNode({ name: `node-${n}`, address: `192.0.2.${n}` })]);
   const drift = Object.entries(silent).map(([n, object]) => {
     const report = { kind: "path", object, problem: "missing", expected: "", found: "no answer", since: NOW };
-    const differences = [
-      withFields({
-        ...report,
-        at: 0,
-        action: `find out why: tsctl net why web.1 ${/^container (.*)/.exec(object)?.[1] ?? "db.1"}`,
-      }),
-    ];
+    const path = {
+      scope: object.split(" ")[0],
+      node: /\bnode (\S+)$/.exec(object)?.[1] ?? "",
+      from: "web.1",
+      to: /^container (.*)/.exec(object)?.[1] ?? "db.1",
+    };
+    const network = /\bnetwork (\S+)/.exec(object)?.[1];
+    const differences = [{ ...report, at: 0, action: "", outcome: "open", network, path }];
     return [`node-${n}`, { checked: 9, differences, repaired: [] }];
   });
   const records = emptyRecords();

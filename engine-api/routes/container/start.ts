@@ -11,7 +11,6 @@ import { CANNOT_EXECUTE, containerState, isAutoRemoved, isUp, PROGRAM_NOT_FOUND 
 import { containerId } from "#proto/model/container-id.ts";
 import { portRefusal } from "#proto/model/port-refusal.ts";
 import { namespaceOwner } from "#proto/model/shared-namespaces.ts";
-import { errorInfoOf } from "#proto/model/task-error.ts";
 
 /** Asks the managers for a run. */
 type Begin = () => Promise<{ task?: Task }>;
@@ -37,7 +36,7 @@ const ownerError = async (api: Api, { networkOwner, spec }: Task): Promise<Tswar
 /** Docker's command line chooses its exit code by these words. */
 const startError = (status: TaskStatus): TswarmError => {
   const { error, exitCode } = status;
-  const text = startFailureText(error || "it was stopped", errorInfoOf(status));
+  const text = startFailureText(error || "it was stopped", status?.errorInfo);
   const why = exitCode === CANNOT_EXECUTE ? `${error}: permission denied` : text;
   if (exitCode !== CANNOT_EXECUTE && exitCode !== PROGRAM_NOT_FOUND) return hostError(why);
   return new TswarmError("invalid", `failed to create task for container: ${why}`);
