@@ -20,6 +20,9 @@ const SINCE: ReadonlyMap<string, number> = new Map(
 /** The cluster version of this build. */
 export const CLUSTER_VERSION: number = Math.max(...Object.keys(ADDED).map(Number));
 
+/** That of the previous release, whose nodes may take part during an upgrade. */
+export const PREVIOUS_VERSION: number = CLUSTER_VERSION - 1;
+
 /** The lowest version that knows all tables and settings of this build. */
 export const SETTINGS_VERSION: number = Math.max(...SINCE.values());
 

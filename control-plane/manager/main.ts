@@ -30,6 +30,7 @@ import { followCertificates } from "#control-plane/controllers/certificates/foll
 import { followCaRotation } from "#control-plane/controllers/follow-ca-rotation.ts";
 import { followReleases } from "#control-plane/controllers/follow-releases.ts";
 import { followTunnels } from "#control-plane/controllers/follow-tunnels.ts";
+import { followUpgrade } from "#control-plane/controllers/follow-upgrade.ts";
 import { followImages } from "#control-plane/controllers/image-upkeep.ts";
 import { createLeaderLoop } from "#control-plane/controllers/leader-loop.ts";
 import { followRekey } from "#control-plane/controllers/rekey.ts";
@@ -213,6 +214,7 @@ const main = async (): Promise<void> => {
     log,
     [
       { start: () => bootstrapCluster(config.dataDir, replicated), stop: () => {} },
+      followUpgrade({ replicated, clock: realClock, logger }),
       ...leaderComponents(dispatcher),
       leaderLoop,
       dispatcher,

@@ -20,7 +20,15 @@ export const versionOfNode = (description: NodeDescription | undefined): number 
 export const versionOfMember = (node: Node): number =>
   (node.status?.left ? undefined : versionOfNode(node.description)) ?? Number.POSITIVE_INFINITY;
 
-export const nodesBehind = (state: Pick<ReadTx, "all">, version: number): Node[] =>
+export const isBehind = (node: Node): boolean => versionOfMember(node) < CLUSTER_VERSION;
+
+/** Whether the cluster still admits nodes of the previous release. */
+export const isUpgrading = (state: Pick<ReadTx, "cluster">): boolean => {
+  const cluster = state.cluster();
+  return cluster !== undefined && (cluster.requiredVersion ?? 0) < CLUSTER_VERSION;
+};
+
+export const nodesBehind = (state: Pick<ReadTx, "all">, version = CLUSTER_VERSION): Node[] =>
   [...state.all("node")].filter((node) => versionOfMember(node) < version);
 
 /** Whether the cluster refuses nodes that don't know the table. */

@@ -9,6 +9,7 @@ import { managersOnly, nodesOnly } from "#control-plane/api/control/guards.ts";
 import { createStateAccess } from "#control-plane/api/control/handlers/state-access.ts";
 import { createQuorumService } from "#control-plane/api/quorum/quorum-service.ts";
 import { followReleases } from "#control-plane/controllers/follow-releases.ts";
+import { followUpgrade } from "#control-plane/controllers/follow-upgrade.ts";
 import { followImages } from "#control-plane/controllers/image-upkeep.ts";
 import { createLeaderLoop } from "#control-plane/controllers/leader-loop.ts";
 import { followRemovedNodes } from "#control-plane/controllers/removed-nodes.ts";
@@ -192,6 +193,7 @@ export class SimManager {
       log,
       [
         { start: () => this.#bootstrap(replicated), stop: () => {} },
+        followUpgrade({ replicated, clock, logger }),
         createLeaderLoop({ replicated: decisions.observe(replicated), prefetch: dispatcher.prefetch, clock, logger }),
         dispatcher,
         managerMembership({ log, state: replicated.state, dispatcher, clock, logger }),
