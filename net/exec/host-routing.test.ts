@@ -14,7 +14,6 @@ import { type ScratchNetns, scratchNetns } from "#net/kernel/testing/scratch-net
 import type { HostNetwork, HostNetworks, PublishedPort } from "#net/model/host-networks.ts";
 import { INGRESS_ROUTES } from "#net/model/host-state.ts";
 import { deriveMac } from "#net/model/mac.ts";
-import { FORMER_TRANSIT_V4 } from "#net/model/own-prefixes.ts";
 import { attach, bridgeNetwork, container, NODE, overlayNetwork } from "#net/plan/testing/testdata.ts";
 
 const [HOST, HOST6, SECOND, SECOND6] = ["192.0.2.1", "2001:db8::1", "198.51.100.1", "2001:db8:2::1"];
@@ -300,15 +299,9 @@ describe("a host with routes and rules of its own", () => {
     expect(host.inside("c-web", "ip", "route", "get", FAR)).to.include("mtu 1300");
   });
 
-  it("takes over the connections of an earlier agent, and removes its transit addresses after the last one", async () => {
-    await start({ ...DESIRED, node: { ...NODE, transitRange: FORMER_TRANSIT_V4 } });
-    // An earlier agent had routes in the main table, and no marks.
-    sh(
-      host.netns,
-      `ip route add 10.1.0.0/24 via 100.64.32.3 proto 144; ip route add fd00:1::/64 via fd74:7377:6172:6d::2003 proto 144
-      for v in 4 6; do ip -$v rule flush table ${INGRESS_ROUTES.table}; ip -$v route flush table ${INGRESS_ROUTES.table}; done
-      nft flush chain inet tswarm ingress_mark`,
-    );
+  it("keeps connections when the transit range changes, and removes the former addresses after the last one", async () => {
+    const sharedRange = "100.64.0.0/10";
+    await start({ ...DESIRED, node: { ...NODE, transitRange: sharedRange } });
     const established = await Promise.all([
       open(router.path, HOST, INGRESS_PORT),
       open(router.path, HOST6, INGRESS_PORT, ROUTER6),
@@ -329,7 +322,7 @@ describe("a host with routes and rules of its own", () => {
 
     // New connections pass Tailscale's rule for its range.
     for (const [socket] of established.splice(2)) socket.resetAndDestroy();
-    const tailscale = `chain in { type filter hook prerouting priority 0; ct state new ip saddr ${FORMER_TRANSIT_V4} drop; }`;
+    const tailscale = `chain in { type filter hook prerouting priority 0; ct state new ip saddr ${sharedRange} drop; }`;
     host.netns.exec("nft", `table ip theirs { ${tailscale}; }`);
     established.push(await open(pathOf("web"), ROUTER, TARGET), await open(host.netns.path, "127.0.0.1", INGRESS_PORT));
     done(reconciler.repair(DESIRED));

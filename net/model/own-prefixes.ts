@@ -8,9 +8,6 @@
 export const TRANSIT_V4 = "249.116.0.0/16";
 export const TRANSIT_V6 = "fd74:7377:6172:6d::/64";
 
-/** Agents of earlier versions use the shared address space (RFC 6598), and they may be part of any cluster. */
-export const FORMER_TRANSIT_V4 = "100.64.0.0/10";
-/** On those agents, two VNIs with the same remainder have the same transit addresses. */
 export const TRANSIT_PAIRS = 1 << 21;
 
-export const RESERVED_FOR_TRANSIT = [TRANSIT_V4, FORMER_TRANSIT_V4, TRANSIT_V6] as const;
+export const RESERVED_FOR_TRANSIT = [TRANSIT_V4, TRANSIT_V6] as const;

@@ -35,7 +35,7 @@ describe("address ranges", () => {
     [["172.30.0.0/20", "fd00:5::/64"], undefined],
     [["nonsense"], "is not a subnet"],
     [["10.1.0.0/16", "10.2.0.0/16"], "several subnets"],
-    [["100.100.0.0/16"], "reserved for the transit"],
+    [["249.116.0.0/16"], "reserved for the transit"],
     [["251.1.0.0/16"], "reserved for network policies"],
     [["fd74:7377:6172:6e::/64"], "reserved for network policies"],
   ] as const)

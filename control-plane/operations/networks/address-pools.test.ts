@@ -118,7 +118,7 @@ describe("address pools", () => {
       [{ poolsV4: ["fd11::/48"] }, "is not an IPv4 subnet"],
       [{ poolsV4: ["0.0.0.0/0"] }, "contains loopback addresses"],
       [{ poolsV4: ["172.30.0.0/25"] }, "is smaller than one subnet of /24"],
-      [{ poolsV4: ["100.64.0.0/16"] }, "100.64.0.0/10 of tswarm itself"],
+      [{ poolsV4: ["249.116.0.0/20"] }, "249.116.0.0/16 of tswarm itself"],
       [{ poolsV4: ["192.0.2.0/24", ...WIDE] }, "192.0.2.0/24 of a route of node boss"],
       [{ poolsV4: Array.from({ length: 257 }, () => "172.30.0.0/16") }, "more than 256 IPv4 pools"],
       [{ poolV4Prefix: 30 }, "poolV4Prefix: subnets can't be a /30"],
