@@ -271,7 +271,7 @@ export const encodeDnsFilterSet = (programFd: number): Uint8Array =>
 export const encodeDnsFilterDump = (): Uint8Array =>
   encodeFiltersDump({ linkIndex: LOOPBACK_INDEX, ...INGRESS }, DNS_FILTER.priority);
 
-/** The filter of an earlier version has another name, and must be replaced. */
+/** A filter with another name or kind has another program, and must be replaced. */
 export const isCurrentDnsFilter = (payload: Uint8Array): boolean =>
   readString(attributeAt(payload, TCA.KIND)) === "bpf" &&
   readString(attributeAt(payload, TCA.OPTIONS, TCA_BPF.NAME)) === DNS_FILTER.name;

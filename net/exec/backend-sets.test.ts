@@ -217,11 +217,11 @@ describe("backends that come and go", () => {
     }
   });
 
-  it("replaces the table of an earlier version, whose rules name the virtual IPs", () => {
+  it("replaces a table that it finds with other rules and without the index of virtual IPs", () => {
     const desired = wanted([2], []);
     apply(desired);
     const present = table("c-b");
-    const earlier = `flush ruleset; table inet tswarm {
+    const other = `flush ruleset; table inet tswarm {
       map vip_10_1_0_100 { typeof numgen random mod 1 : ip daddr; elements = { 0 : 10.1.0.2 }; }
       chain vip_10_1_0_100 { dnat ip to numgen random mod 1 map @vip_10_1_0_100; }
       chain output {
@@ -230,13 +230,13 @@ describe("backends that come and go", () => {
         accept comment "tswarm 0123456789abcdef"
       }
     }`;
-    scratch.inside("c-b", "nft", earlier);
+    scratch.inside("c-b", "nft", other);
     reconciler = new PatientReconciler(scratch.place);
     expect(apply(desired)).to.equal(1);
     expect(table("c-b")).to.deep.equal(present);
   });
 
-  it("keeps a table that an earlier version has written as text, unless its indexes are swapped", () => {
+  it("keeps a table that nft has restored from text, unless its indexes are swapped", () => {
     const desired = wanted([2, 20, 21], []);
     apply(desired);
     const op = planHost(desired, emptyHost()).find(({ op, ns }) => op === "nft-set" && ns === "c-b");

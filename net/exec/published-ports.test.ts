@@ -8,13 +8,11 @@ import { expect } from "chai";
 import type { ApplyReport, Reconciler } from "#net/exec/reconciler.ts";
 import { PatientReconciler } from "#net/exec/testing/patient-reconciler.ts";
 import { type ScratchHost, scratchHost } from "#net/exec/testing/scratch-host.ts";
-import { CREATE_UNZONED_TABLE, UNZONED_TABLE } from "#net/exec/unzoned-table.ts";
 import { releasePort, takePort } from "#net/kernel/listeners.ts";
 import { type ScratchNetns, scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
 import type { HostNetwork, HostNetworks, MeshMember, PublishedPort } from "#net/model/host-networks.ts";
 import { overlayNs } from "#net/model/ifname.ts";
 import { deriveMac } from "#net/model/mac.ts";
-import { deleteTable } from "#net/plan/nat/ruleset.ts";
 import { attach, bridgeNetwork, container, overlayNetwork, remote } from "#net/plan/testing/testdata.ts";
 
 type Host = ScratchHost & { readonly reconciler: Reconciler };
@@ -392,87 +390,6 @@ describe("published ports on two hosts", () => {
       expect(String((await once(client.stdout, "data"))[0])).to.equal(word);
     };
   };
-
-  describe("after a routing mesh of format 1, which had no conntrack zones", () => {
-    const inMesh = (...command) => hosts[1].inside(overlayNs(mesh.vni), ...command);
-    const published = ["tcp", "udp"].map((protocol) => port(8088, [3], { protocol, target: 8010 }));
-    const TELL_PORT = `
-      require("net").createServer((s) => s.on("data", () => s.write(String(s.remotePort))).on("error", () => {})).listen(8010, "::");
-      const udp = require("dgram").createSocket("udp6");
-      udp.on("message", (_, from) => udp.send(String(from.port), from.port, from.address));
-      udp.bind(8010, () => console.log("ready"));`;
-    const ASK_PORT = `
-      const [protocol, host, localPort] = process.argv.slice(1);
-      const udp = protocol === "udp" && require("dgram").createSocket(host.includes(":") ? "udp6" : "udp4").bind(Number(localPort));
-      const s = udp || require("net").connect({ host, port: 8088, localPort: Number(localPort) });
-      s.on(udp ? "message" : "data", (d) => process.stdout.write(d)).on("error", (e) => process.stdout.write(e.code));
-      process.stdin.on("data", (d) => (udp ? s.send(d, 8088, host) : s.write(d))).on("end", () => (udp ? s.close() : s.resetAndDestroy()));`;
-    /** `seenPort` returns the source port that the backend sees. */
-    const connect = (protocol, address, from) => {
-      const command = [process.execPath, "-e", ASK_PORT, protocol, address, String(from)];
-      const client = spawn("nsenter", [`--net=${segment.path}`, ...command]);
-      children.push(client);
-      const seenPort = async () => {
-        client.stdin.write("?");
-        return String((await once(client.stdout, "data"))[0]);
-      };
-      return { seenPort, close: () => once(client.stdin.end() && client, "close") };
-    };
-    const removeZones = () => inMesh("nft", "flush chain inet tswarm zones; delete chain inet tswarm zones");
-    const upgrade = () => done(hosts[1].reconciler.repair({ ...desired(1), published }));
-
-    before(async () => {
-      const server = hosts[1].spawn("c-t3", process.execPath, "-e", TELL_PORT);
-      children.push(server);
-      await once(server.stdout, "data");
-      for (const side of [0, 1]) done(hosts[side].reconciler.apply({ ...desired(side), published }));
-    });
-    afterEach(() => inMesh("nft", deleteTable(UNZONED_TABLE)));
-    after(() => {
-      for (const side of [0, 1]) done(hosts[side].reconciler.apply(desired(side)));
-    });
-
-    for (const protocol of ["tcp", "udp"])
-      for (const [i, address] of [VTEPS[0], ADDRESSES6[0]].entries()) {
-        it(`keeps an open ${protocol} connection to ${address}`, async () => {
-          removeZones();
-          const { seenPort } = connect(protocol, address, 41000 + i);
-          expect(await seenPort()).to.equal(`${41000 + i}`);
-          upgrade();
-          expect(inMesh("nft", "list chain inet tswarm zones")).to.contain("zone set");
-          expect(await seenPort()).to.equal(`${41000 + i}`);
-        });
-
-        it(`keeps a ${protocol} connection to ${address} that begins just before the new rules`, async () => {
-          removeZones();
-          inMesh("nft", CREATE_UNZONED_TABLE);
-          const { seenPort } = connect(protocol, address, 42000 + i);
-          expect(await seenPort()).to.equal(`${42000 + i}`);
-          const zone = `ether saddr ${member(0).mac} ct original zone set 200`;
-          inMesh("nft", `table inet tswarm { chain zones { type filter hook prerouting priority -300; ${zone}; }; }`);
-          expect(await seenPort()).to.equal(`${42000 + i}`);
-          upgrade();
-        });
-      }
-
-    it("gives a zone to the next connection from the same port", async () => {
-      removeZones();
-      const old = connect("tcp", VTEPS[0], 43000);
-      await old.seenPort();
-      upgrade();
-      await old.close();
-      const both = VTEPS.map((address) => connect("tcp", address, 43000));
-      for (const { seenPort } of [...both, ...both]) expect(await seenPort()).to.match(/^\d+$/);
-      expect(inMesh("nft", `list table ${UNZONED_TABLE}`)).not.to.contain("43000");
-    });
-
-    it("adds no table if the mesh had zones", () => {
-      inMesh("nft", "flush chain inet tswarm zones");
-      upgrade();
-      expect(inMesh("nft", "list chain inet tswarm zones")).to.contain("zone set");
-      expect(inMesh("nft", "list tables")).not.to.contain(UNZONED_TABLE);
-    });
-  });
 
   it("keeps its tables and connections while a manager joins and leaves", async () => {
     await serveEcho(8009);

@@ -13,7 +13,6 @@ import type { Kernel, SeenTable } from "#net/exec/kernel.ts";
 import { tableFamiliesOf } from "#net/exec/listing.ts";
 import { nodeChanges } from "#net/exec/node-elements.ts";
 import { DELETE_UDP_TABLE, udpTableCommands } from "#net/exec/udp-timeouts.ts";
-import { keepUnzonedFlows } from "#net/exec/unzoned-flows.ts";
 import { addVip, removeVip } from "#net/exec/vip-changes.ts";
 import type { IndexedBackends } from "#net/model/host-state.ts";
 import { type BackendSetChange, isBucketMap, modulusOf } from "#net/plan/nat/backend-sets.ts";
@@ -45,7 +44,6 @@ const deleteTables = (ns: string): string =>
 /** Replaces our tables in a namespace by a whole ruleset. */
 export const writeTables = (op: Op<"nft-set">, kernel: Kernel): void => {
   const { ns, digest, ruleset, backends, senders, nodes, replaces } = op;
-  keepUnzonedFlows(op, kernel);
   // libnftables can't add our messages to its transaction, so the elements follow in a second one.
   const text = replaces ? deleteTables(ns) + ruleset + renderInterimElements(backends, senders, nodes) : ruleset;
   const elements = replaces ? replaceElements(op) : addElements(op);

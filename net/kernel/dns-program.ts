@@ -22,13 +22,11 @@ import { ETH_P, PROTOCOLS } from "#net/codec/packet.ts";
 import { DNS_ADDRESS, DNS_PORT, DNS_SOCKET_PORT, FORMER_DNS_SOCKET_PORT } from "#net/model/dns.ts";
 import { LICENSE, loadPacketProgram, SCHED_CLS } from "./bpf.ts";
 
-const HELPER = { storeBytes: 9, replaceL4Sum: 11, loadBytes: 26, udp: 85, release: 86, tcp: 99, assign: 124 } as const;
+const HELPER = { loadBytes: 26, udp: 85, release: 86, tcp: 99, assign: 124 } as const;
 const TC_ACT = { UNSPEC: -1, SHOT: 2 } as const;
 const CURRENT_NETNS = -1;
-/** Of `replaceL4Sum`: the field has 2 bytes, and a checksum of 0 means that there is none. */
-const UDP_SUM_FLAGS = 2 | (1 << 5);
-/** Offsets in struct __sk_buff, struct bpf_sock, a frame and a UDP header. */
-const OFFSET = { ethertype: 16, boundAddress: 24, ip: 14, udpSum: 6 } as const;
+/** Offsets in struct __sk_buff, struct bpf_sock and a frame. */
+const OFFSET = { ethertype: 16, boundAddress: 24, ip: 14 } as const;
 const IP_BYTES = 20;
 const TUPLE_BYTES = 12;
 /** On the stack, the ports follow the IP header. From `source` on, that is a struct bpf_sock_tuple. */
@@ -52,14 +50,12 @@ const readPacket = (to: number, offset: Register | number, bytes: number): Line[
   jumpIf("r0", "!=", 0, "pass"),
 ];
 
-/** Reads the IP header and the ports of a packet from or to the DNS address. r6 = the packet, r8 = the offset of its ports. */
+/** Reads the IP header and the ports of a packet to the DNS address. r6 = the packet. */
 const READ_HEADERS: readonly Line[] = [
   move("r6", "r1"),
   ...[load("u32", "r1", "r6", OFFSET.ethertype), jumpIf("r1", "!=", inPacket(ETH_P.IPV4), "pass")],
   ...readPacket(AT.ip, OFFSET.ip, IP_BYTES),
-  ...[load("u32", "r1", "r10", AT.source), jumpIf("r1", "==", ADDRESS, "ports")],
   ...expect("u32", AT.destination, ADDRESS, "pass"),
-  label("ports"),
   ...[load("u16", "r1", "r10", AT.fragment), jumpIf("r1", "&", FRAGMENT_OFFSET, "pass")],
   ...[load("u8", "r8", "r10", AT.ip), compute("r8", "&", 0x0f), compute("r8", "*", 4), compute("r8", "+", OFFSET.ip)],
   ...readPacket(AT.sourcePort, "r8", 4),
@@ -83,8 +79,9 @@ const findAgent = (protocol: "tcp" | "udp", port: number, found: string): Line[]
 ];
 
 /**
- * A socket that is bound to the DNS address itself keeps its packets. It is an accepted connection, or an earlier version has
- * opened it. Without an agent, a query is refused. It is dropped instead if a server of the container would get it.
+ * A socket that is bound to the DNS address itself keeps its packets. It is an accepted connection, or the agent has had it
+ * since before the container got this filter. Without an agent, a query is refused. It is dropped instead if a server of the container
+ * would get it.
  */
 const steerQuery = (protocol: "tcp" | "udp"): Line[] => [
   ...expect("u8", AT.protocol, PROTOCOLS[protocol], `not ${protocol}`),
@@ -104,27 +101,11 @@ const steerQuery = (protocol: "tcp" | "udp"): Line[] => [
   label(`not ${protocol}`),
 ];
 
-/** Only for downgrades: an earlier version inherits the UDP socket, and answers from its port. */
-const CORRECT_ANSWER: readonly Line[] = [
-  ...expect("u32", AT.source, ADDRESS, "pass"),
-  ...expect("u8", AT.protocol, PROTOCOLS.udp, "pass"),
-  load("u16", "r3", "r10", AT.sourcePort),
-  ...SOCKET_PORTS.map((port) => jumpIf("r3", "==", inPacket(port), "correct")),
-  ...[jump("pass"), label("correct")],
-  ...[move("r1", "r6"), move("r2", "r8"), compute("r2", "+", OFFSET.udpSum)],
-  ...[move("r4", inPacket(DNS_PORT)), move("r5", UDP_SUM_FLAGS), call(HELPER.replaceL4Sum)],
-  store("u16", "r10", AT.sourcePort, inPacket(DNS_PORT)),
-  ...[move("r1", "r6"), move("r2", "r8"), ...pointTo("r3", AT.sourcePort), move("r4", 2), move("r5", 0)],
-  call(HELPER.storeBytes),
-];
-
 const CODE = assemble([
   ...READ_HEADERS,
-  ...expect("u32", AT.destination, ADDRESS, "answer"),
-  ...expect("u16", AT.port, inPacket(DNS_PORT), "answer"),
+  ...expect("u16", AT.port, inPacket(DNS_PORT), "pass"),
   ...steerQuery("udp"),
   ...steerQuery("tcp"),
-  ...[label("answer"), ...CORRECT_ANSWER],
   ...[label("pass"), move("r0", TC_ACT.UNSPEC), exit],
   ...[label("no agent"), move("r0", "r7"), exit],
 ]);

@@ -141,12 +141,6 @@ export const socketFdsOf = (pid: number | string): ReadonlyMap<string, number> =
     }),
   );
 
-/** The inode of the unconnected UDP socket that is bound to an IPv4 address and port, if there is one. */
-export const udpSocketInode = (netnsPath: string, address: string, port: number): string | undefined =>
-  withNetns(netnsPath, () => parseSocketTable(readIfThere("/proc/thread-self/net/udp"), UDP_UNCONNECTED)).find(
-    (socket) => socket.hostIp === address && socket.port === port,
-  )?.inode;
-
 const linkOf = (path: string): string => attempt(() => readlinkSync(path)) ?? "";
 
 /**

@@ -282,7 +282,7 @@ export const INGRESS_ROUTES = { table: 29_811, mark: 0x1000 } as const;
 
 /** Protocol number of our routes and rules (rtnetlink(7), rtm_protocol; 144 is not in iproute2's rt_protos). */
 export const ROUTE_PROTOCOL = 144;
-/** That of our rules with a mask or DSCP. Agents of earlier versions can't delete these, and must not see them after a downgrade. */
+/** That of our rules with a mask or DSCP. A rule outlives the agent, and can only be deleted with its own number. */
 export const MASKED_RULE_PROTOCOL = 145;
 export const isOurRuleProtocol = (protocol: number | undefined): boolean =>
   protocol === ROUTE_PROTOCOL || protocol === MASKED_RULE_PROTOCOL;

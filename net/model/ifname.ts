@@ -72,10 +72,6 @@ export const overlayNs = (vni: number): string => `o-${vni}`;
 export const isOverlayNs = (ns: string): boolean => ns.startsWith("o-");
 export const isContainerNs = (ns: string): boolean => ns.startsWith("c-");
 
-/** The inverse of `containerNs`. Undefined for other namespaces. */
-export const taskOfContainerNs = (ns: string): string | undefined =>
-  isContainerNs(ns) ? ns.slice(containerNs("").length) : undefined;
-
 /** The group of every link that we make. It is set at creation, and identifies the link until it has its alias. */
 export const LINK_GROUP = 0x7473;
 

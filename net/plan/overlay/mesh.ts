@@ -20,10 +20,6 @@ import { type NodeSet, nodeMap } from "#net/plan/nat/node-sets.ts";
 import { type Chain, ipOf } from "#net/plan/nat/ruleset.ts";
 import { type TargetNamespace, wantAddress, wantFdb, wantNeighbour, wantRoute, wantRule } from "#net/plan/target.ts";
 
-export const ZONE_CHAIN = "zones";
-export const ZONE_MAP = "mesh_zones";
-export const MARKING_CHAIN = "prerouting";
-
 const MOST_ZONES = 0xffff;
 /** In the mark of an answer, above the number of its member. */
 const WAY_BACK = { mark: 0x100_0000, mask: 0xff00_0000 } as const;
@@ -101,7 +97,7 @@ export const meshChains = (network: HostNetwork, mesh: Mesh): readonly Chain[] =
       name,
       mesh.others.map((member) => [member.mac, `${numberOf(member, network) & mask}`]),
     );
-  const [zones, marks] = [byMac(ZONE_MAP, MOST_ZONES), byMac("mesh_marks", ~WAY_BACK.mask)];
+  const [zones, marks] = [byMac("mesh_zones", MOST_ZONES), byMac("mesh_marks", ~WAY_BACK.mask)];
   const rules = [
     // Answers come from a backend, or from this host if the connection was relayed to it (nat/restricted-ports.ts).
     `ct direction reply ct mark != 0 meta mark set ct mark | ${WAY_BACK.mark}`,
@@ -113,12 +109,12 @@ export const meshChains = (network: HostNetwork, mesh: Mesh): readonly Chain[] =
   return [
     // Before conntrack (priority -200).
     {
-      name: ZONE_CHAIN,
+      name: "zones",
       hook: "filter hook prerouting priority -300",
       rules: [`${fromBridge} ct original zone set ether saddr map @${zones.name}`],
       sets: [zones],
     },
-    { name: MARKING_CHAIN, hook: "filter hook prerouting priority -150", rules, sets: [marks] },
+    { name: "prerouting", hook: "filter hook prerouting priority -150", rules, sets: [marks] },
   ];
 };
 

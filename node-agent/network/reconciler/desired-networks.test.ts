@@ -3,7 +3,6 @@ import { meshMac } from "#net/model/mac.ts";
 import { desiredNetworks, type NetworkView, netnsOf } from "#node-agent/network/reconciler/desired-networks.ts";
 import { Endpoint, PublishedService, ServiceEndpoint } from "#proto/gen/dispatcher.ts";
 import { Network, PortMode, PortProtocol, Task, TaskState } from "#proto/gen/types.ts";
-import { withAddressList } from "#specs/testing/address-list.ts";
 
 const NODE = { vtep: "192.0.2.1", dataPathPort: 4789, managers: [{ address: "192.0.2.1", port: 2377 }] };
 const SELF = { ...NODE, ownVtep: NODE.vtep, nodeId: "n1", hostname: "host1", labels: {} };
@@ -222,15 +221,5 @@ describe("desiredNetworks", () => {
       ]);
       expect(published(TaskState.TASK_SHUTDOWN)).to.deep.equal([]);
     });
-  });
-});
-
-describe("the routing mesh under a leader of format 1", () => {
-  it("has the address that the ingress network lists for this node", () => {
-    const overlay = network("ingress", "overlay");
-    const listed = { n0: "10.1.0.7", n1: "10.1.0.8" };
-    const ingress = withAddressList({ ...overlay, spec: { ...overlay.spec!, ingress: true } }, listed);
-    const old = { ...view, tasks: byId(task("t", "ingress")), networks: byId(ingress) };
-    expect(desiredNetworks(old, SELF, new Set(["t"])).networks[0]!.mesh?.self.ipv4).to.equal("10.1.0.8");
   });
 });

@@ -23,7 +23,6 @@ import { balancingOf, type Here } from "#node-agent/network/reconciler/balancing
 import type { LanPlan } from "#node-agent/network/reconciler/lan/lan-attachment.ts";
 import type { Endpoint, PublishedService, ServiceEndpoint } from "#proto/gen/dispatcher.ts";
 import { type Network, type PortConfig, PortProtocol, type Task } from "#proto/gen/types.ts";
-import { listedAddress } from "#proto/model/listed-addresses.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { isWanted } from "#proto/model/task.ts";
 import { sameHostIp } from "#specs/network/ports.ts";
@@ -100,8 +99,7 @@ const isMember = (endpoint: Endpoint): boolean => endpoint.taskId === "";
 
 /** Returns this node's part in the routing mesh. Undefined until the node has an address on the ingress network. */
 const meshOf = (network: Network, endpoints: Iterable<Endpoint>, { nodeId, ownVtep }: Self): Mesh | undefined => {
-  // A leader of format 1 sends no endpoint for the node itself.
-  let own: Pick<Endpoint, "ipv4" | "ipv6"> | undefined = listedAddress(network, nodeId);
+  let own: Endpoint | undefined;
   const others: MeshMember[] = [];
   for (const e of endpoints) {
     if (e.networkId !== network.id || !isMember(e)) continue;

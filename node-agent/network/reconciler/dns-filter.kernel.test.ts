@@ -50,18 +50,18 @@ describe("port 53 of a container", () => {
     while (!isDone()) await sleep(20);
   };
 
-  /** Without `hasDnsFilters`, the servers open sockets and answer as those of earlier versions do. */
+  /** Without `hasDnsFilters`, the servers occupy port 53. */
   const startAgent = async (hasDnsFilters: boolean, inherited: Sockets = new Map()): Promise<void> => {
     const options = { netnsPath, forwarder, random: systemRandom, logger: silentLogger, view };
     servers = createDnsServers({ ...options, hasDnsFilters, inherited });
     await servers.serve(task);
   };
-  const restartAgent = async (hasDnsFilters: boolean, meanwhile = async (): Promise<void> => {}): Promise<void> => {
+  const restartAgent = async (meanwhile: () => Promise<void>): Promise<void> => {
     const path = join(scratch.place.runDir, "sockets.json");
     handOver(path, servers!.sockets());
     await servers!.stopAll();
     await meanwhile();
-    await startAgent(hasDnsFilters, takeOver(path));
+    await startAgent(true, takeOver(path));
   };
 
   /** Returns the address or the status of the answer, or why there is none. */
@@ -184,25 +184,19 @@ describe("port 53 of a container", () => {
     expect(await ask("127.0.0.11", OWN_NAME, "+time=1")).to.deep.equal(["timed out", "timed out"]);
   });
 
-  for (const [change, before, after] of [
-    ["a restart", true, true],
-    ["an upgrade", false, true],
-    ["a downgrade", true, false],
+  for (const [change, before] of [
+    ["a restart", true],
+    ["a restart, if the agent's sockets have port 53", false],
   ] as const)
     it(`answers the queries that arrive during ${change}`, async () => {
       await startAgent(before);
       let answers: Promise<string[]> | undefined;
-      await restartAgent(after, async () => {
+      await restartAgent(async () => {
         answers = ask("127.0.0.11", OWN_NAME);
         await until(() => shell("ss -Hlntu src 127.0.0.11").match(/^\w+ +\w+ +[1-9]/gm)?.length === 2);
       });
       expect(await answers).to.deep.equal(FROM_AGENT);
     });
-
-  it("reaches the sockets that an earlier version opens after a downgrade", async () => {
-    await startAgent(false);
-    expect(await ask("127.0.0.11", OWN_NAME)).to.deep.equal(FROM_AGENT);
-  });
 
   it("gets its filter back, and the doctor reports the repair", async () => {
     await startAgent(true);

@@ -38,19 +38,13 @@ export class DnsSockets {
   }
 
   /** The caller must close the sockets, after `release`. */
-  open(
-    taskId: string,
-    netns: string,
-    newPort: number = this.#port,
-  ): Pick<DnsServerOptions, "udpFd" | "tcpFd" | "rawFd"> {
+  open(taskId: string, netns: string, port: number = this.#port): Pick<DnsServerOptions, "udpFd" | "tcpFd" | "rawFd"> {
     using onError = new DisposableStack();
     const opened = (fd: number): number => onError.adopt(fd, closeFd);
-    // Only earlier versions leave a UDP socket without a listener. Their containers may not have the DNS filter yet.
-    const port = this.#unused.has(taskId) ? DNS_PORT : newPort;
     const udpFd = this.#unused.get(taskId) ?? opened(udpSocketIn(netns, DNS_ADDRESS, port, RECEIVE_BYTES));
     const tcpFd =
       this.#unused.get(listenerName(taskId)) ?? opened(tcpListenerIn(netns, DNS_ADDRESS, port, WAITING_CONNECTIONS));
-    const raw = newPort === DNS_PORT ? {} : { rawFd: opened(rawSenderIn(netns)) };
+    const raw = port === DNS_PORT ? {} : { rawFd: opened(rawSenderIn(netns)) };
     for (const fd of [udpFd, tcpFd]) makeTransparent(fd);
     // Accepted connections have port 53. Their remains would make a bind without SO_REUSEADDR fail for a minute.
     avoidTimeWait(tcpFd);

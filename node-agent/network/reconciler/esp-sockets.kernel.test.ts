@@ -1,16 +1,18 @@
-import { readFileSync, writeFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
+import { closeFd } from "#base/linux/descriptors.ts";
 import { silentLogger } from "#base/log.ts";
 import { realClock } from "#base/node/system.ts";
 import { createSupervisor } from "#base/supervisor.ts";
 import { HostNetworking } from "#net/exec/host-networking.ts";
 import { type ScratchHost, scratchHost } from "#net/exec/testing/scratch-host.ts";
-import { socketFdsOf, udpSocketInode } from "#net/kernel/listeners.ts";
+import { socketFdsOf } from "#net/kernel/listeners.ts";
 import { natPort } from "#net/model/encryption.ts";
 import { host } from "#net/plan/testing/testdata.ts";
 import { resumeEspSockets } from "#node-agent/network/reconciler/esp-sockets.ts";
+import { takeOver } from "#node-agent/network/reconciler/handover.ts";
 
 describe("the UDP socket for ESP", () => {
   const desired = host({ encrypted: [{ vtep: "192.0.2.9", cipher: "aes-gcm-128", inbound: [], inUdp: true }] });
@@ -18,7 +20,8 @@ describe("the UDP socket for ESP", () => {
   let scratch: ScratchHost;
   let agent: Awaited<ReturnType<typeof startAgent>>;
 
-  const inode = () => udpSocketInode(scratch.netns.path, "", port);
+  /** That of the only UDP socket in the namespace. */
+  const inode = () => scratch.netns.exec("cat", "/proc/net/udp").split("\n")[1]?.trim().split(/\s+/)[9];
   const until = async (isDone: () => boolean): Promise<void> => {
     for (let i = 0; i < 1_000 && !isDone(); i++) await sleep(10);
     expect(isDone()).to.equal(true);
@@ -38,12 +41,7 @@ describe("the UDP socket for ESP", () => {
   });
   afterEach(async () => {
     await agent.stop();
-    // As an earlier version does, which needs the port for a socket of its own.
-    let attempt = 0;
-    await until(() => {
-      writeFileSync(join(scratch.place.runDir, `${attempt++}.sock`), "");
-      return inode() === undefined;
-    });
+    for (const fd of takeOver(join(scratch.place.runDir, "esp-sockets.json")).values()) closeFd(fd);
     scratch.remove();
   });
 

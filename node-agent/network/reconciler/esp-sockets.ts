@@ -1,5 +1,5 @@
 // Keeps the UDP sockets for ESP open across restarts and crashes of the agent. Encrypted overlays need them to pass NAT.
-// They have a keeper of their own, because earlier versions would take them for DNS sockets, and fail to bind their ports.
+// They have a keeper of their own, because they need no stand-in.
 import { join } from "node:path";
 import { closeFd } from "#base/linux/descriptors.ts";
 import type { Logger } from "#base/log.ts";

@@ -1,6 +1,6 @@
 // Keeps sockets open between the end of one agent and the start of the next. Packets then wait in the sockets instead of
 // being refused. The agent that stops gives them to another process, the holder, and the next one takes them from there. After a
-// crash it takes them from the keeper (keeper.ts), which earlier versions can't do.
+// crash it takes them from the keeper (keeper.ts).
 
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { attempt } from "#base/attempt.ts";
@@ -19,16 +19,14 @@ export type Sockets = Map<string, number>;
 
 export const NAME_BYTES = 64;
 
-const LISTENER = "tcp ";
-
 /** The name of the TCP socket that belongs to the UDP socket `name`. */
-export const listenerName = (name: string): string => LISTENER + name;
+export const listenerName = (name: string): string => `tcp ${name}`;
 
 type Handover = {
   readonly holder: ProcessId;
   /** The holder has the sockets in this order, after its standard streams. */
   readonly names: readonly string[];
-  /** These follow. An earlier version must not find them in `names`: it would keep them open, and fail to bind its own. */
+  /** These follow. Only the previous release writes them apart, and its keeper may start our stand-in before any migration. */
   readonly listeners?: readonly string[];
   /** The holder has the names itself, in the file of its standard output. */
   readonly isKeeper?: boolean;
@@ -53,14 +51,9 @@ const startHolder = (command: readonly string[], fds: readonly number[]): Proces
 /** Starts the holder, and describes it in the file `path`. The caller still has to close its descriptors. */
 export const handOver = (path: string, sockets: Sockets, command: readonly string[] = SLEEP): void => {
   if (sockets.size === 0) return;
-  const kindOf = (name: string) => (name.startsWith(LISTENER) ? "listeners" : "names");
-  const { names = [], listeners = [] } = Object.groupBy(sockets.keys(), kindOf);
-  const holder = startHolder(
-    command,
-    [...names, ...listeners].map((name) => sockets.get(name)!),
-  );
+  const holder = startHolder(command, [...sockets.values()]);
   try {
-    announce(path, { holder, names, listeners });
+    announce(path, { holder, names: [...sockets.keys()] });
   } catch (error) {
     // No agent would find it.
     sendSignal(holder, SIGKILL);

@@ -13,9 +13,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
-#include <string.h>
 #include <sys/epoll.h>
-#include <sys/inotify.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
@@ -73,18 +71,6 @@ static int start_stand_in(const char *run_dir, char **command) {
   _exit(127);
 }
 
-// An agent of format 2 knows no keeper, and needs the ports for sockets of its own. It shows by opening its API in the folder.
-static bool has_new_socket(int folder) {
-  _Alignas(struct inotify_event) char buffer[4096];
-  ssize_t size = read(folder, buffer, sizeof buffer);
-  for (ssize_t at = 0; at < size;) {
-    const struct inotify_event *event = (void *)(buffer + at);
-    if (event->len > 0 && strstr(event->name, ".sock")) return true;
-    at += sizeof *event + event->len;
-  }
-  return false;
-}
-
 int main(int argc, char **argv) {
   if (argc < 3) return 2;
   signal(SIGCHLD, SIG_IGN);
@@ -94,15 +80,14 @@ int main(int argc, char **argv) {
   for (int fd = FIRST_INHERITED; fd < queries; fd++) watch(fd);
 
   // poll ignores the descriptor -1.
-  int agent = REQUESTS, stand_in = -1, folder = -1;
+  int agent = REQUESTS, stand_in = -1;
   bool is_timing = false, awaits_pong = false;
   for (;;) {
-    enum { REQUEST, QUERY, TIMEOUT, CREATED, ENDED, EVENTS };
+    enum { REQUEST, QUERY, TIMEOUT, ENDED, EVENTS };
     struct pollfd events[EVENTS] = {
         [REQUEST] = {.fd = agent, .events = POLLIN},
         [QUERY] = {.fd = is_timing || stand_in >= 0 ? -1 : queries, .events = POLLIN},
         [TIMEOUT] = {.fd = is_timing ? timer : -1, .events = POLLIN},
-        [CREATED] = {.fd = folder, .events = POLLIN},
         [ENDED] = {.fd = stand_in, .events = POLLIN},
     };
     if (poll(events, EVENTS, -1) < 0) continue;
@@ -111,8 +96,6 @@ int main(int argc, char **argv) {
       struct request request;
       if (recv(agent, &request, sizeof request, MSG_WAITALL) != sizeof request) {
         agent = -1;
-        folder = inotify_init();
-        inotify_add_watch(folder, argv[1], IN_CREATE);
       } else if (request.fd != PONG) {
         tell_agent(apply(&request));
       } else {
@@ -126,8 +109,6 @@ int main(int argc, char **argv) {
     } else if (events[TIMEOUT].revents) {
       is_timing = false;
       if (awaits_pong) stand_in = start_stand_in(argv[1], argv + 2);
-    } else if (events[CREATED].revents) {
-      if (has_new_socket(folder)) return 0;
     } else {
       close(stand_in);
       stand_in = -1;

@@ -40,7 +40,7 @@ describe("sockets between two agents", () => {
 
   const open = (name: string, port = 0): number => sockets.set(name, udpSocketIn(ns.path, "0.0.0.0", port)).get(name)!;
   const keep = (name: string, port = 0): Promise<void> => keeper.keep(name, open(name, port));
-  const announced = (): { holder: ProcessId; names: string[] } => JSON.parse(readFileSync(path, "utf8"));
+  const announced = (): { holder: ProcessId } => JSON.parse(readFileSync(path, "utf8"));
   const inodesOf = (all: Sockets) => Object.fromEntries(all.entries().map(([name, fd]) => [name, fstatSync(fd).ino]));
   const expectAllTakenOver = (): void => {
     const taken = takeOver(path);
@@ -49,24 +49,17 @@ describe("sockets between two agents", () => {
   };
   const tasks = Array.from({ length: 1_100 }, (_, i) => `task${i}`);
 
-  it("are handed over for 1,100 containers, and earlier versions see only those for UDP", () => {
+  it("are handed over for 1,100 containers", () => {
     for (const task of tasks) for (const name of [listenerName(task), task]) open(name);
     handOver(path, sockets);
-    expect(announced().names).to.deep.equal(tasks);
     expectAllTakenOver();
   });
 
-  it("are closed when an agent starts that does not take them", async () => {
-    open("task");
-    handOver(path, sockets, keeperCommand({ runDir: dir, dataDir: dir }));
-    const { holder } = announced();
-    writeFileSync(join(dir, "other"), "");
-    await sleep(200);
-    expect(isAlive(holder)).to.equal(true);
-    for (let i = 0; isAlive(holder); i++) {
-      writeFileSync(join(dir, `${i}.sock`), "");
-      await sleep(20);
-    }
+  it("are taken from a holder that names its listeners apart", () => {
+    for (const name of ["task", listenerName("task")]) open(name);
+    handOver(path, sockets);
+    writeFileSync(path, JSON.stringify({ ...announced(), names: ["task"], listeners: [listenerName("task")] }));
+    expectAllTakenOver();
   });
 
   it("are kept for 1,100 containers", async () => {

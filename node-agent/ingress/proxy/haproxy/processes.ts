@@ -26,8 +26,8 @@ export type ProxyProcess = ProcessId & {
   readonly namespace: number;
   /** Differs if the program or the common configuration does. */
   readonly version: string;
-  /** Differs if the `Features` do. Earlier versions have none. */
-  readonly variant?: string;
+  /** Differs if the `Features` do. */
+  readonly variant: string;
   /** How many pools it has. */
   readonly capacity: number;
 };
