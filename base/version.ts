@@ -1,7 +1,7 @@
 // The version of this build, and the order of versions.
 
 /** The version in package.json. */
-export const RELEASE: string = "0.4.0";
+export const RELEASE: string = "0.5.0";
 
 /** scripts/build.ts defines it in the bundles. */
 declare const BUILD_VERSION: string | undefined;

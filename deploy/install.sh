@@ -102,6 +102,35 @@ wait_for_agent() {
   [ -z "$missing" ] || warn "this host lacks:$missing. \`tsctl info\` lists the features that don't work without them"
 }
 
+# The only release whose nodes work together with those of this one, and its cluster version.
+previous_release=0.4.0
+previous_cluster_version=23
+this_release=0.5.0
+is_before() { dpkg --compare-versions "$1" lt-nl "$2"; }
+
+# Refuses to install the version $1 while an agent runs that can't work together with it. Only a manager knows the other nodes.
+check_upgrade() {
+  if is_before "$1" $this_release || ! systemctl --quiet is-active tswarm-agent; then return 0; fi
+  others=$(local_tsctl node ls --format '{{if eq .Status "Ready"}}{{.EngineVersion}}{{end}}' 2>/dev/null) || others=
+  for found in $former $others; do
+    ! is_before "$found" $previous_release ||
+      fail "the cluster runs $found, which does not work together with nodes of $this_release. Nothing was changed. Upgrade to $previous_release first, with the tsctl of that release. Or stop the agents of all hosts with \`systemctl stop tswarm-agent\`, and then install this release on each, which starts them again. Both ways keep all data and containers: see docs/guides/upgrade.md"
+  done
+}
+
+# Refuses to go back to the version $1 if the managers would refuse the node.
+check_downgrade() {
+  is_before "$1" $this_release || return 0
+  way_back="To go back, restore the backup from before the upgrade, as docs/guides/upgrade.md describes"
+  ! is_before "$1" $previous_release || fail "$1 is older than $previous_release, so the cluster would refuse it. $way_back"
+  if required=$(local_tsctl cluster status --format '{{.cluster.requiredVersion}}' 2>/dev/null); then
+    [ "$required" -le $previous_cluster_version ] ||
+      fail "all nodes have been upgraded, so the cluster would refuse nodes with $1. $way_back"
+  elif [ "$(info '{{.state}}')" != inactive ]; then
+    warn "no manager answers on this host. If all nodes have been upgraded, the cluster will refuse $1"
+  fi
+}
+
 install_package() {
   package=$(readlink -f "$1") || fail "$1 does not exist"
   [ -f "$package" ] || fail "$1 does not exist"
@@ -120,8 +149,10 @@ install_package() {
   former=$(dpkg-query --show --showformat '${Version}' tswarm 2>/dev/null) || former=
   if dpkg --compare-versions "$former" gt "$version"; then
     [ -n "$may_downgrade" ] || fail "this host has $former, which is newer than $version. Use a newer tsctl or package. To go back, read the upgrade guide and use \`tsctl host init --allow-downgrade\`"
+    check_downgrade "$version"
     warn "this replaces the newer version $former"
   fi
+  check_upgrade "$version"
   echo "Installing tswarm $version"
   # Without missing dependencies, no package source is needed.
   set -- install --reinstall --allow-downgrades --no-install-recommends "$package"

@@ -1,4 +1,4 @@
-// Reads the state of a cluster during an upgrade, and waits until it is healthy. It only uses calls that all versions have.
+// Reads the state of a cluster during an upgrade, and waits until it is healthy.
 
 import { firstOf, type Issue, issueText, TswarmError } from "#base/errors.ts";
 import { retried } from "#client/retry.ts";

@@ -96,23 +96,6 @@ export const downgradeIssues = (node: Node, version: string): Issue[] => {
   return [{ field: nodeName(node), reason, remedy }];
 };
 
-/** Earlier releases with their cluster versions, oldest first. No build before one of them has a higher cluster version. */
-const RELEASES = [
-  { version: "0.1.0+20261226131700", clusterVersion: 2 },
-  { version: "0.2.0+20261229060754", clusterVersion: 10 },
-  { version: "0.3.0+20270101004425", clusterVersion: 18 },
-] as const;
-
-/** The managers would refuse a node with this version, so it would be down after the installation. */
-export const refusedVersionIssues = ({ quorum }: ClusterState, version: string): Issue[] => {
-  const required = quorum.cluster?.requiredVersion ?? 0;
-  const release = RELEASES.find((known) => compareVersions(version, known.version) <= 0);
-  if (release === undefined || release.clusterVersion >= required) return [];
-  const reason = `the cluster needs cluster version ${required}, so it would refuse nodes with ${version}`;
-  const remedy = "To go back, restore the backup from before the upgrade, as the upgrade guide describes";
-  return [{ field: "--package", reason, remedy }];
-};
-
 export const downNodeIssues = (state: ClusterState, skipped: ReadonlySet<string>): Issue[] =>
   includedNodes(state, skipped)
     .filter((node) => !isReady(node))

@@ -11,10 +11,11 @@ import { GetNodeResponse, GetUnlockKeyResponse, ListNodesResponse } from "#proto
 import { InfoResponse } from "#proto/gen/node.ts";
 import { QuorumStatusResponse } from "#proto/gen/quorum.ts";
 import { Node, NodeRole, NodeState } from "#proto/gen/types.ts";
+import { CLUSTER_VERSION, PREVIOUS_VERSION } from "#proto/versions.ts";
 import type { NodeLocal, Quorum, RemoteHost, ScriptOptions } from "#tsctl/cli.ts";
 import { type CommandResult, FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
-const OLD = "0.1.0";
+const OLD = "1.1.0";
 /** The version of the fake tsctl. */
 const NEW = "1.2.3";
 /** A fake package contains its fields. */
@@ -24,7 +25,8 @@ const FILES = {
   "/next-amd64.deb": "tswarm 2.0.0 amd64",
   "/next-arm64.deb": "tswarm 2.0.0 arm64",
   "/0.3.0.deb": "tswarm 0.3.0+20270101004425.88d3740b amd64",
-  "/older.deb": "tswarm 0.0.9 amd64",
+  "/0.4.0.deb": "tswarm 0.4.0+20270105123655.c957b8e4 amd64",
+  "/older.deb": "tswarm 1.0.9 amd64",
   "/deploy/install.sh": "the installer",
 };
 const HEADER = { clusterId: CLUSTER, createdAt: 1_000, index: 10, version: OLD, raftIds: [1, 2, 3] };
@@ -52,7 +54,7 @@ class Host implements RemoteHost {
     this.node = Node.fromPartial({
       id,
       spec: { role: id.startsWith("m") ? NodeRole.MANAGER : NodeRole.WORKER },
-      description: { hostname: id, engineVersion: OLD },
+      description: { hostname: id, engineVersion: OLD, clusterVersion: PREVIOUS_VERSION },
       status: { state: NodeState.NODE_READY, addr: this.name },
     });
   }
@@ -273,19 +275,34 @@ describe("tsctl cluster upgrade", () => {
   });
 
   it("refuses a downgrade without --allow-downgrade", async () => {
-    expect(await refusal("--package", "/older.deb")).to.contain("which is newer than 0.0.9");
+    expect(await refusal("--package", "/older.deb")).to.contain("which is newer than 1.0.9");
     expect((await world.upgrade("--package", "/older.deb", "--allow-downgrade")).out).to.contain(
-      "All nodes have version 0.0.9",
+      "All nodes have version 1.0.9",
     );
   });
 
-  it("refuses a release that the cluster would not accept", async () => {
-    for (const { node } of world.hosts) node.description.engineVersion = NEW;
-    const flags = ["--package", "/0.3.0.deb", "--allow-downgrade"];
-    world.requiredVersion = 19;
-    expect(await refusal(...flags)).to.contain("the cluster needs cluster version 19");
-    world.requiredVersion = 18;
-    expect((await world.upgrade(...flags)).out).to.contain("All nodes have version 0.3.0");
+  it("goes back to the previous release only until all nodes have been upgraded", async () => {
+    const flags = ["--package", "/0.4.0.deb", "--allow-downgrade"];
+    world.requiredVersion = CLUSTER_VERSION;
+    expect(await refusal(...flags)).to.match(/all nodes have been upgraded.*restore the backup/);
+    world.requiredVersion = PREVIOUS_VERSION;
+    expect((await world.upgrade(...flags)).out).to.contain("All nodes have version 0.4.0");
+  });
+
+  it("never goes back further", async () => {
+    expect(await refusal("--package", "/0.3.0.deb", "--allow-downgrade")).to.contain("is older than 0.4.0");
+  });
+
+  it("refuses a node before the previous release before it connects to a host, unless that node is down", async () => {
+    Object.assign(world.host("w1").node.description!, { engineVersion: "0.3.0", clusterVersion: 18 });
+    for (const host of world.hosts) host.isLockedByOther = true;
+    for (const flags of [[], ["--skip", "w1"]])
+      expect(await refusal(...flags)).to.match(/w1 runs 0\.3\.0\nUpgrade to 0\.4\.0 first.*stop the agents of all/);
+    expect(world.log).to.deep.equal([]);
+
+    for (const host of world.hosts) host.isLockedByOther = false;
+    world.stop("w1");
+    expect((await world.upgrade("--skip", "w1")).out).to.contain("except for the skipped ones: w1");
   });
 
   it("refuses while another upgrade runs, with a damaged backup, and with wrong flags", async () => {
@@ -307,7 +324,7 @@ describe("tsctl cluster upgrade", () => {
     [
       "the old agent still runs",
       ({ node }) => Object.assign(node.description!, { engineVersion: OLD }),
-      "runs version 0.1.0",
+      "runs version 1.1.0",
     ],
     ["the node was down", ({ node }) => node.status!.since++, "--dispatcher-heartbeat"],
     ["another node fails", () => world.stop("m3"), "m3: the node is down"],

@@ -21,7 +21,6 @@ import {
   lossIssues,
   pendingNodes,
   quorumIssues,
-  refusedVersionIssues,
   restartPausesApi,
   roleOf,
   type SshChoices,
@@ -34,6 +33,7 @@ import { type ContextChoice, isSshHost, resolveContext } from "#tsctl/context.ts
 import { checkSpace } from "#tsctl/host/checks.ts";
 import { install, unlockOf } from "#tsctl/host/install.ts";
 import { type PackageFile, packageOfHost, readPackage, readPackageData, sizeInMb } from "#tsctl/host/package-file.ts";
+import { refusedPackageIssues, refuseOldNodes } from "#tsctl/host/release-steps.ts";
 import { collect } from "#tsctl/output/list.ts";
 import { layoutTable } from "#tsctl/output/table.ts";
 
@@ -161,6 +161,9 @@ const lockCluster = async ({ cli, options, hosts, skipped }: Upgrade, state: Clu
   return hosts.on(nodes[0]!, ({ remote }) => givenTarget(cli, remote, options.package));
 };
 
+const packageIssues = ({ quorum }: ClusterState, version: string): Issue[] =>
+  refusedPackageIssues(version, quorum.cluster?.requiredVersion ?? 0);
+
 /** Why the agent of a node must not be restarted with this version now. */
 const restartIssues = ({ options }: Upgrade, state: ClusterState, node: Node, version: string): Issue[] => [
   ...(options.allowDowngrade ? [] : downgradeIssues(node, version)),
@@ -173,7 +176,7 @@ const checkAll = async (upgrade: Upgrade, target: Target): Promise<ClusterState>
   const wait = { timeoutMs: Math.min(upgrade.timeoutMs, FIRST_WAIT_MS), monitorMs: 0, failure: REFUSED };
   const state = await awaitHealth(cli, wait, (now) => healthIssues(now, skipped));
   const pending = pendingNodes(state, skipped, target.version);
-  stopFor(refusedVersionIssues(state, target.version), REFUSED);
+  stopFor(packageIssues(state, target.version), REFUSED);
   if (pending.length > 0) stopFor(brokenNodeIssues(state, skipped, target.version), REFUSED);
   stopFor(
     pending.flatMap((node) => restartIssues(upgrade, state, node, target.version)),
@@ -208,6 +211,7 @@ const upgradeHost = async (upgrade: Upgrade, target: Target, node: Node, host: N
     const wait = { timeoutMs, monitorMs: 0, failure: `the upgrade has stopped before ${name}.` };
     await awaitHealth(cli, wait, (now) => [
       ...healthIssues(now, skipped),
+      ...packageIssues(now, version),
       ...restartIssues(upgrade, now, node, version),
     ]);
     before = await readWorkload(cli, node.id);
@@ -251,6 +255,7 @@ const upgradeCluster = async (upgrade: Upgrade, first: ClusterState): Promise<vo
     throw fieldError("invalid", "--skip", "all nodes are skipped", "Leave at least one to upgrade");
   if (options.package.length === 0 && pendingNodes(first, skipped, cli.version()).length === 0)
     return printResult(upgrade, first, cli.version());
+  refuseOldNodes(first.nodes, REFUSED);
   stopFor(downNodeIssues(first, skipped), REFUSED);
   cli.out.write("Checking the cluster and its hosts\n");
   const target = await lockCluster(upgrade, first);

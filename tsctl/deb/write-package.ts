@@ -106,7 +106,7 @@ export const writePackage = async (root: string, architecture: Architecture, fol
   const control = new Map<string, Member>([
     ["control", Buffer.from(controlFile({ version, architecture, installedBytes, needsCompiler }))],
     ["conffiles", Buffer.from("/etc/default/tswarm-agent\n/etc/needrestart/conf.d/tswarm.conf\n")],
-    ...["postinst", "prerm", "postrm"].flatMap((name) => readTree(join(root, "deploy/debian", name), name)),
+    ...["preinst", "postinst", "prerm", "postrm"].flatMap((name) => readTree(join(root, "deploy/debian", name), name)),
   ]);
   const path = join(folder, `tswarm_${version}_${architecture}.deb`);
   mkdirSync(folder, { recursive: true });

@@ -5,6 +5,7 @@ import { SSH_LABEL } from "#proto/model/ssh-label.ts";
 import { checkSite } from "#specs/node.ts";
 import type { Cli, NodeLocal, RemoteHost, Verb } from "#tsctl/cli.ts";
 import { clusterSpec } from "#tsctl/cluster/spec.ts";
+import { limited } from "#tsctl/cluster/upgrade-health.ts";
 import { type ContextChoice, DEFAULT_HOST, type Resolved, resolveContext } from "#tsctl/context.ts";
 import { type JoinFlags, joinOptions } from "#tsctl/flags/tunnels.ts";
 import { checkClock } from "#tsctl/host/checks.ts";
@@ -17,6 +18,7 @@ import {
   type InstallOptions,
   installIfNeeded,
   joinCluster,
+  type KnownCluster,
   ownAddress,
   progressOf,
   rememberHost,
@@ -44,6 +46,19 @@ const hasCluster = async (cli: Cli, context: Resolved): Promise<boolean> => {
     return (await membershipOf(await cli.local())) !== undefined;
   } catch (error) {
     if (error instanceof TswarmError && error.code === "unavailable") return false;
+    throw error;
+  }
+};
+
+/** Undefined if the managers don't answer. The installation may be meant to repair them. */
+const readCluster = async (cli: Cli): Promise<KnownCluster | undefined> => {
+  try {
+    const control = await cli.control();
+    const { view } = await control.getCluster({}, limited());
+    const { nodes } = await control.listNodes({ filters: [] }, limited());
+    return { nodes: nodes.map(({ node }) => node!), requiredVersion: view!.cluster!.requiredVersion ?? 0 };
+  } catch (error) {
+    if (error instanceof TswarmError) return undefined;
     throw error;
   }
 };
@@ -82,7 +97,7 @@ const addHost = async (
   // Don't upgrade hosts of other clusters. If no agent answers, the installation may repair it.
   const running = await remote.local().catch(() => undefined);
   if (running) await checkMembership(running);
-  await installIfNeeded(cli, remote, options, running !== undefined, progress);
+  await installIfNeeded(cli, remote, options, running !== undefined, progress, context && (await readCluster(cli)));
   if (!options.firewall) await closeFirewalls(remote, progress);
   const local = await remote.local();
   const membership = await checkMembership(local);

@@ -7,9 +7,7 @@ export type Progress = { step(line: string): void; warn(line: string): void };
 
 const run = async (remote: RemoteHost, words: string, { step, warn }: Progress): Promise<void> => {
   try {
-    // Packages of earlier versions don't have the program.
-    const program = "/usr/sbin/tswarm-firewall";
-    await remote.run(`if [ -x ${program} ]; then ${program} ${words}; fi`, { onLine: step });
+    await remote.run(`/usr/sbin/tswarm-firewall ${words}`, { onLine: step });
   } catch (error) {
     if (!(error instanceof TswarmError)) throw error;
     warn(`failed to change the host's firewall: ${error.message.replace(/\.$/, "")}`);

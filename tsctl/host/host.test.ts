@@ -8,7 +8,8 @@ import { TswarmError } from "#base/errors.ts";
 import type { Control } from "#client/connection.ts";
 import { fakeControl } from "#client/testing/fake-control.ts";
 import type { InitRequest } from "#proto/gen/node.ts";
-import { Node, NodeAvailability, NodeRole, Task, TaskState } from "#proto/gen/types.ts";
+import { Node, NodeAvailability, NodeRole, NodeState, Task, TaskState } from "#proto/gen/types.ts";
+import { CLUSTER_VERSION } from "#proto/versions.ts";
 import type { NodeLocal, RemoteHost, ScriptOptions } from "#tsctl/cli.ts";
 import type { Configuration } from "#tsctl/context.ts";
 import { unreachable } from "#tsctl/output/errors.ts";
@@ -22,6 +23,8 @@ const INSTALLED = "install ok installed";
 const FILES = {
   "/build/tswarm_1.2.3_amd64.deb": "tswarm 1.2.3 amd64",
   "/old.deb": "tswarm 1.0.0 amd64",
+  "/0.4.0.deb": "tswarm 0.4.0 amd64",
+  "/0.3.0.deb": "tswarm 0.3.0 amd64",
   "/arm.deb": "tswarm 1.2.3 arm64",
   "/other.deb": "nginx 1.2.3 amd64",
   "/deploy/install.sh": "the installer",
@@ -34,6 +37,7 @@ const managerOf = (name: string, id: string): Partial<Control> =>
     getNode: async () => ({
       node: { node: Node.fromPartial({ meta: {}, spec: { annotations: { labels: { rack: "a" } } } }) },
     }),
+    listNodes: async () => ({ nodes: [] }),
     updateNode: async () => ({ warnings: [] }),
     getJoinTokens: async () => ({
       worker: "token",
@@ -153,7 +157,7 @@ describe("tsctl host", () => {
     const blank = new FakeHost("deinstall ok config-files");
     expect((await restore(blank)).err).to.contain("wrong password");
     expect(blank.scripts.join()).to.match(/sh -s.*apt-get .* restic/s);
-    const member = Object.assign(new FakeHost(INSTALLED, "0.1.0"), { clusterId: "other" });
+    const member = Object.assign(new FakeHost(INSTALLED, "0.4.0"), { clusterId: "other" });
     expect((await restore(member)).err).to.contain("not restored from this repository");
     expect(member.scripts).to.deep.equal([]);
   });
@@ -183,7 +187,7 @@ describe("tsctl host", () => {
   });
 
   it("add upgrades an older host without --package, and keeps a newer one", async () => {
-    const older = new FakeHost(INSTALLED, "0.1.0");
+    const older = new FakeHost(INSTALLED, "0.4.0");
     expect(await add(older)).to.include({ code: 0, err: "" });
     expect(older.installations).to.equal(1);
     const newer = new FakeHost(INSTALLED, "1.10.0");
@@ -202,6 +206,36 @@ describe("tsctl host", () => {
     expect(host.installations).to.equal(1);
   });
 
+  it("add upgrades a host before the previous release only while its agent is stopped", async () => {
+    const host = new FakeHost(INSTALLED, "0.3.0");
+    const { err, code } = await add(host);
+    expect(err).to.contain(`${HOST} runs 0.3.0`).and.to.contain("Upgrade to 0.4.0 first");
+    expect(code).to.equal(1);
+    expect(host.scripts.join()).not.to.contain("/var/cache");
+
+    const agent = await host.local();
+    host.local = async () => (host.installations > 0 ? agent : Promise.reject(new Error("no agent")));
+    expect(await add(host)).to.include({ code: 0, err: "" });
+  });
+
+  it("add installs nothing that would not work together with the cluster", async () => {
+    const refusal = async (control: object, ...flags: string[]): Promise<string> => {
+      const host = Object.assign(new FakeHost(INSTALLED, "1.0.0"), { clusterId: "c1" });
+      const options = { local: agentOf("c1"), control: fakeControl({ ...managerOf("lab", "c1"), ...control }) };
+      const { err, code } = await add(host, options, flags);
+      expect([code, host.installations]).to.deep.equal([1, 0]);
+      return err;
+    };
+    const description = { hostname: "n3", engineVersion: "0.3.0", clusterVersion: 18 };
+    const node = Node.fromPartial({ description, status: { state: NodeState.NODE_READY } });
+    expect(await refusal({ listNodes: async () => ({ nodes: [{ node }] }) })).to.contain("n3 runs 0.3.0");
+
+    const getCluster = async () => ({ view: { cluster: { id: "c1", requiredVersion: CLUSTER_VERSION } } });
+    const back = ["--allow-downgrade", "--package"];
+    expect(await refusal({ getCluster }, ...back, "/0.4.0.deb")).to.contain("all nodes have been upgraded");
+    expect(await refusal({}, ...back, "/0.3.0.deb")).to.contain("is older than 0.4.0");
+  });
+
   it("add refuses other packages before it copies them", async () => {
     const host = new FakeHost(INSTALLED);
     expect((await add(host, {}, ["--package", "/arm.deb"])).err).to.contain(
@@ -212,7 +246,7 @@ describe("tsctl host", () => {
   });
 
   it("add lets a manager unlock itself after an upgrade, without the key on a command line", async () => {
-    const host = new FakeHost(INSTALLED, "0.1.0");
+    const host = new FakeHost(INSTALLED, "0.4.0");
     host.clusterId = "c1";
     host.role = NodeRole.MANAGER;
     await add(host);
@@ -234,6 +268,7 @@ describe("tsctl host", () => {
     const labels: unknown[] = [];
     const control: Partial<Control> = {
       ...managerOf("shop", "c1"),
+      listNodes: async () => ({ nodes: [] }),
       updateNode: async ({ spec }) => {
         labels.push(spec?.annotations?.labels);
         return { node: undefined };

@@ -2,16 +2,19 @@
 
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { compareVersions } from "#base/version.ts";
+import type { Node } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { SSH_LABEL } from "#proto/model/ssh-label.ts";
 import { isExposed } from "#specs/network/tunnels.ts";
 import type { Cli, RemoteHost } from "#tsctl/cli.ts";
+import { stopFor } from "#tsctl/cluster/upgrade-health.ts";
 import { isSshHost, type Resolved } from "#tsctl/context.ts";
 import type { JoinFlags } from "#tsctl/flags/tunnels.ts";
 import { checkedAddress, checkOverlayPort, unreachableManagers } from "#tsctl/host/checks.ts";
 import type { Progress } from "#tsctl/host/firewalls.ts";
 import { install, installationOf, type Unlock, unlockOf } from "#tsctl/host/install.ts";
 import { packageOfHost, readPackage } from "#tsctl/host/package-file.ts";
+import { refusedPackageIssues, refuseOldAgent, refuseOldNodes } from "#tsctl/host/release-steps.ts";
 import { changeNode } from "#tsctl/node/change.ts";
 import { requireTunnel } from "#tsctl/node/tunnel.ts";
 
@@ -75,9 +78,15 @@ export const rememberHost = (cluster: Cli | RemoteHost, nodeId: string, remote: 
     },
   }));
 
+/** The cluster in which a host is, or which it will join. */
+export type KnownCluster = { readonly nodes: readonly Node[]; readonly requiredVersion: number };
+
+const REFUSED = "the host was not changed.";
+
 /**
  * Installs or upgrades tswarm. Without --package, a host keeps the version of tsctl and newer ones.
  * @param isRunning whether an agent answers on the host
+ * @param cluster undefined if there is none, or if its managers don't answer
  */
 export const installIfNeeded = async (
   cli: Cli,
@@ -85,8 +94,12 @@ export const installIfNeeded = async (
   options: InstallOptions,
   isRunning: boolean,
   { step, warn }: Progress,
+  cluster?: KnownCluster,
 ): Promise<void> => {
   const { architecture, version: installed, isComplete } = await installationOf(remote);
+  // While all agents are stopped for an upgrade, the managers still list them with their former version.
+  const isStopped = installed !== undefined && !isRunning;
+  if (installed !== undefined && isRunning) refuseOldAgent(remote.name, installed, REFUSED);
   const isDowngrade = (version: string): boolean =>
     installed !== undefined && compareVersions(version, installed) < 0 && !options.allowDowngrade;
   if (options.package === undefined && isComplete) {
@@ -96,13 +109,15 @@ export const installIfNeeded = async (
   }
   const given = await readPackage(cli, remote, options.package ?? (await cli.packageFor(architecture)));
   const file = packageOfHost([given], remote.name, architecture);
+  if (cluster && !isStopped) refuseOldNodes(cluster.nodes, REFUSED);
   if (isDowngrade(file.version))
     throw fieldError(
       "conflict",
       "--package",
       `${remote.name} has tswarm ${installed}, which is newer than ${file.version}`,
-      "Specify a newer package, or add --allow-downgrade. An older version may be unable to read the data of a newer one",
+      "Specify a newer package, or add --allow-downgrade",
     );
+  stopFor(refusedPackageIssues(file.version, cluster?.requiredVersion ?? 0), REFUSED);
   const tryUnlock = async (): Promise<Unlock | undefined> => {
     try {
       return isRunning ? await unlockOf(remote) : undefined;
