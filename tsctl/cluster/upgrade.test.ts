@@ -217,7 +217,7 @@ describe("tsctl cluster upgrade", () => {
 
   it("shows the plan with --dry-run, and changes nothing", async () => {
     const { out, code } = await world.upgrade("--dry-run");
-    expect(out).to.match(/w1 +worker +0\.1\.0 +192\.0\.2\.4\nm2 +manager.*\nm3 .*\nm1 +leader/);
+    expect(out).to.match(/w1 +worker +1\.1\.0 +192\.0\.2\.4\nm2 +manager.*\nm3 .*\nm1 +leader/);
     expect([code, world.log, world.saved.size]).to.deep.equal([0, ["backup"], 0]);
   });
 

@@ -17,6 +17,9 @@ export const FORMAT_3 = "57c607c2";
 /** The commit of 0.3.0, which has format 3 too. */
 export const RELEASE_0_3 = "88d3740b";
 
+/** The commit of 0.4.0, the only release whose nodes work together with those of the working tree. */
+export const RELEASE_0_4 = "c957b8e4";
+
 export const WORKING_TREE: Build = { name: "the working tree", root: ROOT };
 
 const resolveCommit = (commit: string): string => {

@@ -99,7 +99,7 @@ const main = async (): Promise<void> => {
     return withCluster(cluster, () => testUpgrade(cluster, options, reporter));
   }
   const next = values.next === undefined ? undefined : buildCommit(values.next);
-  const cluster = await createMixedCluster("tswup-record", 131, RECORDED_NODES);
+  const cluster = await createMixedCluster(`tswup-record${next ? "-next" : ""}`, 131, RECORDED_NODES);
   return withCluster(cluster, () => reporter.check(`recording ${name}`, () => record(cluster, name, from, next)));
 };
 

@@ -50,15 +50,17 @@ const addBackupsAndMove = async (site: Site, shell: string, repository: string):
 export const addOperations = async (site: Site, shell: string, sample: string): Promise<void> => {
   await site.tsctl("user create ci --role deployer --stack shop-* --allow-network backend --expires 90d");
   await site.tsctl("user create sam --role viewer");
+  await site.tsctl("cluster viewer create wall");
   await Promise.all([addUpdates(site, shell), addBackupsAndMove(site, shell, join(sample, "repository"))]);
 };
 
-/** No command prints these tables whole. So the sources of the recorded commit read them from its backup. */
+/** No command prints all tables whole. So the sources of the recorded commit read them from its backup. */
 export const readTables = async ({ root }: Build, backup: string, unlockKey: string): Promise<PrintedObjects> => {
   const folder = ["store/backup-file", "backup"].map((path) => join(root, "control-plane", path)).find(existsSync);
   const { decodeBackup, openBackup } = await import(`${folder}/format.ts`);
   const { stateOf } = await import(`${folder}/contents.ts`);
   const { plain } = await import(`${root}/tsctl/output/plain.ts`);
   const state = stateOf(openBackup(await decodeBackup(createReadStream(backup)), unlockKey));
-  return Object.fromEntries(["user", "backup", "move"].map((table) => [table, plain([...state.all(table)])]));
+  const { TABLE_NAMES } = await import(`${root}/control-plane/state/tables.ts`);
+  return Object.fromEntries(TABLE_NAMES.map((table: string) => [table, plain([...state.all(table)])]));
 };

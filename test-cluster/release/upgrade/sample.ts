@@ -37,6 +37,8 @@ export type Printed = {
   readonly commit: string;
   readonly unlockKey: string;
   readonly objects: PrintedObjects;
+  /** All tables of the backup, by name. Missing before 0.4.0. */
+  readonly tables?: PrintedObjects;
   /** Those of the worker. */
   readonly images: Rows;
   readonly volumes: Rows;

@@ -36,6 +36,8 @@ const SAMPLES: Readonly<Record<string, string>> = {
   "format-3": "8f95bd18ab0d528544fa79dc405403d628fd09fa1bd5d472d8559cce91a3238a",
   "format-3-released": "8ec9c6e1e3c03d0cc9dfed06f3856d2554f544f9e6856bb526ca294b72bd7533",
   "release-0.3.0": "c39a9c2f86e1086698f23debc2c559e0eced43f752fe1a0af8c6b2b34af0e610",
+  "release-0.3.0-then-0.4.0": "10474de493fcd33e65af28b736eecac1e0bb6f2ac7cbbdd71b9299cbf010ed92",
+  "release-0.4.0": "0ff091d6ac46a51082e36bfc2dee7b071b4aeb84918ad5c056d6d5e4429d6141",
 };
 
 /** The same for restic repositories. */
@@ -85,9 +87,11 @@ for (const name of Object.keys(SAMPLES))
       expect(files.snapshot).to.not.equal(null);
       const { state } = await replay(nodeDisk, files);
       const { node = [], task = [], ...others } = printed.objects;
+      // `ps` does not list VPN clients.
+      const tasks = printed.tables?.task ?? task;
       const objects = printed.format3 === undefined ? printed.objects : withoutHolders(printed.objects);
       expectObjects(state, isContinued ? others : objects);
-      expect([ids(state.all("node")), ids(state.all("task"))]).to.deep.equal([ids(node), ids(task)]);
+      expect([ids(state.all("node")), ids(state.all("task"))]).to.deep.equal([ids(node), ids(tasks)]);
       if (name !== "format-1-then-2") return;
       const commands = files.restart.entries.filter(({ type }) => type !== "conf");
       expect(() => commands.map(({ data }) => Command.decode(data))).to.throw("MAX_SAFE_INTEGER");

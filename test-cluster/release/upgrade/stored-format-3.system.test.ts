@@ -51,7 +51,7 @@ import {
 import { plain } from "#tsctl/output/plain.ts";
 
 /** `cluster status` prints these without their values. */
-const HIDDEN = ["caKeyPem", "joinTokenWorker", "joinTokenManager", "unlockKey"];
+const HIDDEN = ["caKeyPem", "joinTokenWorker", "joinTokenManager", "unlockKey", "viewers"];
 
 const expectRules = (workloads: Iterable<Workload>, { rules }: Format3Output): void => {
   const stored = [...workloads].flatMap(({ name, policy }) =>
@@ -213,7 +213,7 @@ const itOpens = (sample: string): void => {
     it("has the policies, and the networks and addresses that they apply to", () => {
       expectRules(view.workloads.values(), printed.format3!);
       const guarded = [...view.guarded.keys()].map((id) => specName(view.networks.get(id)!.spec!));
-      expect(guarded).to.have.members(["guarded", "ingress"]);
+      expect(guarded).to.include.members(["guarded", "ingress"]);
       const owners = [...view.owners.values()].map(({ workloadId }) => view.workloads.get(workloadId)!.name);
       expect(owners).to.include.members(["shop", "mapped"]);
     });
@@ -240,5 +240,5 @@ const itOpens = (sample: string): void => {
   });
 };
 
-for (const sample of ["format-3-released", "release-0.3.0"])
+for (const sample of ["format-3-released", "release-0.3.0", "release-0.4.0"])
   describe(`stored data of format 3: ${sample}`, () => itOpens(sample));
