@@ -80,7 +80,7 @@ describe("a change with an unknown outcome", () => {
     expect(await worker.removeContainer({ ref: task!.id, force: true })).to.deep.equal({ id: task!.id });
   });
 
-  it("is not repeated while a node is too old", async () => {
+  it("is not repeated if the managers keep no results", async () => {
     const description = NodeDescription.fromPartial({ clusterVersion: 11 });
     await manager.replicated.write((tx) => tx.put("node", { ...tx.get("node", "w1")!, description }));
     manager.log.failNext("before", LOST);

@@ -24,7 +24,7 @@ const REPEATABLE = [
     "promoteService",
     "restoreRelease",
   ],
-  ...["updateCluster", "rebalanceCluster", "getJoinTokens", "getUnlockKey", "getCa", "createViewer", "removeViewer"],
+  ...["updateCluster", "rebalanceCluster", "getJoinTokens", "getUnlockKey", "getCa"],
 ] as const satisfies readonly (keyof Control)[];
 
 type Change = (request: unknown, options?: RpcOptions) => Promise<unknown>;
@@ -36,7 +36,7 @@ const isInconclusive = (error: unknown): boolean =>
 
 /**
  * Returns a client whose changes survive an election. A change fails with `unknown_outcome` only if no leader answers for
- * 30 s, or if a node is too old for request ids.
+ * 30 s, or if the managers no longer keep its result.
  * @param isConnected false when further calls can't succeed
  */
 export const repeatChanges = (

@@ -137,7 +137,7 @@ const SlotTable = ({ cluster, service }: Props) => {
   );
 };
 
-/** Why the newest tasks were created and stopped. Tasks of earlier versions don't say. */
+/** Why the newest tasks were created and stopped. */
 const Reasons = ({ cluster, service }: Props) => {
   const tasks = [...cluster.records.task]
     .filter(([, task]) => task.service === service.id && (task.createReason || task.stopReason))

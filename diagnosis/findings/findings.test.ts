@@ -412,7 +412,7 @@ describe("the kinds of findings", () => {
     ["the secret that was rotated", true, { stable: { secretIds: ["key-2", "password-1"] } }, "password"],
     ["the secret with which a canary has failed", false, { suspectSecret: "key" }, "key"],
     ["no secret if several were rotated", true, { stable: { secretIds: ["key-1", "password-1"] } }, "SECRET"],
-    ["no secret if an earlier leader has recorded none", true, {}, "SECRET"],
+    ["no secret if none is recorded", true, {}, "SECRET"],
   ] as const)
     it(`name ${what}`, () => {
       const secrets = ["key", "password"].map((name) => ({ name, id: `${name}-2` }));

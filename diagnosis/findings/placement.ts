@@ -5,7 +5,7 @@ import type { Cluster, Task } from "#diagnosis/records/cluster.ts";
 import { recreateSecretCommand } from "#proto/model/recreate-secret.ts";
 import { commandLine } from "./command-line.ts";
 
-/** `filter` is empty if a manager of an earlier version has written the reason. */
+/** `filter` is empty if the task names no obstacle. */
 export const OBSTACLE = {
   filter: "resources",
   subject: "memory",

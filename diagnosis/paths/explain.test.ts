@@ -15,7 +15,7 @@ const unknownMethod = (): never => {
 /** Asks managers that can't trace. Probes work unless `change` says otherwise. For undefined, they hang. */
 const diagnosisWith = async (change: (probe: Probe) => Partial<ProbeResult> | undefined, deadlineMs = 60_000) => {
   const control = fakeControl({
-    listFaults: unknownMethod,
+    listFaults: () => ({ faults: [] }),
     trace: unknownMethod,
     doctor: () => [],
     async *probe({ probes }, { signal }) {
@@ -50,21 +50,12 @@ const losing =
       : {};
 
 describe("the examination of a path", () => {
-  it("says what older nodes can't do, and guesses no cause", async () => {
+  it("says what was not measured, and guesses no cause", async () => {
     const works = await diagnosisWith(() => ({}));
     expect(works.reached).to.equal(true);
     expect(works.advice.join()).to.contain("Loss was not measured").and.contain("not traced");
     const fails = await diagnosisWith(({ kind }) => (kind === ProbeKind.PROBE_TCP ? { outcome: "timeout" } : {}));
     expect(fails).to.include({ reached: false, summary: "shop_web.1 does not answer" }).and.not.have.property("cause");
-  });
-
-  it("works with a leader that refuses the fields which it does not know", async () => {
-    const { reached, advice } = await diagnosisWith(({ dialogue, series, station, sourcePort }) => {
-      if (dialogue ?? series ?? station ?? sourcePort) throw new TswarmError("unsupported", "unknown field");
-      return {};
-    });
-    expect(reached).to.equal(true);
-    expect(advice.join()).to.contain("Loss was not measured: the leader is too old");
   });
 
   it("ends although an agent hangs", async () => {

@@ -108,7 +108,7 @@ describe("an examination with incomplete evidence", function () {
   it("marks no station as the end before a node that was not traced", async () => {
     const { stations } = await why({
       probe: ({ kind }) => (kind === ProbeKind.PROBE_TCP ? { outcome: "timeout" } : {}),
-      start: () => [ready(CLIENT), { nodeId: SERVER.nodeId, error: "its agent is too old" }],
+      start: () => [ready(CLIENT), { nodeId: SERVER.nodeId, error: "its kernel lacks tracing" }],
       finish: () => DROPPED,
     });
     expect(stations.map(({ ok }) => ok)).to.deep.equal([true]);

@@ -36,9 +36,10 @@ describe("an unanswered ping", () => {
       const control = fakeControl({
         async *probe({ probes }: ProbeRequest) {
           for (const [index, { kind, port }] of probes.entries()) {
-            if (kind === ProbeKind.PROBE_TCP) tried.push(port);
+            if (kind !== ProbeKind.PROBE_SOCKETS) tried.push(port);
             const sockets = [{ protocol: PortProtocol.TCP, port: 80 }];
-            yield ProbeResult.fromPartial({ index, outcome: port === CLOSED_PORT ? closed : open, sockets });
+            const series = { rttUs: [open === "timeout" ? 0 : 300], refused: open === "refused" ? [0] : [] };
+            yield ProbeResult.fromPartial({ index, outcome: closed, sockets, series });
           }
         },
       });

@@ -45,7 +45,7 @@ const connectTo = ({ client, address }: UnansweredPing, port: number): Partial<P
 
 /**
  * Whether each connection would open. Only its SYN is sent, because servers such as MySQL block a client after many connections
- * without a login. Earlier agents can only connect.
+ * without a login.
  */
 const wouldOpen = async (control: Control, connections: readonly Partial<Probe>[]): Promise<boolean[]> => {
   const syn = { kind: ProbeKind.PROBE_SERIES, series: Series.fromPartial({ carrier: "syn", count: 1 }) };
@@ -53,12 +53,8 @@ const wouldOpen = async (control: Control, connections: readonly Partial<Probe>[
     control,
     connections.map((probe) => ({ ...probe, ...syn })),
   );
-  const opened = await sendProbes(
-    control,
-    connections.filter((_, i) => offers[i]!.series === undefined),
-  );
-  return offers.map(({ series, denied }) =>
-    series ? !denied && series.rttUs[0]! > 0 && series.refused.length === 0 : opened.shift()!.outcome === "answered",
+  return offers.map(
+    ({ series, denied }) => series !== undefined && !denied && series.rttUs[0]! > 0 && series.refused.length === 0,
   );
 };
 

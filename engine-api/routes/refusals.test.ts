@@ -272,11 +272,4 @@ describe("refusals for Docker's clients", () => {
     for (const refusal of REFUSALS) await expectRefusal(refusal);
     expect((await send(container({ Memory: 1_000 }))).message).to.contain("Memory: other words");
   });
-
-  it("have our own words and Docker's fields if an earlier manager sends no codes", async () => {
-    change = ({ code, message, issues }) =>
-      new TswarmError(code, message, { issues: issues.map((issue) => ({ ...issue, info: undefined })) });
-    const message = "WorkingDir: tmp is a relative path. Use an absolute path.";
-    expect(await send(container({}, { WorkingDir: "tmp" }))).to.deep.equal({ status: 400, message });
-  });
 });

@@ -129,7 +129,7 @@ export const changesOf = (before: Task | undefined, task: Task, at: number, netw
   const [formerKills, kills] = [before.status?.oomKills, task.status?.oomKills];
   if (kills !== undefined && kills.lastAt !== formerKills?.lastAt) events.push(event("oom"));
   if (hasProcess(before) && (!hasProcess(task) || isRestarted)) {
-    // Earlier agents report only the kill that ends a container.
+    // An agent that was stopped meanwhile has counted no kills, but finds the one that has ended the container.
     if (kills === undefined && isOomKilled(task)) events.push(event("oom"));
     events.push(...mountEvents("unmount", task, at), event("die", { exitCode: String(task.status?.exitCode ?? 0) }));
   }

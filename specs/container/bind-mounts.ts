@@ -4,7 +4,7 @@ import type { Mount } from "#proto/gen/types.ts";
 
 export const RECURSIVE_MODES: readonly string[] = ["enabled", "disabled", "writable", "readonly"];
 
-/** The value of `Mount.recursive`. The default is absent, so that nodes of earlier versions can run the task. */
+/** The value of `Mount.recursive`. The default is absent, so that naming it replaces no task. */
 export const recursiveMode = (written: string): string | undefined =>
   written === "" || written === "enabled" ? undefined : written;
 

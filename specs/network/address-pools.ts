@@ -40,7 +40,7 @@ export const RESERVED: readonly UsedPrefix[] = RESERVED_PREFIXES.map(({ prefix, 
   owner: `tswarm itself, which reserves it for ${purpose}`,
 }));
 
-/** Leaves a malformed pool as it is: a cluster may have one from an earlier version, which must be removable. */
+/** Leaves a malformed pool as it is, so that it can be reported or removed. */
 export const canonicalPool = (pool: string): string => {
   const block = readBlock(pool);
   return block === undefined ? pool : formatBlock(block);

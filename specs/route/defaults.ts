@@ -20,7 +20,7 @@ export const plainSource = (source: string): string => {
   return readBlock(source) === undefined || hasHostBits(source) ? source : canonicalPrefix(source);
 };
 
-/** Options that say what is the default anyway are absent, so that they need no later cluster version. */
+/** Options that say what is the default anyway are absent, so that equal routes have equal specs. */
 const setOptions = (options: Partial<Route>): Partial<Route> =>
   Object.fromEntries(Object.entries(options).filter(([, value]) => value));
 

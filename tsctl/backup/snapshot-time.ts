@@ -7,6 +7,6 @@ export const AT_HELP =
 export const snapshotTime = (at: number): string =>
   new Date(Math.ceil(at / 1_000) * 1_000).toISOString().replace(/\.\d+/, "");
 
-/** Managers of earlier versions don't tell the time. */
+/** Names the time too, if it is known. */
 export const snapshotText = (id: string, at: number | undefined): string =>
   at ? `snapshot ${id} of ${snapshotTime(at)}` : `snapshot ${id}`;

@@ -98,7 +98,7 @@ const show = (cli: Cli, { root, rotation }: GetCaResponse, options: Options): vo
 
 /** The token of a user names the CA. */
 const warnOfTokens = async (cli: Cli): Promise<void> => {
-  // Earlier managers have no users.
+  // The rotation has begun, so a failure of this call must not fail the command.
   const { users = [] } = (await (await cli.control()).listUsers({}).catch(() => undefined)) ?? {};
   const names = users.filter(({ token }) => token?.caDigest).map(userName);
   if (names.length > 0)

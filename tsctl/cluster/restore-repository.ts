@@ -63,7 +63,7 @@ export const restoreState = (cli: Cli, start: RestoreStart, keyFile: string | un
   return keyFile ? withKey() : sendRestore(cli, start).catch(askForKey);
 };
 
-/** Undefined unless this version or a later one has restored the cluster from that repository. */
+/** Undefined unless the cluster was restored from that repository. */
 export const readRecovery = async (cli: Cli, { url }: RestoreRepository): Promise<Recovery | undefined> => {
   const { backups } = await (await cli.control()).listBackups({});
   return backups.find(({ id, repository }) => id === STATE_SERIES && repository === url)?.recovery;

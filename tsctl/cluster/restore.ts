@@ -1,6 +1,7 @@
 import { type Command, Option } from "commander";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { RestoreRepository, RestoreResponse, RestoreStart } from "#proto/gen/node.ts";
+import type { Recovery } from "#proto/gen/types.ts";
 import { isUnfinished } from "#proto/model/backup.ts";
 import { explainOlderState, printChosen } from "#tsctl/backup/chosen-snapshots.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
@@ -65,32 +66,27 @@ const fromDatastore = async (cli: Cli, start: RestoreStart, { keyFile }: Flags):
   return outcomeOf(answer, "etcd");
 };
 
-const awaitData = async (cli: Cli, repository: RestoreRepository): Promise<void> => {
+const requireRecovery = async (cli: Cli, repository: RestoreRepository): Promise<Recovery> => {
   const recovery = await readRecovery(cli, repository);
-  if (recovery === undefined)
-    warn(cli, "the agent has an earlier version, which restores no images, and always the latest volumes");
-  else {
-    const restores = (await (await cli.control()).listBackups({})).restores.filter(isUnfinished);
-    printChosen(cli, recovery, restores);
-    explainOlderState(cli, recovery, restores);
-    const missing = await completeImages([cli], repository, recovery);
-    printRecovery(cli, recovery, missing);
-    warn(cli, ...missing.map(missingImageText));
-    // As for volumes, only a failed download fails the command.
-    if (missing.some(({ isInUse, snapshot }) => isInUse && snapshot)) cli.exit(1);
-  }
+  if (recovery !== undefined) return recovery;
+  throw fieldError("not_found", "--repository", "the managers have no record of this restore", "See: tsctl status");
+};
+
+const awaitData = async (cli: Cli, repository: RestoreRepository): Promise<void> => {
+  const recovery = await requireRecovery(cli, repository);
+  const restores = (await (await cli.control()).listBackups({})).restores.filter(isUnfinished);
+  printChosen(cli, recovery, restores);
+  explainOlderState(cli, recovery, restores);
+  const missing = await completeImages([cli], repository, recovery);
+  printRecovery(cli, recovery, missing);
+  warn(cli, ...missing.map(missingImageText));
+  // As for volumes, only a failed download fails the command.
+  if (missing.some(({ isInUse, snapshot }) => isInUse && snapshot)) cli.exit(1);
   await awaitVolumes(cli);
 };
 
 const awaitServices = async (cli: Cli, repository: RestoreRepository, nodeId: string): Promise<void> => {
-  const recovery = await readRecovery(cli, repository);
-  if (recovery === undefined)
-    throw fieldError(
-      "unsupported",
-      "--wait",
-      "the agent has an earlier version",
-      "The restore goes on. See: tsctl status",
-    );
+  const recovery = await requireRecovery(cli, repository);
   const missing = await completeImages([cli], repository, recovery);
   await awaitRecovery(
     cli,

@@ -47,14 +47,7 @@ const connectTo = async (
     return connection.withToken(token!);
   } catch (error) {
     socket.destroy();
-    if (!(error instanceof TswarmError) || error.code !== "unsupported") throw error;
-    throw fieldError(
-      "unsupported",
-      "token",
-      `the manager at ${host} is too old for tokens`,
-      "Upgrade the cluster",
-      error,
-    );
+    throw error;
   } finally {
     clearTimeout(timer);
   }
@@ -66,7 +59,7 @@ export const connectWithToken = async (endpoint: Endpoint, onTime?: (time: numbe
     throw fieldError(
       "invalid",
       "token",
-      "that of `tsctl cluster viewer` does not name the cluster's CA",
+      "it does not name the cluster's CA",
       "Use a context with --ca, or get a new token with `tsctl user rotate`",
     );
   const errors: unknown[] = [];

@@ -1,5 +1,5 @@
 import { sep } from "node:path";
-import { fieldError } from "#base/errors.ts";
+import { fieldError, TswarmError } from "#base/errors.ts";
 import { archiveOf, callFiles } from "#client/archives.ts";
 import type { FileInfo } from "#proto/gen/control.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
@@ -70,7 +70,7 @@ const copyFromContainer = async (cli: Cli, source: ContainerPath, to: string, op
   const outputs = callFiles(await cli.control(), ref, { $case: "read", value: path });
   const first = await outputs.next();
   const info = first.value?.$case === "info" ? first.value.value : undefined;
-  if (info === undefined) throw fieldError("unsupported", "container", "its node is too old", "Upgrade the node");
+  if (info === undefined) throw new TswarmError("internal", "the node did not describe the file");
   const archive = archiveOf(outputs);
   if (to === "-") return printArchive(cli, archive);
   const top = isContent(path) ? "." : info.name;

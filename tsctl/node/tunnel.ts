@@ -53,8 +53,8 @@ export const untilTunnelWorks = async (
         throw fieldError(
           "conflict",
           "--tunnel",
-          "the managers have not kept it",
-          "Upgrade them, and repeat the command",
+          "another change has turned it off",
+          "Repeat the command if the node needs a tunnel",
         );
     }
     waiting.reportEarlyEnd(`answers to ${nodeName(node)} in the tunnel, before it uses it`, "tsctl net tunnels");

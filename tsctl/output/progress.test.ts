@@ -49,7 +49,8 @@ verify: Service web converged
 
   it("counts the replicas that still run the old version", () => {
     const old = { state: TASK_RUNNING, outdated: true };
-    const lines = progressLines(rollout(3, [{ state: TASK_RUNNING }, old, { ...old, error: "no free port" }]), "");
+    const slots = [{ state: TASK_RUNNING }, old, { ...old, error: "no free port" }];
+    const lines = progressLines(rollout(3, slots, { outdated: 2 }), "");
     expect(lines[0]).to.equal("overall progress: 1 out of 3 tasks, 2 run the old version");
     expect(lines.slice(2)).to.deep.equal(["2/3: old version running", "3/3: old version running no free port"]);
   });

@@ -29,12 +29,10 @@ const slotLine = (slot: SlotRollout | undefined, index: number, count: number): 
 };
 
 /** Such as "2 out of 4 tasks", or "1 out of 4 tasks, 3 run the old version" during an update. */
-const countText = ({ desired, running, updated, completed, outdated }: ServiceRollout): string => {
+const countText = ({ desired, updated, completed, outdated = 0 }: ServiceRollout): string => {
   const count = `${updated + completed} out of ${desired} tasks`;
-  // Leaders of earlier versions don't count them.
-  const old = outdated ?? running - updated;
-  if (old <= 0) return count;
-  return `${count}, ${old} ${old === 1 ? "runs" : "run"} the old version`;
+  if (outdated === 0) return count;
+  return `${count}, ${outdated} ${outdated === 1 ? "runs" : "run"} the old version`;
 };
 
 /** Whether all replicas run the new spec, but the monitor time of some has not passed. */

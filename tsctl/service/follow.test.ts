@@ -71,11 +71,10 @@ describe("waiting for services", () => {
     return tsctl(cluster, ["service", "wait", ...flags, "web"], { control: { followService } });
   };
 
-  it("waits for former tasks only with --stopped, which an earlier leader refuses", async () => {
+  it("waits for former tasks only with --stopped", async () => {
     expect((await waitThrough([], { stopping: 1 })).code).to.equal(0);
     const { out, code } = await waitThrough(["--stopped"], { stopping: 1 }, { stopping: 0 });
     expect([code, /has not stopped.*converged/s.test(out)], out).to.eql([0, true]);
-    expect((await waitThrough(["--stopped"], {})).err).to.include("Upgrade");
   });
 
   it("does not call a task old whose container has just exited", async () => {

@@ -11,7 +11,6 @@ import { type RegistryAuthFlag, registryAuth, registryAuthOption } from "#tsctl/
 import type { StackSpecs } from "#tsctl/policy/impact.ts";
 import { type Shipped, shippedOf } from "#tsctl/stack/describe-shipped.ts";
 import { listStackServices } from "#tsctl/stack/members.ts";
-import { sendToAnyVersion } from "#tsctl/stack/older-cluster.ts";
 import { readStack, type StackFileOptions } from "#tsctl/stack/read.ts";
 
 const RESOLVE_IMAGE = {
@@ -87,7 +86,7 @@ export const sendStack = async (
     resolveImage: RESOLVE_IMAGE[options.resolveImage],
     registryAuth: await registryAuth(cli, options, images),
   };
-  const response = await sendToAnyVersion(cli.err, request, (sent) => control[method](sent)).catch(async (error) => {
+  const response = await control[method](request).catch(async (error) => {
     const { locateInFile } = await import("#specs/stack/locate.ts");
     throw error instanceof TswarmError ? locateInFile(adviseBuild(error, places), places) : error;
   });

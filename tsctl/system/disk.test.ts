@@ -33,14 +33,17 @@ describe("commands about disk space", () => {
     ]);
   });
 
-  it("image prune sends all labels in one filter, as nodes expect", async () => {
+  it("image prune sends each label that spares an image", async () => {
     const sent = [];
     const disk = async ({ prune }) => {
       sent.push(...prune.filters);
       return DiskResponse.fromPartial({});
     };
     await run("image prune -f --filter label!=a --filter label!=b", { disk });
-    expect(sent).to.deep.equal([{ key: "label!", values: ["a", "b"] }]);
+    expect(sent).to.deep.equal([
+      { key: "label!", values: ["a"] },
+      { key: "label!", values: ["b"] },
+    ]);
   });
 
   it("builder prune removes only the build cache", async () => {

@@ -83,11 +83,11 @@ export const pruneImages = async (
   given: readonly Filter[],
   buildCache = false,
 ): Promise<number> => {
-  // Earlier nodes expect each key once. Times are in seconds, as in Docker's API.
-  const filters = [...Map.groupBy(given, ({ key }) => key)].map(([key, same]) => {
-    const values = same.flatMap((filter) => filter.values);
-    return { key, values: key === "until" ? values.map((ms) => String(Number(ms) / 1_000)) : values };
-  });
+  // Times are in seconds, as in Docker's API.
+  const filters = given.map(({ key, values }) => ({
+    key,
+    values: key === "until" ? values.map((ms) => String(Number(ms) / 1_000)) : values,
+  }));
   const answers = await askForDisk(cli, options, {
     images: true,
     named: options.all ?? false,

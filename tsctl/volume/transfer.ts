@@ -53,7 +53,7 @@ export const fillVolume = async (
   try {
     warn(cli, ...(await control.acceptVolumeLoss({ name, fromArchive: true, nodeId })).warnings);
   } catch (error) {
-    const { code, message } = TswarmError.from(error);
-    if (code !== "unsupported") warn(cli, `the files are in place, but ${name} may still count as lost: ${message}`);
+    const { message } = TswarmError.from(error);
+    warn(cli, `the files are in place, but ${name} may still count as lost: ${message}`);
   }
 };

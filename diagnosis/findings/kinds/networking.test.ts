@@ -15,7 +15,7 @@ const read = (silent: Readonly<Record<number, string>>, more: Changes = {}) => {
     const report = { kind: "path", object, problem: "missing", expected: "", found: "no answer", since: NOW };
     const path = {
       scope: object.split(" ")[0],
-      node: /\bnode (\S+)$/.exec(object)?.[1] ?? "",
+      node: /\bnode (\S+)$/.exec(object)?.[1] ?? (object === "all other nodes" ? "" : "192.0.2.3"),
       from: "web.1",
       to: /^container (.*)/.exec(object)?.[1] ?? "db.1",
     };

@@ -136,7 +136,7 @@ export const containersSilent = declareKind({
         const { path, network = "", found, since } = drift;
         if (path === undefined || !node.isReady) return [];
         const { scope, from, to } = path;
-        // Nodes know each other only by their addresses. Earlier versions don't report that of a container's node.
+        // Nodes know each other only by their addresses. A report about all other nodes has none.
         const other = cluster.nodes.find(({ address, tasks }) =>
           path.node ? address === path.node : tasks.some(({ task }) => task.name === to),
         );

@@ -110,7 +110,7 @@ const addTunnel = ({ nodeRef, isPrepared }: { nodeRef: string; isPrepared: boole
   isPrepared ? commandLine`tsctl node update --tunnel ${nodeRef}` : "sudo apt-get install wireguard-tools";
 
 const preparation = (isPrepared: boolean): string =>
-  isPrepared ? "" : ". Before `tsctl node update --tunnel`, all hosts need WireGuard and this version of tswarm";
+  isPrepared ? "" : ". Before `tsctl node update --tunnel`, all hosts need WireGuard";
 
 /** Only advice, because a host may just leave by another address. If its overlays fail, that is a finding of its own. */
 export const addressTranslated = declareKind({

@@ -30,7 +30,8 @@ const why = async (to, server, options = {}, methods = {}) => {
     return probe.kind === ProbeKind.PROBE_TCP || probe.dialogue?.tls ? server.connect(probe) : {};
   };
   const control = fakeControl({
-    ...Object.fromEntries(["listFaults", "trace", "logs", "flows"].map((name) => [name, failing("unsupported")])),
+    listFaults: () => ({ faults: [] }),
+    ...Object.fromEntries(["trace", "logs", "flows"].map((name) => [name, failing("unsupported")])),
     listNodes: () => ({ nodes: smallCluster.nodes.map((node) => ({ node })) }),
     listNetworks: () => smallCluster,
     listServices: () => ({ services: smallCluster.services.map((service) => ServiceView.fromPartial({ service })) }),
@@ -38,7 +39,6 @@ const why = async (to, server, options = {}, methods = {}) => {
     getCluster: () => ({}),
     doctor: () => [],
     probe({ probes }) {
-      if (server.isLeaderOld && probes.some(({ dialogue }) => dialogue?.websocket)) failing("unsupported")();
       const results = createQueue();
       const sending = probes.map(async (probe, index) => {
         const addresses = [probe.target.startsWith("web") ? "10.0.1.100" : probe.target];
@@ -178,13 +178,6 @@ describe("a request", () => {
       const connect = ({ httpPath }) => (httpPath ? { outcome: "failed", error: "the node did not answer" } : {});
       expect((await answers(url, { connect })).join()).to.match(/^the answer to GET \/ is unknown: the node did/);
     });
-
-  it("for a WebSocket gets no verdict from an older agent or leader", async () => {
-    for (const isLeaderOld of [false, true])
-      expect((await answers("ws://web/", { ...oneWorker(1), isLeaderOld })).join()).to.match(
-        /^the WebSocket.*not tried.*too old/,
-      );
-  });
 
   it("over TLS follows redirects", async () => {
     const redirecting = (location) => ({

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { createFairLimiter } from "#base/flow-control/fair-limiter.ts";
 import { realClock } from "#base/node/system.ts";
 import type { Control } from "#client/connection.ts";
-import { BATCH, resultsOf } from "#diagnosis/paths/gather/send-probes.ts";
+import { BATCH } from "#diagnosis/paths/gather/send-probes.ts";
 import type { ClusterView } from "#diagnosis/paths/model/cluster-view.ts";
 import { isAddress } from "#net/model/cidr.ts";
 import { Probe, ProbeResult } from "#proto/gen/control.ts";
@@ -105,7 +105,7 @@ export const startExamination = (
       }, durationOf(probe) + patienceMs),
     );
     try {
-      for await (const result of resultsOf(control, { probes: batch.map(({ probe }) => probe), hold: false }, signal)) {
+      for await (const result of control.probe({ probes: batch.map(({ probe }) => probe), hold: false }, { signal })) {
         const { nodeId, resolve } = batch[result.index]!;
         clearTimeout(timers[result.index]);
         resolve(asEvidence(result));

@@ -95,7 +95,7 @@ export const examineFromOutside = async (
     fieldError(
       "unsupported",
       "from",
-      `${path.client.place.node} can't be probed from outside: ${why || "its agent is too old"}`,
+      `${path.client.place.node} can't be probed from outside: ${why}`,
       exam.signal.aborted ? "Raise --timeout" : "Use another node as the client",
     );
   const gapIn = ({ error, nodes }: Traced): string | undefined => error ?? nodes.get(nodeId)?.error;

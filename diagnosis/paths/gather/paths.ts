@@ -1,7 +1,6 @@
 // Gathers the evidence for paths under one deadline.
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { TswarmError } from "#base/errors.ts";
 import type { Control } from "#client/connection.ts";
 import { portTaken } from "#diagnosis/paths/causes/cluster/ports.ts";
 import { namedServer } from "#diagnosis/paths/causes/server/exchange.ts";
@@ -52,8 +51,7 @@ export const readFaults = async ({ control, signal }: Examination): Promise<Faul
   try {
     return (await control.listFaults({}, { signal })).faults;
   } catch (error) {
-    // Earlier managers have no faults.
-    if (signal.aborted || TswarmError.from(error).code === "unsupported") return [];
+    if (signal.aborted) return [];
     throw error;
   }
 };

@@ -106,7 +106,7 @@ export const examineQuality = async (
   ]);
   const unsent = measured.find(({ series }) => series !== undefined && series.series === undefined)?.series;
   const gaps = unsent
-    ? [`Loss was not measured: ${unsent.error || "the agent of the client's node is too old"}`]
+    ? [`Loss was not measured: ${unsent.error}`]
     : [...errors].map((error) => `A measurement has failed: ${error}`);
   const attempts = destinations.map((to) => attemptAt(evidence, to));
   if (protocol === "tcp" && attempts.some(({ size, segmentSize }) => !size?.bytes && !segmentSize?.bytes))

@@ -1,35 +1,9 @@
-import { TswarmError } from "#base/errors.ts";
 import type { Control } from "#client/connection.ts";
-import { Probe, type ProbeRequest, ProbeResult } from "#proto/gen/control.ts";
+import { Probe, ProbeResult } from "#proto/gen/control.ts";
 
 /** The managers accept 20,000 probes at a time, and 200 that stay open. */
 export const BATCH = 10_000;
 export const HELD_BATCH = 100;
-
-const BEFORE_VERSION_7 = { sourcePort: undefined, dnsName: undefined, dialogue: undefined } as const;
-
-/** An earlier leader refuses a whole request for one field that it lacks. It then gets what it knows. */
-export async function* resultsOf(
-  control: Control,
-  request: ProbeRequest,
-  signal: AbortSignal,
-): AsyncGenerator<ProbeResult> {
-  try {
-    return yield* control.probe(request, { signal });
-  } catch (error) {
-    if (TswarmError.from(error).code !== "unsupported") throw error;
-  }
-  const hasUpgrades = request.probes.some(({ dialogue }) => dialogue?.websocket);
-  const known: { index: number; probe: Probe }[] = [];
-  for (const [index, probe] of request.probes.entries())
-    if (hasUpgrades ? probe.dialogue?.websocket : (probe.series ?? probe.arrival ?? probe.station))
-      yield ProbeResult.fromPartial({ index, outcome: "failed", error: "the leader is too old for this probe" });
-    else known.push({ index, probe: hasUpgrades ? probe : { ...probe, ...BEFORE_VERSION_7 } });
-  if (known.length === 0) return;
-  const rest = { ...request, probes: known.map(({ probe }) => probe) };
-  for await (const result of hasUpgrades ? resultsOf(control, rest, signal) : control.probe(rest, { signal }))
-    yield { ...result, index: known[result.index]!.index };
-}
 
 /** With `whileOpen`, there may be `HELD_BATCH` probes, whose TCP connections stay open during that call. */
 export const sendBatch = async (
@@ -42,7 +16,7 @@ export const sendBatch = async (
   const controller = new AbortController();
   const request = { probes: probes.map((probe) => Probe.fromPartial(probe)), hold: whileOpen !== undefined };
   let missing = probes.length;
-  for await (const result of resultsOf(control, request, controller.signal)) {
+  for await (const result of control.probe(request, { signal: controller.signal })) {
     results[result.index] = result;
     missing--;
     if (missing > 0) continue;

@@ -21,7 +21,7 @@ const RECENT_MS = 300_000;
 const READ_MS = 400;
 const MOST = { servers: 8, clients: 4, neighbours: 8, requests: 500, flows: 16 } as const;
 
-/** A source that fails becomes a note, unless this version of the managers or this log driver lacks it. */
+/** A source that fails becomes a note, unless the log driver keeps no log. */
 const noting = (exam: Examination, { gaps }: Traffic, what: string, reading: Promise<unknown>): Promise<unknown> =>
   reading.catch((thrown) => {
     const { code, message } = TswarmError.from(thrown);

@@ -20,7 +20,7 @@ import {
 import { routeRedirect } from "#diagnosis/paths/causes/routes/redirects.ts";
 import { proxyUntrusted } from "#diagnosis/paths/causes/server/rejections.ts";
 import { bodyTruncated, httpError, tlsExpected } from "#diagnosis/paths/causes/server/replies.ts";
-import { noUpgrade, upgradeUntried } from "#diagnosis/paths/causes/server/websocket.ts";
+import { noUpgrade } from "#diagnosis/paths/causes/server/websocket.ts";
 import { inTime } from "#diagnosis/paths/judge/path-checks.ts";
 import { pathVerdict } from "#diagnosis/paths/judge/path-verdict.ts";
 import {
@@ -135,8 +135,7 @@ const unaskedProxies = ({ answers }: Judged): Problem | undefined => {
 
 const answer: Test<Judged> = (judged) => {
   const { url, route, direct, answers, toTask } = judged;
-  const untried = firstFound([...answers, ...direct], ({ result }) => upgradeUntried(judged.path, result));
-  const refused = untried ?? pathRefused(judged) ?? firstFound(direct, (each) => headersRejected(judged, each));
+  const refused = pathRefused(judged) ?? firstFound(direct, (each) => headersRejected(judged, each));
   if (refused) return refused;
   // With a password, the client gets what the tasks answer. They may ask for it too.
   const statuses = needsPassword(judged)

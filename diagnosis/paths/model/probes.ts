@@ -12,8 +12,6 @@ export const OWN_DNS = "127.0.0.11";
 export const REQUEST_MS = 4_000;
 /** Tests have no `--timeout`. */
 export const TEST_REQUEST_MS = 10_000;
-/** Earlier agents wait no longer for an answer. */
-const EARLIER_LIMIT_MS = 10_000;
 /** How long a server gets to close a new connection. */
 const LISTEN_MS = 300;
 /** The time of a handshake includes this pause for each packet that had to be repeated. */
@@ -57,8 +55,7 @@ export const socketsIn = ({ sender, port }: Server, timeoutMs = 1): Partial<Prob
 export const requestMsOf = ({ requestMs = REQUEST_MS }: Path): number => requestMs;
 
 /** How long the agent has waited for the answer. */
-export const waitedMs = (path: Path, result?: ProbeResult): number =>
-  result?.timeoutMs ?? Math.min(requestMsOf(path), EARLIER_LIMIT_MS);
+export const waitedMs = (path: Path, result?: ProbeResult): number => result?.timeoutMs ?? requestMsOf(path);
 
 /** Browsers come through routes and from outside. Other clients send no origin. */
 export const upgradeOf = ({ isWebSocket, viaProxy, forwards, client }: Path): WebSocketRequest | undefined =>

@@ -67,7 +67,7 @@ export type TracedFlow = Connection & {
   /** Sends equal probes only once. */
   readonly ask: Ask;
   read(at: Namespace, kind: ProbeKind, query?: Partial<StationQuery>): Promise<ProbeResult>;
-  /** Undefined if the node does not answer, or has an older version. */
+  /** Undefined if the node does not answer. */
   stateOf(at: Namespace, query: Partial<StationQuery>): Promise<KernelState | undefined>;
   /** The packet as it was when a namespace chose its route. */
   queryOf(hop: PacketTrace): StationQuery;

@@ -217,7 +217,7 @@ describe("the body of a request to create a container", () => {
     ]);
   });
 
-  it("leaves out an empty UsernsMode, which older nodes don't know", () => {
+  it("leaves out an empty UsernsMode", () => {
     expect(create({ HostConfig: { UsernsMode: "" } }).spec!.container!.usernsMode).to.equal(undefined);
   });
 

@@ -29,7 +29,7 @@ export const containerSettings = settingFields<TaskSpec>("container", {
   "task.container.capDrop": unchanged("command"),
   // -1 means the node's default, as in Docker's command line.
   "task.container.memorySwappiness": converted("integer", (value) => (value < 0 ? undefined : value)),
-  // Clients always send it, and clusters with older nodes would refuse even an empty one.
+  // Clients always send it. An empty one must not count as a change of the spec.
   "task.container.usernsMode": converted("text", (mode) => mode || undefined),
   "task.limits.pids": converted("integer", (limit) => Math.max(0, limit)),
   "task.container.diskWeight": { read: weightOf },

@@ -33,7 +33,7 @@ export type Lookup = NameLookup & {
   problem(reason: string, remedy: string): Problem;
 };
 
-/** Undefined for an address. Older agents tell only the addresses that they have found. */
+/** Undefined for an address. */
 export const lookupOf = ({ path, client: seen }: Evidence): Lookup | undefined => {
   const [lookup, { client, to }] = [seen.lookup?.program?.lookup, path];
   if (lookup === undefined) return undefined;

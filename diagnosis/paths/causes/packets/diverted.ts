@@ -17,8 +17,7 @@ const readFwdRules = async (flow: TracedFlow, at: Namespace, side: string, link:
     ProbeKind.PROBE_FIREWALL,
     side === "ingress" ? { inLink: link } : { links: [link] },
   );
-  // Older agents list the rules that drop.
-  return rules.filter((rule) => / fwd (ip6? )?to /.test(rule));
+  return rules;
 };
 
 /** The link at which filters take the packet next. */

@@ -245,6 +245,12 @@ describe("the trace of a packet", () => {
     assert.equal((await problemOf(flow, answering({ "id-node1": { route } }))).code, "not_forwarding");
   });
 
+  it("says that the loopback addresses of a node are closed to containers", async () => {
+    const verdict = rule({ isOwn: true, family: "inet", chain: "early_prerouting" });
+    const flow = flowOf(at(NODE1, { ...SYN, destination: "127.0.0.1" }, link(false), verdict));
+    assert.equal((await problemOf(flow, answering({}))).code, "closed_port");
+  });
+
   it("does not blame a queue that has passed the packet on", async () => {
     const rules = at(SERVER, SYN, rule({ action: "queue", text: "queue bypass" }), rule());
     assert.match((await problemOf(flowOf([...SENT, ...ARRIVED, ...rules]))).reason, /dport 80 drop/);

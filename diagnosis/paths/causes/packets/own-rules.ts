@@ -11,7 +11,7 @@ import { isQueueLink, type PacketEvent, type PacketTrace } from "#diagnosis/path
 import type { Problem } from "#diagnosis/paths/model/problem.ts";
 import { blameRule, ruleText } from "#diagnosis/paths/model/rule-text.ts";
 import type { TracedFlow } from "#diagnosis/paths/model/traced-flow.ts";
-import { contains } from "#net/model/cidr.ts";
+import { contains, isLoopback } from "#net/model/cidr.ts";
 import { overlayPorts } from "#net/model/encryption.ts";
 import { FAULT_LINK_PREFIX, FAULT_TABLE, faultIdsIn } from "#net/model/fault-names.ts";
 import type { RuleMatch } from "#proto/gen/trace.ts";
@@ -108,8 +108,8 @@ const closedPort = declareCause({
   code: "closed_port",
   meaning: "The port is closed to containers: one of the managers, of the overlay networks, or on the node's loopback.",
   find(dropped: Dropped) {
-    const { flow, rule, packet, traffic } = dropped;
-    if (rule.chain === "loopback")
+    const { flow, packet, traffic } = dropped;
+    if (isLoopback(packet.destination))
       return because(
         dropped,
         "containers can't reach the loopback addresses of their node",
@@ -185,8 +185,6 @@ const CHAINS: Readonly<Record<string, (dropped: Dropped) => Promise<Problem | un
   "inet resets": invalidState,
   "inet early_output": invalidState,
   "inet early_prerouting": closedPort,
-  // Of earlier agents.
-  "inet loopback": closedPort,
   "inet no_router": noRouter,
   "inet encrypted_input": encryptionRequired,
   "inet encrypted_output": encryptionRequired,

@@ -46,7 +46,7 @@ describe("redirects with cookies", () => {
     );
   });
 
-  it("are not followed if an older agent does not tell the cookie", () => {
+  it("are not followed if the agent has left out the cookies", () => {
     const first = ProbeResult.fromPartial({ httpStatus: 302, page: { location: "/", setsCookie: true } });
     expect(lastRedirect(START, first)).to.equal(undefined);
   });

@@ -43,7 +43,7 @@ export const lastRedirect = (
     if (!page?.location || !REDIRECTS.includes(httpStatus) || last?.isLoop) break;
     const url = URL.parse(page.location, visits[i]!.url.href);
     if (url === null || !/^https?:$/.test(url.protocol)) return undefined;
-    // Older agents don't tell the cookie, with which the next answer may be another one.
+    // Agents leave out the cookies if there are too many. With them, the next answer may be another one.
     if (page.setsCookie && page.cookies.length === 0 && !isOther(url)) return undefined;
     const cookies = withCookies(last?.cookies ?? [], page.cookies, visits[i]!.url);
     const sent = cookieHeader(cookies, url);

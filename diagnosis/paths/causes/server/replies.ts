@@ -8,7 +8,7 @@ import { notReading } from "#diagnosis/paths/causes/server/queues.ts";
 import { lastRedirect, redirect, redirectLoop, redirectText } from "#diagnosis/paths/causes/server/redirects.ts";
 import { isEnded, isServed, REJECTIONS } from "#diagnosis/paths/causes/server/rejections.ts";
 import { isBlocked, withWait } from "#diagnosis/paths/causes/server/waits.ts";
-import { noUpgrade, upgradeUntried } from "#diagnosis/paths/causes/server/websocket.ts";
+import { noUpgrade } from "#diagnosis/paths/causes/server/websocket.ts";
 import { isComplaint } from "#diagnosis/paths/model/complaints.ts";
 import { type Evidence, isAnswered, seenAt, wasTried } from "#diagnosis/paths/model/evidence.ts";
 import type { Server } from "#diagnosis/paths/model/parties.ts";
@@ -291,8 +291,6 @@ const unsent = ({ path, server, result }: Exchange): Problem | undefined => {
 const OF_ANSWER = [unsent, turnedAway, tlsExpected, notHttp, notUpgraded, badBody, httpError, redirected];
 
 export const replyProblem = (exchange: Exchange): Problem | undefined => {
-  const untried = upgradeUntried(exchange.path, exchange.result);
-  if (untried) return untried;
   if (isEnded(exchange.result)) return ended(exchange);
   return exchange.result.reply === "silent" ? silent(exchange) : firstFound(OF_ANSWER, (cause) => cause(exchange));
 };

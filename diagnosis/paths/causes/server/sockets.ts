@@ -156,7 +156,7 @@ export const listenerProblem = (evidence: Evidence, server: Server): Problem | u
     (each) => each?.outcome === "refused",
   );
   const address = server.address ?? (isRefused ? addressBehindPort(path, server) : undefined);
-  // Older agents tell only the addresses of sockets.
+  // An agent that could not examine the server's processes tells only the addresses of sockets.
   const sockets =
     result.server?.sockets.filter(({ udp }) => udp === (path.to.protocol === "udp")) ??
     listeners(result, path, server.port).map((socket) => ServerSocket.fromPartial({ address: socket.address || "::" }));

@@ -11,7 +11,7 @@ import {
   slowPageRemedy,
   unknownAnswer,
 } from "#diagnosis/paths/causes/server/replies.ts";
-import { noUpgrade, upgradeUntried } from "#diagnosis/paths/causes/server/websocket.ts";
+import { noUpgrade } from "#diagnosis/paths/causes/server/websocket.ts";
 import { type Evidence, seenAt, wasTried } from "#diagnosis/paths/model/evidence.ts";
 import type { Server } from "#diagnosis/paths/model/parties.ts";
 import type { Path } from "#diagnosis/paths/model/path.ts";
@@ -214,8 +214,7 @@ const unanswered = (path: Path, server: Server, result: ProbeResult): Problem | 
 export const tlsProblems = (evidence: Evidence): (Problem | undefined)[] =>
   tlsServersOf(evidence.path).map((server) => {
     const [{ path }, { handshake }] = [evidence, seenAt(evidence, server)];
-    const [seen, untried] = [handshake?.program?.tls, upgradeUntried(path, handshake)];
-    if (untried) return untried;
+    const seen = handshake?.program?.tls;
     if (path.httpsPath && handshake && !wasTried(handshake)) return unknownAnswer(path.httpsPath, handshake);
     if (seen === undefined) return undefined;
     const [{ name, port, seeLog }, status = 0] = [server, seen.httpStatus];

@@ -30,13 +30,3 @@ export const noUpgrade = causesIn("The server's answer")({
     return { ...who, reason, remedy: remedyFor(httpStatus) };
   },
 });
-
-/** An older agent sends an ordinary request, whose answer says nothing about WebSockets. */
-export const upgradeUntried = ({ isWebSocket }: Path, result: ProbeResult | undefined): Problem | undefined => {
-  if (!isWebSocket || result === undefined || result.websocket) return undefined;
-  if (result.outcome !== "failed" && !(result.httpStatus || result.program?.tls?.httpStatus)) return undefined;
-  return {
-    reason: `the WebSocket handshake was not tried: ${result.error || "the agent of a node is too old for it"}`,
-    remedy: "Upgrade the nodes, or write the URL with http:// or https://",
-  };
-};

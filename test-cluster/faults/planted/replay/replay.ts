@@ -30,7 +30,7 @@ const NOT_RECORDED = { code: "unsupported", message: "the recording lacks this c
 /** The result of a probe that the recording lacks. */
 export type Otherwise = (probe: Probe) => object | undefined;
 
-/** `missing` gets the calls that the recording lacks. By default they fail, as they would with an earlier version of tswarm. */
+/** `missing` gets the calls that the recording lacks. By default they fail. */
 const playback = ({ calls }: Recording, missing: string[], otherwise?: Otherwise): Control => {
   const byKey = Map.groupBy(calls, ({ method, request }) => keyOf(method, request));
   /** Equal calls get their answers in order. The last answer is repeated. */
