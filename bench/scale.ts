@@ -3,8 +3,7 @@
 // Usage: node bench/scale.ts [nodes = 1000] [tasks = 1000,10000,100000]
 import { spawnSync } from "node:child_process";
 import { setFlagsFromString } from "node:v8";
-import { LARGE_LEADER_HEAP_GROWTH } from "#base/node/manager-heap.ts";
-import { MIN_SESSIONS } from "#control-plane/manager/connection-memory.ts";
+import { LARGE_LEADER_HEAP_GROWTH, LARGE_LEADER_SESSIONS } from "#base/node/manager-heap.ts";
 import { createNetwork, createService, updateService } from "#control-plane/operations/index.ts";
 import { MANAGER_HEAP } from "#node-agent/cluster/manager/manager-process.ts";
 import { NetworkSpec, PortConfig, ServiceSpec, type Task, TaskState } from "#proto/gen/types.ts";
@@ -25,7 +24,7 @@ const [nodes = 1_000, sizes = [1_000, 10_000, 100_000]] = [
   process.argv[2] && Number(process.argv[2]),
   process.argv[3]?.split(",").map(Number),
 ].map((given) => given || undefined) as [number?, number[]?];
-if (nodes >= MIN_SESSIONS) setFlagsFromString(LARGE_LEADER_HEAP_GROWTH);
+if (nodes >= LARGE_LEADER_SESSIONS) setFlagsFromString(LARGE_LEADER_HEAP_GROWTH);
 
 const specOf = (name: string, network: string, replicas: number): ServiceSpec =>
   ServiceSpec.fromPartial({

@@ -19,3 +19,4 @@ export const MANAGER_BUFFER_ACCOUNTING = "--external-memory-accounted-in-global-
  * idle leader gets there, because what waits for an agent's next heartbeat outlives the young generation.
  */
 export const LARGE_LEADER_HEAP_GROWTH = "--heap-growing-percent=25";
+export const LARGE_LEADER_SESSIONS = 400;

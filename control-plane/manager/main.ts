@@ -13,7 +13,7 @@ import { keepMemoryOutOfCoreDumps } from "#base/node/core-dumps.ts";
 import { loadIdentity, lockedSubject, type Membership } from "#base/node/identity-files.ts";
 import { watchLoopDelay } from "#base/node/loop-delay.ts";
 import { publishManagerAddress } from "#base/node/manager-address.ts";
-import { MANAGER_BUFFER_ACCOUNTING } from "#base/node/manager-heap.ts";
+import { LARGE_LEADER_HEAP_GROWTH, LARGE_LEADER_SESSIONS, MANAGER_BUFFER_ACCOUNTING } from "#base/node/manager-heap.ts";
 import { optimizeLater } from "#base/node/optimize-later.ts";
 import { caNames } from "#base/node/pki.ts";
 import { postponedTagsFile } from "#base/node/postponed-tags-file.ts";
@@ -39,7 +39,6 @@ import { followTraffic } from "#control-plane/controllers/traffic/follow-traffic
 import { openAgentPipe } from "#control-plane/manager/agent-pipe.ts";
 import { bootstrapCluster } from "#control-plane/manager/bootstrap.ts";
 import { parseManagerConfig } from "#control-plane/manager/config.ts";
-import { saveConnectionMemory } from "#control-plane/manager/connection-memory.ts";
 import { findLeader } from "#control-plane/manager/find-leader.ts";
 import { followLock } from "#control-plane/manager/follow-lock.ts";
 import { managerMembership } from "#control-plane/manager/membership.ts";
@@ -330,7 +329,9 @@ const main = async (): Promise<void> => {
     // Raft and forwarded commands must not wait behind thousands of agents.
     isUrgent: (client) => log.status().members.some(({ addr }) => comesFrom(client, callerAddress(addr))),
     nodeCount: () => replicated.state.count("node"),
-    beforeBuffer: saveConnectionMemory(dispatcher.sessions, logger),
+    onNodeConnected() {
+      if (dispatcher.sessions() >= LARGE_LEADER_SESSIONS) setFlagsFromString(LARGE_LEADER_HEAP_GROWTH);
+    },
     onInvalidCertificate: (address, reason) =>
       refusals.note(undefined, address, `its certificate is not valid: ${reason}`),
   });

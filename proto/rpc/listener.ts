@@ -130,8 +130,7 @@ export type ListenOptions = {
   readonly isUrgent?: (client: string) => boolean;
   /** So many more connections may be open before their handshake has ended, because all nodes may connect at once. */
   readonly nodeCount?: () => number;
-  /** Called directly before Node.js allocates a connection's buffer: once for TLS, and for a node once more for HTTP/2. */
-  readonly beforeBuffer?: () => void;
+  readonly onNodeConnected?: () => void;
 };
 
 const remoteOf = ({ remoteAddress, remotePort }: Socket): string => `${remoteAddress}:${remotePort}`;
@@ -215,7 +214,7 @@ const createAcceptor = (
  * Starts to listen for connections and passes them to `servers`. Rejects with `conflict` if the address can't be used.
  */
 export const listenSecurely = async (options: ListenOptions): Promise<SecureListener> => {
-  const { address, identity, servers, expired, users, onInvalidCertificate, beforeBuffer = () => {} } = options;
+  const { address, identity, servers, expired, users, onInvalidCertificate } = options;
   const insecure = ServerCredentials.createInsecure();
   const serverFor = { manager: servers.managers, worker: servers.workers };
   const anonymousInjector = servers.anonymous.createConnectionInjector(insecure);
@@ -247,7 +246,7 @@ export const listenSecurely = async (options: ListenOptions): Promise<SecureList
       ofNode.delete(surplus);
       surplus.destroy();
     }
-    beforeBuffer();
+    options.onNodeConnected?.();
     injector.injectConnection(socket);
   };
 
@@ -262,11 +261,7 @@ export const listenSecurely = async (options: ListenOptions): Promise<SecureList
   });
   const stopFollowing = identity.onReplaced((next) => tls.setSecureContext(secureContext(next)));
 
-  const tcp = createAcceptor(options, arrivals, (socket) => {
-    // TLS reads the client's first data in the next tick.
-    process.nextTick(beforeBuffer);
-    tls.emit("connection", socket);
-  });
+  const tcp = createAcceptor(options, arrivals, (socket) => void tls.emit("connection", socket));
   tls.on("tlsClientError", (_error, socket) => socket.destroy());
   tls.on("secureConnection", (socket) => {
     // gRPC reports the error on the streams of the connection.

@@ -102,7 +102,7 @@ export const ALLOWED: Readonly<Record<string, readonly string[]>> = {
 
 /** Folders and packages with the only code that may import them. */
 export const ONLY_IMPORTERS: Readonly<Record<string, readonly string[]>> = {
-  koffi: ["base/linux", "base/node/buffer-pages.ts", "base/node/handshake.ts", "net/kernel/nft.ts"],
+  koffi: ["base/linux", "base/node/handshake.ts", "net/kernel/nft.ts"],
   // Its native code does not load on the other systems where tsctl runs.
   "base/linux": ["net", "node-agent", "control-plane", "test-cluster", "bench"],
   dashboard: ["tsctl/dashboard.ts", "tsctl/cluster/viewer.ts", "scripts/reference/limits.ts", "bench"],
