@@ -54,15 +54,3 @@ export async function* archiveOf(answers: AsyncIterable<FilesAnswer>): AsyncGene
 /** Whether the path of a request does not exist, though its container or volume does. */
 export const isMissingFile = (error: unknown): boolean =>
   error instanceof TswarmError && error.code === "not_found" && error.issues[0]?.field === "path";
-
-/** Reads a stream into memory, and stops when it has more than `maxBytes`. The length of the result shows whether it has. */
-export const readUpTo = async (stream: AsyncIterable<Uint8Array>, maxBytes: number): Promise<Buffer> => {
-  const pieces: Uint8Array[] = [];
-  let size = 0;
-  for await (const piece of stream) {
-    pieces.push(piece);
-    size += piece.length;
-    if (size > maxBytes) break;
-  }
-  return Buffer.concat(pieces);
-};

@@ -4,7 +4,8 @@ import { compressionOf } from "#base/compression.ts";
 import { fieldError } from "#base/errors.ts";
 import { peek } from "#base/node/peek.ts";
 import { BLOCK, paddingFor, tarEnd, tarHeader } from "#base/node/tar/write-header.ts";
-import { readUpTo } from "#client/archives.ts";
+import { readUpTo } from "#base/read-up-to.ts";
+import { download } from "#engine-api/http/download.ts";
 
 /** A Dockerfile at a URL is kept in memory. */
 const MAX_DOCKERFILE_BYTES = 4 << 20;
@@ -30,12 +31,7 @@ export const remoteFiles = async (
 ): Promise<AsyncIterable<Uint8Array>> => {
   if (!/^https?:\/\//.test(url) || /\.git(?:#|$)/.test(url))
     throw fieldError("unsupported", "remote", `${url} is not the URL of an archive`, "Clone it, and build the folder");
-  const response = await fetch(url, { signal }).catch((cause) => {
-    throw fieldError("invalid", "remote", `can't download ${url}: ${(cause.cause ?? cause).message}`, "Check the URL");
-  });
-  if (!response.ok || !response.body)
-    throw fieldError("invalid", "remote", `${url} answered ${response.status}`, "Check the URL");
-  const { head, whole } = await peek(response.body, BLOCK);
+  const { head, whole } = await peek(await download("remote", url, signal, () => "invalid"), BLOCK);
   // The header of a tar archive has zeros, and text has none.
   const isArchive = compressionOf(head) !== undefined || head.subarray(0, BLOCK).includes(0);
   return isArchive ? whole : archiveOf(whole, dockerfile || "Dockerfile");

@@ -1,6 +1,6 @@
 // Reads whole files into memory, up to a limit. Devices such as /dev/zero and pipes may have no end.
 import { closeSync, openSync, readSync } from "node:fs";
-import { readUpTo } from "#client/archives.ts";
+import { readUpTo } from "#base/read-up-to.ts";
 import { fileReason } from "#tsctl/output/errors.ts";
 
 /** More than a request to the cluster can have. */

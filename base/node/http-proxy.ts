@@ -32,7 +32,7 @@ const isExempt = ({ hostname, port, protocol }: URL, entry: string): boolean => 
 export const selectProxy = (
   url: URL,
   env: Environment,
-  refuse: (variable: string, error: Error) => Error,
+  refuse: (variable: string, error: Error) => unknown,
 ): URL | undefined => {
   const variable = (name: string): string => env[name] || env[name.toLowerCase()] || "";
   const name = url.protocol === "https:" ? "HTTPS_PROXY" : "HTTP_PROXY";

@@ -2,7 +2,7 @@
 import type { IncomingMessage } from "node:http";
 import type { Duplex, Readable } from "node:stream";
 import { TswarmError } from "#base/errors.ts";
-import { readUpTo } from "#client/archives.ts";
+import { readUpTo } from "#base/read-up-to.ts";
 
 export const MAX_JSON_BYTES = 4 << 20;
 

@@ -1,6 +1,8 @@
 // Images of this node.
+
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { bytesOf, inPieces, upload } from "#client/archives.ts";
+import { download } from "#engine-api/http/download.ts";
 import { errorLine, jsonLines, whileWaiting } from "#engine-api/http/json-lines.ts";
 import { limitFilter } from "#engine-api/http/limit-filter.ts";
 import { filtersOf, flagOf } from "#engine-api/http/query.ts";
@@ -108,21 +110,7 @@ const importSource = async ({ query, request, signal }: Call): Promise<AsyncIter
   const source = query.get("fromSrc")!;
   if (source === "-") return request;
   const url = /^https?:\/\//.test(source) ? source : `http://${source}`;
-  const response = await fetch(url, { signal }).catch((cause) => {
-    throw fieldError(
-      "internal",
-      "fromSrc",
-      `can't download ${url}: ${cause.cause?.message ?? cause.message}`,
-      "Check the URL",
-    );
-  });
-  if (response.ok && response.body !== null) return response.body;
-  throw fieldError(
-    response.status === 404 ? "not_found" : "internal",
-    "fromSrc",
-    `${url} answered ${response.status}`,
-    "Check it",
-  );
+  return download("fromSrc", url, signal, (status) => (status === 404 ? "not_found" : "internal"));
 };
 
 async function* importImage(call: Call, { local, events }: Api): AsyncGenerator<object> {

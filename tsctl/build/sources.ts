@@ -2,8 +2,8 @@
 import { compressionOf } from "#base/compression.ts";
 import { fieldError } from "#base/errors.ts";
 import { peek } from "#base/node/peek.ts";
+import { readUpTo } from "#base/read-up-to.ts";
 import { MAX_TEXT_FILE_BYTES } from "#base/text/decode-text.ts";
-import { readUpTo } from "#client/archives.ts";
 import type { BuildStart } from "#proto/gen/node.ts";
 import { decodeBuildText } from "#specs/build-text.ts";
 import type { Cli } from "#tsctl/cli.ts";

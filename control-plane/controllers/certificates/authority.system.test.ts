@@ -132,7 +132,7 @@ describe("an authority", function () {
   ])[] = [
     ["has an outage", { "/order": (answer) => answer.writeHead(503).end("<html>") }, /is down.*503/, true],
     ["closes the connection", { "/order": (answer) => answer.destroy() }, /is down/, true],
-    ["sends too much", { "/order": json("x".repeat(100_000)) }, /exceeded/, true],
+    ["sends too much", { "/order": json("x".repeat(100_000)) }, /more than 65536 bytes/, true],
     ["needs long", { "/order": slow(order("processing")) }, /not finished/, true],
     ["rejects all nonces", { "/order": problem(400, "badNonce") }, /could not be issued/, true],
     ["has lost the order", { "/order": problem(404, "malformed") }, /could not be issued/, false],

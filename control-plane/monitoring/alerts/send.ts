@@ -1,6 +1,6 @@
 // Sends one message. A failure is described by codes alone, because the texts of Node.js and of servers may repeat the URL.
-import type { IncomingMessage } from "node:http";
 import { createSecureContext, getCACertificates, type SecureContext } from "node:tls";
+import type { Answer, HttpFailure } from "#base/node/http-client.ts";
 import { parseRetryAfter } from "#base/text/retry-after.ts";
 import { urlOf } from "#control-plane/operations/cluster/alerts.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
@@ -51,38 +51,34 @@ const remedyFor = (status: number): string => {
 
 let trusted: SecureContext | undefined;
 
-/** `start` is the first piece of the body. */
-type Answer = Pick<IncomingMessage, "headers"> & { readonly status: number; readonly start: string };
+const errorOf = (failure: HttpFailure): unknown => {
+  if (failure.kind === "connection") return failure.error;
+  return { code: failure.kind === "proxy" ? `wrong ${failure.variable}` : "ABORT_ERR" };
+};
 
-/** Most clusters never need these modules. */
-const exchange = async ({ url, body, contentType }: HttpRequest, stopped: AbortSignal): Promise<Answer> => {
-  const { agentFor, selectProxy } = await import("#base/node/http-proxy.ts");
-  const isSecure = url.protocol === "https:";
-  const { request } = isSecure ? await import("node:https") : await import("node:http");
-  if (isSecure)
+/** `start` is the first piece of the body. */
+const exchange = async (
+  { url, body, contentType }: HttpRequest,
+  signal: AbortSignal,
+): Promise<Answer & { readonly start: string }> => {
+  // Most clusters never need this module.
+  const { createHttpClient } = await import("#base/node/http-client.ts");
+  if (url.protocol === "https:")
     trusted ??= createSecureContext({ ca: [...getCACertificates("default"), ...getCACertificates("system")] });
-  const badProxy = (variable: string, error: Error): Error => Object.assign(error, { code: `wrong ${variable}` });
-  const options = {
-    agent: await agentFor(url, selectProxy(url, process.env, badProxy), {}),
-    method: body === undefined ? "GET" : "POST",
-    headers: { "User-Agent": "tswarm", ...(contentType && { "Content-Type": contentType }) },
-    secureContext: trusted,
-  };
-  using cleanup = new DisposableStack();
-  // A connection that waits for a proxy belongs to neither the request nor the agent yet, and notices no signal.
-  const connect = options.agent.createConnection.bind(options.agent);
-  options.agent.createConnection = (...args) => cleanup.adopt(connect(...args), (socket) => void socket?.destroy());
-  return await new Promise((resolve, reject) => {
-    const onAnswer = (answer: IncomingMessage): void => {
-      const end = (start: unknown = ""): void =>
-        resolve({ status: answer.statusCode!, headers: answer.headers, start: String(start) });
-      answer.once("data", end).once("close", end);
-    };
-    const outgoing = request(url, { ...options, signal: stopped }, onAnswer).on("error", reject);
-    cleanup.defer(() => void outgoing.destroy());
-    cleanup.adopt(setTimeout(reject, ANSWER_LIMIT_MS, { code: "ABORT_ERR" }), clearTimeout);
-    outgoing.end(body);
+  const request = createHttpClient({ limitMs: ANSWER_LIMIT_MS, explain: errorOf, secureContext: trusted });
+  const method = body === undefined ? "GET" : "POST";
+  const answer = await request(url, {
+    method,
+    headers: contentType ? { "content-type": contentType } : {},
+    body,
+    signal,
   });
+  // The status counts even if the body can't be read.
+  const first = await answer.body[Symbol.asyncIterator]()
+    .next()
+    .catch(() => undefined);
+  answer.discard();
+  return { ...answer, start: String(first?.value ?? "") };
 };
 
 /** Resolves with undefined if the receiver has accepted the message. Never rejects. */

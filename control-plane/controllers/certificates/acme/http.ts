@@ -2,12 +2,10 @@
 // to their text. This file replaces its interceptors and its transport.
 import "reflect-metadata"; // must be loaded before the @peculiar/x509 of acme-client
 import { AsyncLocalStorage } from "node:async_hooks";
-import type { IncomingMessage } from "node:http";
-import http from "node:http";
-import https from "node:https";
 import { createSecureContext, getCACertificates, setDefaultCACertificates } from "node:tls";
 import { axios } from "acme-client";
-import { agentFor, selectProxy } from "#base/node/http-proxy.ts";
+import { createHttpClient, failureText, type HttpFailure } from "#base/node/http-client.ts";
+import { readUpTo } from "#base/read-up-to.ts";
 import { parseRetryAfter } from "#base/text/retry-after.ts";
 import { AttemptError, type Failure, failureOf } from "#control-plane/controllers/certificates/failure.ts";
 import type { AcmeConfig } from "#proto/gen/route.ts";
@@ -24,12 +22,17 @@ export type Outcome<T> = { readonly value: T } | { readonly failure: Failure };
 
 const calls = new AsyncLocalStorage<Call>();
 
-const badProxy = (variable: string, { message }: Error): Error => new Error(`${variable} of the leader: ${message}`);
+const explain = (failure: HttpFailure): unknown => {
+  if (failure.kind === "connection") return failure.error;
+  return new Error(
+    failure.kind === "proxy" ? `${failure.variable} of the leader: ${failure.error.message}` : failureText(failure),
+  );
+};
 
 const connectionFailure = (error: NodeJS.ErrnoException): Failure => {
   const { host } = new URL(calls.getStore()!.authority.directory);
   const { code = "", message } = error;
-  const reason = code === "ERR_CANCELED" ? `no answer within ${ANSWER_LIMIT_MS / 1_000} s` : message || code;
+  const reason = message || code;
   if (!/CERT|UNABLE_TO_VERIFY/.test(code)) return { code: "authority_down", detail: `${host}: ${reason}` };
   // After a semicolon, Node.js recommends a flag of its own.
   const advice = /SELF_SIGNED|UNABLE_TO/.test(code) ? " (see --acme-ca)" : "";
@@ -39,24 +42,28 @@ const connectionFailure = (error: NodeJS.ErrnoException): Failure => {
 // This only affects the thread.
 setDefaultCACertificates([...getCACertificates("default"), ...getCACertificates("system")]);
 
-Object.assign(axios.defaults, { proxy: false, maxRedirects: 0, maxContentLength: MAX_ANSWER_BYTES });
 axios.defaults.headers.common["User-Agent"] = `tswarm ${axios.defaults.headers.common["User-Agent"]}`;
 
 axios.interceptors.request.clear();
-axios.interceptors.request.use(async (config) => {
+axios.defaults.adapter = async (config) => {
   const { directory, caPem } = calls.getStore()!.authority;
   const url = new URL(config.url!);
-  const isSecure = url.protocol === "https:";
-  if (!isSecure && url.protocol !== new URL(directory).protocol) throw new Error("it refers to a URL without https");
-  const agent = await agentFor(url, selectProxy(url, process.env, badProxy), {});
-  const trust = caPem === "" ? {} : { secureContext: createSecureContext({ ca: caPem, allowPartialTrustChain: true }) };
-  config.signal = AbortSignal.timeout(ANSWER_LIMIT_MS);
-  config.transport = {
-    request: (options: https.RequestOptions, onAnswer: (answer: IncomingMessage) => void) =>
-      (isSecure ? https : http).request({ ...options, ...trust, agent }, onAnswer),
+  if (url.protocol !== "https:" && url.protocol !== new URL(directory).protocol)
+    throw new Error("it refers to a URL without https");
+  const secureContext = caPem === "" ? undefined : createSecureContext({ ca: caPem, allowPartialTrustChain: true });
+  const send = createHttpClient({ limitMs: ANSWER_LIMIT_MS, explain, secureContext });
+  const headers = config.headers.toJSON(true) as Record<string, string>;
+  const answer = await send(url, { method: config.method, headers, body: config.data });
+  const body = await readUpTo(answer.body, MAX_ANSWER_BYTES);
+  if (body.length > MAX_ANSWER_BYTES) throw new Error(`its answer has more than ${MAX_ANSWER_BYTES} bytes`);
+  return {
+    data: String(body),
+    status: answer.status,
+    statusText: "",
+    headers: answer.headers as typeof headers,
+    config,
   };
-  return config;
-});
+};
 
 axios.interceptors.response.clear();
 axios.interceptors.response.use(

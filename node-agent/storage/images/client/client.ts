@@ -1,8 +1,10 @@
 // The client for reading from registries. A request passes these stages: retries, mirrors, credentials (keyring.ts), tokens
 // (connection.ts), HTTP (transport.ts).
+
 import { join } from "node:path";
 import type { SecureContext } from "node:tls";
 import { LRUCache } from "lru-cache";
+import type { Answer } from "#base/node/http-client.ts";
 import { loginFiles, storedCredentials } from "#base/node/stored-credentials.ts";
 import { type AuthFile, credentialsIn, parseSecretJson } from "#base/registry-credentials.ts";
 import type { Sleep } from "#base/sleep.ts";
@@ -13,7 +15,7 @@ import type { HostConfig } from "./host-config.ts";
 import { type CredentialSource, createKeyring } from "./keyring.ts";
 import { type Endpoint, type RegistriesConf, readRegistriesConf } from "./registries-conf.ts";
 import { type RetryOptions, withRetries } from "./retry.ts";
-import { type Answer, createTransport, type Request } from "./transport.ts";
+import { createTransport, type Request } from "./transport.ts";
 
 export type ClientOptions = {
   /** The file with the credentials of `tsctl login`, see containers-auth.json(5). */

@@ -1,12 +1,13 @@
 // Sends authenticated requests to one registry. Remembers its protocol, its kind of authentication and its tokens.
 
 import { LRUCache } from "lru-cache";
+import type { Answer } from "#base/node/http-client.ts";
 import { basicAuth, type Credential } from "#base/registry-credentials.ts";
 import { createSharedWork } from "../shared-work.ts";
 import { REMEDIES, RegistryFailure, statusFailure } from "./failure.ts";
 import type { Endpoint } from "./registries-conf.ts";
 import { type Challenge, challengeIn, readToken, tokenRequest } from "./token.ts";
-import { ANSWER_LIMIT_MS, type Answer, isSubdomain, type Request, readRefusal, type Transport } from "./transport.ts";
+import { ANSWER_LIMIT_MS, isSubdomain, type Request, readRefusal, type Transport } from "./transport.ts";
 
 export type Access = {
   /** Such as "repository:library/web:pull". */

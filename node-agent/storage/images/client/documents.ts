@@ -1,14 +1,16 @@
 // Gets manifests, indexes and configurations. Docker Hub counts each GET of a manifest as a pull, but no HEAD. So tags are resolved
 // by HEAD, and what the node knows by digest is not requested again.
+
 import { LRUCache } from "lru-cache";
 import { attempt } from "#base/attempt.ts";
+import type { Answer } from "#base/node/http-client.ts";
 import { asObject } from "../image-config.ts";
 import { digestOf, OCI_INDEX, OCI_MANIFEST } from "../oci.ts";
 import { isDigest } from "../reference.ts";
 import { createSharedWork } from "../shared-work.ts";
 import type { Remote, Repository } from "./client.ts";
 import { REMEDIES, RegistryFailure, wrongData } from "./failure.ts";
-import { type Answer, readBody } from "./transport.ts";
+import { readBody } from "./transport.ts";
 
 export const MAX_DOCUMENT_BYTES = 8 << 20;
 

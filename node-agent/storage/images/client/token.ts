@@ -1,8 +1,9 @@
 // Reads the challenges of registries, and gets tokens for them (Docker's token authentication and its OAuth variant).
+import type { Answer } from "#base/node/http-client.ts";
 import { basicAuth, type Credential } from "#base/registry-credentials.ts";
 import { asObject, asString } from "../image-config.ts";
 import { REMEDIES, RegistryFailure, statusFailure } from "./failure.ts";
-import { type Answer, httpUrl, type Request, readBody, readRefusal } from "./transport.ts";
+import { httpUrl, type Request, readBody, readRefusal } from "./transport.ts";
 
 export type BearerChallenge = {
   readonly scheme: "bearer";

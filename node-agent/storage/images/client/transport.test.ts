@@ -1,5 +1,6 @@
 import { expect } from "chai";
-import { isSameServer, isSubdomain } from "./transport.ts";
+import { isSameServer } from "#base/node/http-client.ts";
+import { isSubdomain } from "./transport.ts";
 
 describe("credentials after a redirect", () => {
   for (const [from, to, expected] of [
