@@ -3,7 +3,7 @@
 import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
 import { attempt } from "#base/attempt.ts";
 import type { Problem } from "#base/errors.ts";
-import { decodeText } from "#base/text/decode-text.ts";
+import { decodeLoosely } from "#base/text/decode-text.ts";
 
 export const MAX_CHAIN_LENGTH = 10;
 /** Key and chain reach HAProxy in one command, which must fit into one of its buffers. */
@@ -48,7 +48,7 @@ const readKey = (text: string): KeyObject | Problem => {
 
 const parse = (data: Buffer): KeyAndChain | Problem => {
   // Comments between the blocks may have any encoding.
-  const text = attempt(() => decodeText(data)) ?? data.toString("latin1");
+  const text = decodeLoosely(data);
   if (!text.includes("-----BEGIN ")) return { reason: "is not in PEM format", remedy: JOIN };
   const key = readKey(text);
   if ("reason" in key) return key;

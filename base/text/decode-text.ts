@@ -5,7 +5,15 @@ const MARKS: Readonly<Record<string, string>> = { "255,254": "utf-16le", "254,25
 export const MAX_TEXT_FILE_BYTES = 2 << 20;
 
 /** The encoding of a text that begins with these bytes. */
-export const encodingOf = (bytes: Uint8Array): string => MARKS[bytes.subarray(0, 2).join()] ?? "utf-8";
+const encodingOf = (bytes: Uint8Array): string => MARKS[bytes.subarray(0, 2).join()] ?? "utf-8";
+
+/** Among lines that end with LF, a single CR is data, as in a command that removes it from other files. */
+const withLineFeeds = (text: string): string =>
+  text.replace(text.trimEnd().includes("\n") ? /\r\r?\n|\r$/g : /\r\n?/g, "\n");
+
+/** For texts in which some parts may have any encoding. What can't be decoded becomes U+FFFD. */
+export const decodeLoosely = (bytes: Uint8Array): string =>
+  withLineFeeds(new TextDecoder(encodingOf(bytes)).decode(bytes));
 
 const lineOf = (text: string, character: string): number =>
   text.slice(0, text.indexOf(character)).split(/\r\n?|\n/).length;
@@ -15,7 +23,7 @@ const decode = (bytes: Uint8Array): string => {
   try {
     return new TextDecoder(encoding, { fatal: true }).decode(bytes);
   } catch (cause) {
-    const line = lineOf(new TextDecoder(encoding).decode(bytes), "\uFFFD");
+    const line = lineOf(decodeLoosely(bytes), "\uFFFD");
     throw new Error(`it is not a text in ${encoding.toUpperCase()} (line ${line})`, { cause });
   }
 };
@@ -30,6 +38,5 @@ export const decodeText = (bytes: Uint8Array, maxBytes: number = MAX_TEXT_FILE_B
   const text = decode(bytes);
   // UTF-16 without the mark is often valid UTF-8. PowerShell's `>>` appends it to files in any encoding.
   if (text.includes("\0")) throw new Error(`it is not a text in UTF-8 (line ${lineOf(text, "\0")} has a zero byte)`);
-  // Among lines that end with LF, a single CR is data, as in a command that removes it from other files.
-  return text.replace(text.trimEnd().includes("\n") ? /\r\r?\n|\r$/g : /\r\n?/g, "\n");
+  return withLineFeeds(text);
 };

@@ -29,4 +29,8 @@ describe("the value of a variable in a secret", () => {
           .and.include(doubt)
           .and.not.match(/sesame/i);
     });
+
+  it("is the same in the UTF-16 of PowerShell", () => {
+    expect(readVariables(Buffer.from("\ufeffSESAME=klíč\r\n", "utf16le")).get("SESAME")).to.equal("klíč");
+  });
 });

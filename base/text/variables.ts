@@ -1,14 +1,13 @@
 import type { Problem } from "#base/errors.ts";
+import { decodeLoosely } from "#base/text/decode-text.ts";
 
 export const MOST_VARIABLE_BYTES = 32_768;
 
 const ASSIGNMENT = /^(?:export\s+)?([a-z_]\w*)\s*=([^\0]*)$/i;
 
-/** `trim` also removes a byte order mark. */
 const linesOf = (data: Buffer): string[] =>
-  data
-    .toString()
-    .split(/\r\n?|\n/)
+  decodeLoosely(data)
+    .split(/[\r\n]/)
     .map((line) => line.trim());
 
 /** Reads a secret with lines NAME=VALUE. A problem never quotes its text. Its reason completes "the secret …". */

@@ -1,5 +1,6 @@
 import { decodeOrThrow, fieldError } from "#base/errors.ts";
-import { decodeText, encodingOf } from "#base/text/decode-text.ts";
+import { readUpTo } from "#base/read-up-to.ts";
+import { decodeText } from "#base/text/decode-text.ts";
 import type { Cli } from "#tsctl/cli.ts";
 
 const CTRL_C = 0x03;
@@ -10,38 +11,38 @@ const ENDS = [0x0a, 0x0d, CTRL_D];
 /** The longest passwords of registries are keys of a few kilobytes. */
 export const MAX_SECRET_BYTES = 64 << 10;
 
-/** In UTF-16, the bytes of a line end are also parts of other characters. Such a file is read to its end. */
-const isUtf8 = (bytes: readonly number[]): boolean => encodingOf(Uint8Array.from(bytes.slice(0, 2))) === "utf-8";
-
-const firstLine = (bytes: readonly number[]): string =>
-  decodeOrThrow("invalid", "standard input", () => decodeText(Uint8Array.from(bytes))).split("\n", 1)[0]!;
-
-/** Reads a secret line. A terminal does not show what is typed. @return undefined after Ctrl-C */
-export const askSecret = async (cli: Cli, prompt: string): Promise<string | undefined> => {
-  const onTerminal = cli.in.isTTY;
-  const undo = onTerminal ? cli.in.raw() : () => {};
-  if (onTerminal) cli.err.write(prompt);
+/** Reads a line without showing it. Undefined after Ctrl-C. */
+const readTyped = async (cli: Cli, prompt: string): Promise<Uint8Array | undefined> => {
+  const undo = cli.in.raw();
+  cli.err.write(prompt);
   const typed: number[] = [];
   try {
     for await (const bytes of cli.in.bytes())
       for (const byte of bytes) {
-        if (ENDS.includes(byte) && isUtf8(typed)) return firstLine(typed);
-        if (typed.length >= MAX_SECRET_BYTES)
-          throw fieldError(
-            "invalid",
-            "standard input",
-            `it has more than ${MAX_SECRET_BYTES >> 10} KiB`,
-            "Give only the value",
-          );
-        if (onTerminal && byte === CTRL_C) return undefined;
-        if (onTerminal && BACKSPACES.includes(byte)) typed.pop();
+        if (byte === CTRL_C) return undefined;
+        if (ENDS.includes(byte) || typed.length > MAX_SECRET_BYTES) return Uint8Array.from(typed);
+        if (BACKSPACES.includes(byte)) typed.pop();
         else typed.push(byte);
       }
+    return Uint8Array.from(typed);
   } finally {
     undo();
-    if (onTerminal) cli.err.write("\n");
+    cli.err.write("\n");
   }
-  if (typed.length === 0)
+};
+
+/** Reads a secret from the terminal, or the first line of a pipe that has ended. @return undefined after Ctrl-C */
+export const askSecret = async (cli: Cli, prompt: string): Promise<string | undefined> => {
+  const bytes = cli.in.isTTY ? await readTyped(cli, prompt) : await readUpTo(cli.in.bytes(), MAX_SECRET_BYTES);
+  if (bytes === undefined) return undefined;
+  if (bytes.length > MAX_SECRET_BYTES)
+    throw fieldError(
+      "invalid",
+      "standard input",
+      `it has more than ${MAX_SECRET_BYTES >> 10} KiB`,
+      "Give only the value",
+    );
+  if (bytes.length === 0)
     throw fieldError("invalid", "standard input", "it is empty", "Enter the value, or pipe it to this command");
-  return firstLine(typed);
+  return decodeOrThrow("invalid", "standard input", () => decodeText(bytes)).split("\n", 1)[0]!;
 };
