@@ -19,7 +19,7 @@ import {
   store,
 } from "#net/codec/bpf.ts";
 import { ETH_P, PROTOCOLS } from "#net/codec/packet.ts";
-import { DNS_ADDRESS, DNS_PORT, DNS_SOCKET_PORT, FORMER_DNS_SOCKET_PORT } from "#net/model/dns.ts";
+import { DNS_ADDRESS, DNS_PORT, DNS_SOCKET_PORT } from "#net/model/dns.ts";
 import { LICENSE, loadPacketProgram, SCHED_CLS } from "./bpf.ts";
 
 const HELPER = { loadBytes: 26, udp: 85, release: 86, tcp: 99, assign: 124 } as const;
@@ -67,15 +67,12 @@ const findSocket = (protocol: "tcp" | "udp"): Line[] => [
   ...[move("r4", CURRENT_NETNS), move("r5", 0), call(HELPER[protocol])],
 ];
 
-const SOCKET_PORTS = [FORMER_DNS_SOCKET_PORT, DNS_SOCKET_PORT];
-
-/** Jumps to `found` with r0 = the agent's socket on this port. One on all addresses belongs to the container. */
-const findAgent = (protocol: "tcp" | "udp", port: number, found: string): Line[] => [
-  store("u16", "r10", AT.port, inPacket(port)),
-  ...[...findSocket(protocol), jumpIf("r0", "==", 0, `not ${port}/${protocol}`)],
+/** Jumps to `found` with r0 = the agent's socket. One on all addresses belongs to the container. */
+const findAgent = (protocol: "tcp" | "udp", found: string): Line[] => [
+  store("u16", "r10", AT.port, inPacket(DNS_SOCKET_PORT)),
+  ...[...findSocket(protocol), jumpIf("r0", "==", 0, "no agent")],
   ...[load("u32", "r1", "r0", OFFSET.boundAddress), jumpIf("r1", "==", ADDRESS, found)],
   ...[move("r1", "r0"), call(HELPER.release)],
-  label(`not ${port}/${protocol}`),
 ];
 
 /**
@@ -92,7 +89,7 @@ const steerQuery = (protocol: "tcp" | "udp"): Line[] => [
   jumpIf("r9", "==", ADDRESS, "pass"),
   move("r7", TC_ACT.SHOT),
   label(`steer ${protocol}`),
-  ...SOCKET_PORTS.flatMap((port) => findAgent(protocol, port, `assign ${protocol}`)),
+  ...findAgent(protocol, `assign ${protocol}`),
   jump("no agent"),
   label(`assign ${protocol}`),
   ...[move("r9", "r0"), move("r1", "r6"), move("r2", "r9"), move("r3", 0), call(HELPER.assign)],

@@ -52,5 +52,3 @@ export const DNS_PORT = 53;
  * addresses. No server can rely on it anyway, because the kernel gives ports of this range to outgoing connections.
  */
 export const DNS_SOCKET_PORT = 47_253;
-/** That of the sockets that version 0.3.0 has opened. */
-export const FORMER_DNS_SOCKET_PORT = 253;

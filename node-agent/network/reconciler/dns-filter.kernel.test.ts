@@ -13,10 +13,10 @@ import { Forwarder } from "#net/dns/forwarder.ts";
 import { framed } from "#net/dns/upstream.ts";
 import { netnsPathOf } from "#net/exec/kernel.ts";
 import { type ScratchHost, scratchHost } from "#net/exec/testing/scratch-host.ts";
-import { tcpListenerIn, tcpSocketIn, udpSocketIn } from "#net/kernel/sockets.ts";
+import { tcpSocketIn } from "#net/kernel/sockets.ts";
 import { emptyView, type View } from "#node-agent/cluster/session/view.ts";
 import { createDnsServers, type DnsServers } from "#node-agent/network/reconciler/dns-servers.ts";
-import { handOver, listenerName, type Sockets, takeOver } from "#node-agent/network/reconciler/handover.ts";
+import { handOver, type Sockets, takeOver } from "#node-agent/network/reconciler/handover.ts";
 import { type HostReconciler, startHostReconciler } from "#node-agent/network/reconciler/host-reconciler.ts";
 import { Network, Task } from "#proto/gen/types.ts";
 
@@ -132,18 +132,11 @@ describe("port 53 of a container", () => {
       }
   });
 
-  it("leaves port 253 to the container", async () => {
-    await startAgent(true);
-    for (const address of ["UDP4-RECV:253", "TCP4-LISTEN:253"]) await bind(address);
-    expect(await ask("127.0.0.11", OWN_NAME)).to.deep.equal(FROM_AGENT);
-  });
-
-  it("replaces the filter of 0.3.0, and reaches its sockets", async () => {
+  it("replaces a filter with another program", async () => {
     const [, priority] = /pref (\d+)/.exec(shell("tc filter show dev lo ingress"))!;
     shell(`tc filter replace dev lo ingress pref ${priority} handle 1 bpf bytecode '1,6 0 0 0'`);
     await host.doctor.examine({ repair: true });
-    const [udp, tcp] = [udpSocketIn, tcpListenerIn].map((open) => open(netnsPath(), "127.0.0.11", 253));
-    await startAgent(true, new Map().set(task.id, udp).set(listenerName(task.id), tcp));
+    await startAgent(true);
     expect(await ask("127.0.0.11", OWN_NAME)).to.deep.equal(FROM_AGENT);
   });
 

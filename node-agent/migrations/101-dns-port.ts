@@ -1,0 +1,85 @@
+// 0.3.0 opened the DNS sockets of containers on port 253, and each agent since has inherited them. Today's DNS filter does not reach
+// that port, so they are replaced. No query is lost: new ones wait in the new sockets, while the stand-in answers the others.
+import { setTimeout as sleep } from "node:timers/promises";
+import { attempt } from "#base/attempt.ts";
+import { closeFd } from "#base/linux/descriptors.ts";
+import { call, cFunction } from "#base/linux/glibc.ts";
+import { netnsPathOf } from "#net/exec/kernel.ts";
+import { Rtnl } from "#net/kernel/rtnl.ts";
+import { DNS_SOCKET_PORT } from "#net/model/dns.ts";
+import { containerNs } from "#net/model/ifname.ts";
+import { dnsHandoverPath } from "#node-agent/network/reconciler/dns-servers.ts";
+import { DnsSockets } from "#node-agent/network/reconciler/dns-sockets.ts";
+import { borrow, handOver, listenerName, type Sockets, takeOver } from "#node-agent/network/reconciler/handover.ts";
+import { keeperCommand } from "#node-agent/network/reconciler/keeper.ts";
+import type { Step, StepContext } from "./step.ts";
+
+const FORMER_PORT = 253;
+/** The stand-in needs about half of this to start. musl waits 5 s for an answer. */
+const DRAIN_MS = 3_000;
+const POLL_MS = 20;
+const POLLIN = 1;
+
+const getsockname = cFunction("int getsockname(int fd, void *address, void *length)");
+const poll = cFunction("int poll(void *fds, ulong count, int timeout)");
+
+const portOf = (fd: number): number => {
+  const address = Buffer.alloc(16);
+  call("getsockname", getsockname(fd, address, Uint32Array.of(address.length)));
+  return address.readUInt16BE(2);
+};
+
+const hasQueries = (fd: number): boolean => poll(Int32Array.of(fd, POLLIN), 1, 0) > 0;
+
+const closeAll = (sockets: Sockets): void => {
+  for (const fd of sockets.values()) closeFd(fd);
+};
+
+/** Opens the sockets of a container on today's port, and sends its queries there. */
+const redirect = (taskId: string, runDir: string): Sockets => {
+  const netns = netnsPathOf(runDir, containerNs(taskId));
+  using rtnl = Rtnl.open(netns);
+  const opener = new DnsSockets(new Map(), undefined, DNS_SOCKET_PORT);
+  closeFd(opener.open(taskId, netns).rawFd!);
+  try {
+    rtnl.dnsFilterSet();
+  } catch (error) {
+    closeAll(opener.all());
+    throw error;
+  }
+  return opener.all();
+};
+
+/** Returns the new sockets, by the names of those that they replace. */
+const redirectAll = (present: Sockets, { runDir, logger }: StepContext): Sockets => {
+  const opened: Sockets = new Map();
+  for (const [taskId, fd] of present) {
+    if (!present.has(listenerName(taskId)) || portOf(fd) !== FORMER_PORT) continue;
+    try {
+      for (const [name, replacement] of redirect(taskId, runDir)) opened.set(name, replacement);
+    } catch (error) {
+      logger.warn("failed to move the DNS sockets of a container to another port. Restart it", { taskId, error });
+    }
+  }
+  return opened;
+};
+
+const untilAnswered = async (fds: readonly number[]): Promise<void> => {
+  for (let ms = 0; ms < DRAIN_MS && fds.some(hasQueries); ms += POLL_MS) await sleep(POLL_MS);
+};
+
+export const dnsPort: Step = {
+  name: "101-dns-port",
+  canWait: true,
+  items: ({ runDir }) => [dnsHandoverPath(runDir)],
+  async migrate(path, context) {
+    using cleanup = new DisposableStack();
+    // Without a holder, the sockets are closed already.
+    const present = cleanup.adopt(attempt(() => borrow(path)) ?? new Map<string, number>(), closeAll);
+    const opened = cleanup.adopt(redirectAll(present, context), closeAll);
+    if (opened.size === 0) return;
+    await untilAnswered([...opened.keys()].map((name) => present.get(name)!));
+    closeAll(takeOver(path));
+    handOver(path, new Map([...present, ...opened]), keeperCommand(context));
+  },
+};
