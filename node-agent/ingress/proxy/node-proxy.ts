@@ -8,7 +8,6 @@ import { TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
 import { createSupervisor, type Supervised } from "#base/supervisor.ts";
 import { emptyView, type View } from "#node-agent/cluster/session/view.ts";
-import { type ProxyProcess, proxyEndpointOf } from "#node-agent/ingress/proxy/attachment.ts";
 import { type Alias, proxyChanges, proxySettings } from "#node-agent/ingress/proxy/changes.ts";
 import type {
   CountedAttempts,
@@ -19,6 +18,7 @@ import type {
   ServiceCounters,
 } from "#node-agent/ingress/proxy/haproxy/types.ts";
 import type { RequestLog } from "#node-agent/ingress/proxy/requests/request-log.ts";
+import { type ProxyProcess, proxyEndpointOf } from "#node-agent/network/desired/proxy-attachment.ts";
 import type { FailingRequests } from "#proto/gen/control.ts";
 import type { Endpoint } from "#proto/gen/dispatcher.ts";
 import type { ProxyStatus } from "#proto/gen/types.ts";

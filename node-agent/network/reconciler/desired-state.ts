@@ -1,35 +1,20 @@
 // The desired state of the host networking. It is computed from the node view, the tasks on this node, and the
 // published ports that are available on the host.
 import type { Logger } from "#base/log.ts";
-import { emptyHostNetworks, type HostNetworks, type PathLimits } from "#net/model/host-networks.ts";
+import { emptyHostNetworks, type HostNetworks } from "#net/model/host-networks.ts";
 import { describeInvalid, type InvalidItem, withoutInvalid } from "#net/model/valid-networks.ts";
-import type { WireGuardKey } from "#net/model/wireguard.ts";
 import type { View } from "#node-agent/cluster/session/view.ts";
-import { type ProxyProcess, proxyTaskOf, withProxyPorts } from "#node-agent/ingress/proxy/attachment.ts";
+import type { NetworkingInputs } from "#node-agent/network/desired/inputs.ts";
+import { proxyTaskOf, withProxyPorts } from "#node-agent/network/desired/proxy-attachment.ts";
 import type { Encryption } from "#node-agent/network/encryption/encryption.ts";
 import { encryptionPeers } from "#node-agent/network/encryption/peers.ts";
-import { desiredNetworks, type Self } from "#node-agent/network/reconciler/desired-networks.ts";
+import { desiredNetworks } from "#node-agent/network/reconciler/desired-networks.ts";
 import type { IdleBridge } from "#node-agent/network/reconciler/idle-bridge.ts";
 import { type LanAddresses, withPresentAddresses } from "#node-agent/network/reconciler/lan/lan-addresses.ts";
 import { restrictedPorts } from "#node-agent/network/reconciler/policy/restricted-ports.ts";
 import { desiredShortcuts } from "#node-agent/network/reconciler/policy/shortcuts.ts";
 import type { PublishedPorts } from "#node-agent/network/reconciler/published-ports.ts";
 import { followVanishedNetworks } from "#node-agent/network/reconciler/vanished-networks.ts";
-import type { Task } from "#proto/gen/types.ts";
-
-/** The current inputs of the desired state. They are changed in place. */
-export type NetworkingInputs = {
-  view: View;
-  /** `vtep` is empty if the node is not in a cluster. */
-  self: Self;
-  /** The tasks that need networking. They may no longer be in the view. */
-  readonly tasks: Map<string, Task>;
-  /** Those of `tasks` that keep only their namespace, without interfaces and ports. */
-  readonly disconnected: Set<string>;
-  proxy?: ProxyProcess;
-  pathLimits?: PathLimits;
-  vpnKey?: WireGuardKey | undefined;
-};
 
 export type DesiredState = {
   /**

@@ -15,6 +15,7 @@ import type { HostNetworks } from "#net/model/host-networks.ts";
 import { describeInvalid, type InvalidItem } from "#net/model/valid-networks.ts";
 import { emptyView } from "#node-agent/cluster/session/view.ts";
 import { BOOT_ID } from "#node-agent/containers/runtime/container-record.ts";
+import type { NetworkingInputs } from "#node-agent/network/desired/inputs.ts";
 import { createEncryption, type Encryption } from "#node-agent/network/encryption/encryption.ts";
 import { encryptionPeers } from "#node-agent/network/encryption/peers.ts";
 import { readEncryptionStatus } from "#node-agent/network/encryption/status.ts";
@@ -25,7 +26,7 @@ import { type ApplyRunner, createApplyRunner } from "#node-agent/network/reconci
 import { createConflictRetries } from "#node-agent/network/reconciler/conflict-retries.ts";
 import { describeObject } from "#node-agent/network/reconciler/describe-object.ts";
 import { hostPortOf } from "#node-agent/network/reconciler/desired-networks.ts";
-import { createDesiredState, type NetworkingInputs } from "#node-agent/network/reconciler/desired-state.ts";
+import { createDesiredState } from "#node-agent/network/reconciler/desired-state.ts";
 import { type Doctor, startDoctor } from "#node-agent/network/reconciler/doctor.ts";
 import { watchHostAddresses } from "#node-agent/network/reconciler/host-addresses.ts";
 import { createIdleBridge, mayHaveDefaultBridge } from "#node-agent/network/reconciler/idle-bridge.ts";

@@ -9,7 +9,7 @@ import type { Measured } from "#net/probe/outcome.ts";
 import { probePing } from "#net/probe/ping.ts";
 import { probeTcp } from "#net/probe/tcp.ts";
 import { ingressOf } from "#node-agent/cluster/session/view.ts";
-import type { NetworkingInputs } from "#node-agent/network/reconciler/desired-state.ts";
+import type { NetworkingInputs } from "#node-agent/network/desired/inputs.ts";
 import type { PathProbesOptions } from "#node-agent/network/reconciler/path-probes.ts";
 import { Task } from "#proto/gen/types.ts";
 import { CLOSED_PORT, isSignOfLife } from "#proto/model/silent-path.ts";

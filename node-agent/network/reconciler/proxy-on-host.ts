@@ -3,10 +3,10 @@
 import type { Logger } from "#base/log.ts";
 import { realClock } from "#base/node/system.ts";
 import { ingressOf } from "#node-agent/cluster/session/view.ts";
-import { proxyTaskOf } from "#node-agent/ingress/proxy/attachment.ts";
 import { NodeProxy } from "#node-agent/ingress/proxy/node-proxy.ts";
 import { transitAliases } from "#node-agent/ingress/proxy/own-clients.ts";
 import type { RequestLog } from "#node-agent/ingress/proxy/requests/request-log.ts";
+import { proxyTaskOf } from "#node-agent/network/desired/proxy-attachment.ts";
 import type { Doctor } from "#node-agent/network/reconciler/doctor.ts";
 import type { HostReconciler } from "#node-agent/network/reconciler/host-reconciler.ts";
 import { type PortConfig, PortProtocol, type ProxyStatus } from "#proto/gen/types.ts";

@@ -2,8 +2,8 @@ import { expect } from "chai";
 import { jsonLogger } from "#base/node/system.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
 import { applyAssignments, emptyView, type View } from "#node-agent/cluster/session/view.ts";
-import { lostAddresses } from "#node-agent/ingress/proxy/lost-tasks.ts";
 import type { HostPings } from "#node-agent/network/reconciler/peers/host-pings.ts";
+import { lostAddresses } from "#node-agent/network/reconciler/peers/lost-tasks.ts";
 import { createPeerWatch } from "#node-agent/network/reconciler/peers/peer-watch.ts";
 import { Assignments } from "#proto/gen/dispatcher.ts";
 

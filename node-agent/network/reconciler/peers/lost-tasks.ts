@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { containerNs } from "#net/model/ifname.ts";
 import type { View } from "#node-agent/cluster/session/view.ts";
-import { proxyEndpointOf } from "#node-agent/ingress/proxy/attachment.ts";
+import { proxyEndpointOf } from "#node-agent/network/desired/proxy-attachment.ts";
 
 /** The addresses on a network that silent hosts have in the view `before`, and no longer in `after`. */
 export const lostAddresses = (before: View, after: View, networkId: string, silent: readonly string[]): Set<string> => {
