@@ -38,6 +38,7 @@ import { containerGroup } from "#node-agent/containers/runtime/cgroup.ts";
 import { openRuntime } from "#node-agent/containers/runtime/crun-runtime.ts";
 import { watchLimits } from "#node-agent/containers/runtime/watch-limits.ts";
 import { createFloating, type Floating } from "#node-agent/ingress/floating/floating.ts";
+import { startHostProxy } from "#node-agent/ingress/proxy/proxy-on-host.ts";
 import { VpnClients } from "#node-agent/ingress/vpn/clients.ts";
 import { createVpnGateway } from "#node-agent/ingress/vpn/gateway.ts";
 import { withoutVpnClients } from "#node-agent/ingress/vpn/views.ts";
@@ -151,11 +152,12 @@ const startNetwork = ({ config, logger, supervisor, descriptionChanges, membersh
     transitRange,
     report: async (denial) => dispatcherOf(membership).reportDenial(denial),
   });
+  const proxyDir = join(sharedFilesDir(runDir), "proxy");
+  const proxyOptions = { proxyDir, hostname: config.hostname, logger, onChange: descriptionChanges.publish };
   const network = startNetworkParts({
     runDir,
     dataDir: config.dataDir,
-    proxyDir: join(sharedFilesDir(runDir), "proxy"),
-    hostname: config.hostname,
+    startProxy: (host, netnsPath) => startHostProxy(host, netnsPath, proxyOptions),
     logger,
     supervisor,
     pidOf: table.pidOf,
@@ -344,7 +346,7 @@ const prepareStreams = (
       namespaceOf: network.networking.namespaceOf,
       clock: realClock,
     },
-    requests: network.requests,
+    requests: network.proxy.requests,
     disk: { images, builder, volumes, containers, tasksDir, neededByServices, tags },
     tags,
     supplyImage,

@@ -10,7 +10,6 @@ import { parentFor } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { emptyView, type View } from "#node-agent/cluster/session/view.ts";
 import type { ContainerSpec } from "#node-agent/containers/runtime/runtime.ts";
-import type { NodeProxy } from "#node-agent/ingress/proxy/node-proxy.ts";
 import { withOwnSite } from "#node-agent/network/reconciler/balancing.ts";
 import { hostPortOf, type Self, usesNodeInterfaces } from "#node-agent/network/reconciler/desired-networks.ts";
 import type { DnsServers } from "#node-agent/network/reconciler/dns-servers.ts";
@@ -65,11 +64,19 @@ export type Networking = {
   stop(): void;
 };
 
+/** What the networking needs from the proxy for HTTP. */
+export type ViewProxy = {
+  update(view: View, nodeId: string): void;
+  /** Calls the function when the last view is in force. */
+  whenApplied(applied: () => void): void;
+  remove(): Promise<void>;
+};
+
 type Parts = {
   readonly host: HostReconciler;
   readonly lan: LanAddresses;
   readonly dnsServers: DnsServers;
-  readonly proxy: NodeProxy;
+  readonly proxy: ViewProxy;
   readonly paths: Pick<PathProbes, "silent" | "onRound">;
   readonly peerWatch: PeerWatch;
   readonly tunnels: Tunnels;

@@ -5,30 +5,33 @@ import { realClock, systemRandom } from "#base/node/system.ts";
 import type { Supervisor } from "#base/supervisor.ts";
 import { probeCapabilities } from "#net/kernel/capabilities.ts";
 import { containerNs } from "#net/model/ifname.ts";
-import { RequestLog } from "#node-agent/ingress/proxy/requests/request-log.ts";
 import { sparingFaults } from "#node-agent/network/faults/peers.ts";
 import type { Denials } from "#node-agent/network/flows/denials/denials.ts";
 import type { ResolvedNames } from "#node-agent/network/flows/resolved-names.ts";
 import { hostForwarder } from "#node-agent/network/reconciler/dns-servers.ts";
 import type { Doctor } from "#node-agent/network/reconciler/doctor.ts";
 import { resumeEspSockets } from "#node-agent/network/reconciler/esp-sockets.ts";
-import { startHostReconciler } from "#node-agent/network/reconciler/host-reconciler.ts";
+import { type HostReconciler, startHostReconciler } from "#node-agent/network/reconciler/host-reconciler.ts";
 import { createLanAddresses } from "#node-agent/network/reconciler/lan/lan-addresses.ts";
-import { createNetworking, type NetworkingOptions } from "#node-agent/network/reconciler/networking.ts";
+import { createNetworking, type NetworkingOptions, type ViewProxy } from "#node-agent/network/reconciler/networking.ts";
 import { pingSources } from "#node-agent/network/reconciler/node-pings.ts";
 import { followPathLimits } from "#node-agent/network/reconciler/path-limits.ts";
 import { type PathProbes, startPathProbes } from "#node-agent/network/reconciler/path-probes.ts";
 import { createHostPings } from "#node-agent/network/reconciler/peers/host-pings.ts";
 import { createPeerWatch } from "#node-agent/network/reconciler/peers/peer-watch.ts";
-import { proxyOn, proxyReports, withFailingRequests } from "#node-agent/network/reconciler/proxy-on-host.ts";
 import { withResolverNotices } from "#node-agent/network/reconciler/resolver-notices.ts";
 import { resumeDnsServers } from "#node-agent/network/reconciler/resume-dns-servers.ts";
 import { Tunnels } from "#node-agent/network/tunnels/tunnels.ts";
+import type { DoctorResponse } from "#proto/gen/control.ts";
 
-type Options = NetworkingOptions & {
+type Proxy = ViewProxy & {
+  failingRequests(): Promise<DoctorResponse["failingRequests"]>;
+  stop(): Promise<void>;
+};
+
+type Options<P extends Proxy> = NetworkingOptions & {
   readonly dataDir: string;
-  readonly proxyDir: string;
-  readonly hostname: string;
+  readonly startProxy: (host: HostReconciler, netnsPath: (taskId: string) => string) => P;
   readonly supervisor: Supervisor;
   readonly denials: Pick<Denials, "follow" | "read" | "addLookup">;
   readonly resolvedNames: Map<string, ResolvedNames>;
@@ -36,17 +39,25 @@ type Options = NetworkingOptions & {
   readonly onChange: () => void;
 };
 
-/** The doctor, which pings silent containers again before it reports them. */
-const withPaths = ({ examine, follow }: Doctor, { recheck }: PathProbes): Pick<Doctor, "examine" | "follow"> => ({
+/**
+ * The doctor, which pings silent containers again before it reports them. It adds the proxy's failing requests, which change too
+ * often for the node's description.
+ */
+const withTraffic = (
+  { examine, follow }: Doctor,
+  paths: PathProbes,
+  proxy: Proxy,
+): Pick<Doctor, "examine" | "follow"> => ({
   follow,
   async examine(request) {
-    await recheck();
-    return examine(request);
+    const examined = paths.recheck().then(() => examine(request));
+    const [report, failingRequests] = await Promise.all([examined, proxy.failingRequests()]);
+    return { ...report, failingRequests };
   },
 });
 
 /** The parts change nothing in the kernel until the node is in a cluster. */
-export const startNetworkParts = (options: Options) => {
+export const startNetworkParts = <P extends Proxy>(options: Options<P>) => {
   const { runDir, logger, supervisor, pidOf, hasManager, denials, resolvedNames, onChange } = options;
   const clock = realClock;
   const capabilities = probeCapabilities();
@@ -91,27 +102,19 @@ export const startNetworkParts = (options: Options) => {
     onDeniedName: denials.addLookup,
   });
   host.doctor.include({ dnsProblems: dnsServers.problems, pathProblems: paths.problems });
-  const requests = new RequestLog({ hostname: options.hostname, clock: realClock, logger });
-  const nodeProxy = proxyOn(host, netnsPath, options, requests);
-  const doctor = withResolverNotices(
-    withFailingRequests(withPaths(host.doctor, paths), nodeProxy),
-    dnsServers.forwarders,
-  );
-  const proxy = proxyReports(nodeProxy, host, logger);
+  const proxy = options.startProxy(host, netnsPath);
+  const doctor = withResolverNotices(withTraffic(host.doctor, paths, proxy), dnsServers.forwarders);
   const tunnels = new Tunnels({ keyFile: join(options.dataDir, "tunnel-key"), clock, logger, onChange });
-  const networking = createNetworking(
-    { host, lan, dnsServers, proxy: nodeProxy, paths, peerWatch, tunnels, netnsPath },
-    options,
-  );
+  const networking = createNetworking({ host, lan, dnsServers, proxy, paths, peerWatch, tunnels, netnsPath }, options);
 
   /** Changes nothing in the kernel. Containers keep their networks, and a stand-in answers their DNS queries. */
   const stop = async (): Promise<void> => {
     for (const part of [networking, paths, pathLimits, lan, tunnels, host.doctor]) part.stop();
-    await Promise.all([dnsServers.suspend(), nodeProxy.stop()]);
+    await Promise.all([dnsServers.suspend(), proxy.stop()]);
     await host.stop();
     await espCopies.suspend();
   };
-  return { capabilities, lan, host, peerWatch, paths, dnsServers, doctor, proxy, requests, networking, tunnels, stop };
+  return { capabilities, lan, host, peerWatch, paths, dnsServers, doctor, proxy, networking, tunnels, stop };
 };
 
-export type NetworkParts = ReturnType<typeof startNetworkParts>;
+export type NetworkParts<P extends Proxy = Proxy> = ReturnType<typeof startNetworkParts<P>>;

@@ -4,12 +4,12 @@
 import { isDeepStrictEqual } from "node:util";
 import { ingressOf, type View } from "#node-agent/cluster/session/view.ts";
 import type { PathTarget } from "#node-agent/network/reconciler/path-states.ts";
-import { acceptsWhileStarting } from "#node-agent/tasks/steps/drain.ts";
 import type { Backend, PublishedService, ServiceEndpoint } from "#proto/gen/dispatcher.ts";
 import { HealthState, type Task, TaskState, type TaskStatus } from "#proto/gen/types.ts";
 import { isOfCanary } from "#proto/model/canary.ts";
 import { isStartingUp } from "#proto/model/task.ts";
 import { backendsKey, endpointKey, fullKey } from "#proto/node-view/keys.ts";
+import { acceptsWhileStarting } from "#proto/node-view/starting-backends.ts";
 
 /** Whether a task of this node accepts connections. As for the managers, the health of a standalone container is ignored. */
 export const isServing = ({ serviceId }: Task, status: TaskStatus | undefined, whileStarting = false): boolean =>

@@ -11,6 +11,7 @@ import type { View } from "#node-agent/cluster/session/view.ts";
 import type { AgentConfig } from "#node-agent/config.ts";
 import { appArmorProblem } from "#node-agent/containers/apparmor/profiles.ts";
 import { cgroupFeatures, detectCgroups } from "#node-agent/containers/runtime/cgroup.ts";
+import type { HostProxy } from "#node-agent/ingress/proxy/proxy-on-host.ts";
 import type { NetworkParts } from "#node-agent/network/reconciler/parts.ts";
 import { byImportance, limitLists } from "#node-agent/reports/description/limit-lists.ts";
 import type { NodeHealth } from "#node-agent/reports/health/node-health.ts";
@@ -53,7 +54,7 @@ export type DescribeNodeOptions = {
   readonly config: Pick<AgentConfig, "hostname" | "labels" | "genericResources" | "transitRange">;
   /** The pid of the first process of each container. */
   readonly containers: readonly number[];
-  readonly network: Pick<NetworkParts, "host" | "proxy" | "capabilities" | "tunnels">;
+  readonly network: Pick<NetworkParts<HostProxy>, "host" | "proxy" | "capabilities" | "tunnels">;
   readonly health: Pick<NodeHealth, "describe">;
   readonly userNamespaces: { readonly problem: string };
 };

@@ -7,6 +7,7 @@ import type { Supervisor } from "#base/supervisor.ts";
 import { VERSION } from "#base/version.ts";
 import type { ClusterNode } from "#node-agent/cluster/membership/cluster-node.ts";
 import type { Floating } from "#node-agent/ingress/floating/floating.ts";
+import type { HostProxy } from "#node-agent/ingress/proxy/proxy-on-host.ts";
 import type { Denials } from "#node-agent/network/flows/denials/denials.ts";
 import type { NetworkParts } from "#node-agent/network/reconciler/parts.ts";
 import type { NodeHealth } from "#node-agent/reports/health/node-health.ts";
@@ -27,7 +28,7 @@ export type AgentMetricsOptions = {
   readonly node: Pick<ClusterNode, "info" | "session" | "control">;
   readonly tasks: Pick<TaskRunner, "statuses" | "get" | "interruptedConnections">;
   readonly meter: Pick<Meter, "containers">;
-  readonly network: Pick<NetworkParts, "host" | "dnsServers" | "paths" | "peerWatch" | "proxy" | "requests">;
+  readonly network: Pick<NetworkParts<HostProxy>, "host" | "dnsServers" | "paths" | "peerWatch" | "proxy">;
   readonly denials: Pick<Denials, "totals">;
   readonly supervisor: Pick<Supervisor, "errors">;
   readonly health: Pick<NodeHealth, "describe" | "fullestDisk" | "removedImages">;
@@ -60,7 +61,7 @@ export const createAgentMetrics = (options: AgentMetricsOptions): CollectMetrics
     const balanced = [...inputs.view.services.values(), ...inputs.view.published.values()];
     const proxy = network.proxy.status();
     const routed = proxy && (await network.proxy.counts());
-    const ofRoutes = proxy && network.requests.totals();
+    const ofRoutes = proxy && network.proxy.requests.totals();
     const disk = health.fullestDisk();
     const held = options.floating.status()?.addresses ?? [];
     const { user, system } = process.cpuUsage();

@@ -14,6 +14,7 @@ import {
   serviceKey,
   type ViewKey,
 } from "#proto/node-view/keys.ts";
+import { acceptsWhileStarting } from "#proto/node-view/starting-backends.ts";
 
 export const DEFAULT_DRAIN_MS = 10_000;
 
@@ -55,10 +56,6 @@ export const hasClients = (task: Task, { services, published, routes, drained }:
   );
   return hasName || publishedOf(task, published) !== undefined || routedOf(task, routes) !== undefined;
 };
-
-/** Whether the task's service gets connections by name before it is healthy. */
-export const acceptsWhileStarting = ({ serviceId, attachments }: Task, { services }: Services): boolean =>
-  attachments.some(({ networkId }) => services.get(fullKey(networkId, serviceKey(serviceId)))?.acceptsWhileStarting);
 
 const hasOtherBackend = ({ id, serviceId, attachments }: Task, { backends }: Services): boolean =>
   attachments.some(({ networkId }) =>

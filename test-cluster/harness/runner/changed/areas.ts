@@ -213,7 +213,7 @@ const FEATURES = [
     "e2e/ingress/{acme-orders,acme-dns,acme-wildcard,acme,route-stacks}.long",
   ),
   area(
-    `node-agent/ingress/proxy/** node-agent/network/reconciler/proxy-on-host.ts specs/route/** tsctl/route/**
+    `node-agent/ingress/proxy/** specs/route/** tsctl/route/**
      control-plane/nodes/view/route-items.ts`,
     `e2e/ingress/{routes,haproxy,behind-proxies,route-failures,route-stacks,acme,route-faults}.long
      e2e/security/route-policy.long release/hosts/routes upgrade:{latest,format-3}`,

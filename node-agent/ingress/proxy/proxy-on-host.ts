@@ -5,9 +5,8 @@ import { realClock } from "#base/node/system.ts";
 import { ingressOf } from "#node-agent/cluster/session/view.ts";
 import { NodeProxy } from "#node-agent/ingress/proxy/node-proxy.ts";
 import { transitAliases } from "#node-agent/ingress/proxy/own-clients.ts";
-import type { RequestLog } from "#node-agent/ingress/proxy/requests/request-log.ts";
+import { RequestLog } from "#node-agent/ingress/proxy/requests/request-log.ts";
 import { proxyTaskOf } from "#node-agent/network/desired/proxy-attachment.ts";
-import type { Doctor } from "#node-agent/network/reconciler/doctor.ts";
 import type { HostReconciler } from "#node-agent/network/reconciler/host-reconciler.ts";
 import { type PortConfig, PortProtocol, type ProxyStatus } from "#proto/gen/types.ts";
 import { PROXY_PORTS } from "#proto/model/route.ts";
@@ -16,9 +15,14 @@ import { isWanted } from "#proto/model/task.ts";
 /** More would make the node's description too large. */
 const MOST_ROUTE_ERRORS = 100;
 
-type Options = { readonly proxyDir: string; readonly logger: Logger; readonly onChange: () => void };
+type Options = {
+  readonly proxyDir: string;
+  readonly hostname: string;
+  readonly logger: Logger;
+  readonly onChange: () => void;
+};
 
-export const proxyOn = (
+const proxyOn = (
   { inputs, applyFor, applyView }: HostReconciler,
   netnsPath: (taskId: string) => string,
   { proxyDir, logger, onChange }: Options,
@@ -47,15 +51,6 @@ export const proxyOn = (
   return proxy;
 };
 
-/** These change too often for the node's description, which the managers store. */
-export const withFailingRequests = <D extends Pick<Doctor, "examine">>(doctor: D, proxy: NodeProxy): D => ({
-  ...doctor,
-  async examine(request) {
-    const [report, failingRequests] = await Promise.all([doctor.examine(request), proxy.failingRequests()]);
-    return { ...report, failingRequests };
-  },
-});
-
 /** Says what else has a port of the proxy. */
 const portError = ({ inputs: { view }, ports }: HostReconciler, port: number): string[] => {
   const isSame = ({ published, protocol }: PortConfig): boolean =>
@@ -67,7 +62,7 @@ const portError = ({ inputs: { view }, ports }: HostReconciler, port: number): s
   return reason === undefined ? [] : [reason];
 };
 
-export const proxyReports = (proxy: NodeProxy, host: HostReconciler, logger: Logger) => ({
+const proxyReports = (proxy: NodeProxy, host: HostReconciler, logger: Logger) => ({
   /** As in `NodeDescription`. */
   status(): ProxyStatus | undefined {
     const status = proxy.status();
@@ -92,3 +87,20 @@ export const proxyReports = (proxy: NodeProxy, host: HostReconciler, logger: Log
     };
   },
 });
+
+export const startHostProxy = (host: HostReconciler, netnsPath: (taskId: string) => string, options: Options) => {
+  const { hostname, logger } = options;
+  const requests = new RequestLog({ hostname, clock: realClock, logger });
+  const proxy = proxyOn(host, netnsPath, options, requests);
+  return {
+    ...proxyReports(proxy, host, logger),
+    requests,
+    update: proxy.update.bind(proxy),
+    whenApplied: proxy.whenApplied.bind(proxy),
+    failingRequests: proxy.failingRequests.bind(proxy),
+    remove: proxy.remove.bind(proxy),
+    stop: proxy.stop.bind(proxy),
+  };
+};
+
+export type HostProxy = ReturnType<typeof startHostProxy>;
