@@ -83,7 +83,7 @@ const PROCESSES = {
   manager: "control-plane/manager/main.ts",
   recovery: "control-plane/manager/recovery/main.ts",
   floating: "node-agent/ingress/floating/worker.ts",
-  "dns-stand-in": "node-agent/network/reconciler/stand-in.ts",
+  "dns-stand-in": "node-agent/dns-stand-in.ts",
   networking: "net/exec/worker.ts",
   x509: "base/node/x509-worker.ts",
   acme: "control-plane/controllers/certificates/acme/worker.ts",
@@ -102,7 +102,7 @@ await bundleNode({
 for (const name of Object.keys(PROCESSES)) escapeToAscii(join(dist, `node.new/${name}.mjs`));
 const C_PROGRAMS = {
   enter: "node-agent/containers/runtime/enter",
-  keeper: "node-agent/network/reconciler/keeper",
+  keeper: "node-agent/network/dns/keeper",
   remount: "node-agent/containers/runtime/remount",
 };
 rmSync(join(dist, "helpers"), { recursive: true, force: true });

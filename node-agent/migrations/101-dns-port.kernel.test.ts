@@ -10,8 +10,8 @@ import { createNetns, deleteNetns } from "#net/kernel/netns.ts";
 import { tcpListenerIn, udpSocketIn } from "#net/kernel/sockets.ts";
 import { DNS_ADDRESS, DNS_SOCKET_PORT } from "#net/model/dns.ts";
 import { containerNs } from "#net/model/ifname.ts";
-import { dnsHandoverPath } from "#node-agent/network/reconciler/dns-servers.ts";
-import { borrow, handOver, listenerName, type Sockets, takeOver } from "#node-agent/network/reconciler/handover.ts";
+import { dnsHandoverPath } from "#node-agent/network/dns/dns-servers.ts";
+import { borrow, handOver, listenerName, type Sockets, takeOver } from "#node-agent/network/dns/handover.ts";
 import { dnsPort } from "./101-dns-port.ts";
 
 describe("the migration of DNS sockets on port 253", () => {

@@ -8,10 +8,10 @@ import { netnsPathOf } from "#net/exec/kernel.ts";
 import { Rtnl } from "#net/kernel/rtnl.ts";
 import { DNS_SOCKET_PORT } from "#net/model/dns.ts";
 import { containerNs } from "#net/model/ifname.ts";
-import { dnsHandoverPath } from "#node-agent/network/reconciler/dns-servers.ts";
-import { DnsSockets } from "#node-agent/network/reconciler/dns-sockets.ts";
-import { borrow, handOver, listenerName, type Sockets, takeOver } from "#node-agent/network/reconciler/handover.ts";
-import { keeperCommand } from "#node-agent/network/reconciler/keeper.ts";
+import { dnsHandoverPath } from "#node-agent/network/dns/dns-servers.ts";
+import { DnsSockets } from "#node-agent/network/dns/dns-sockets.ts";
+import { borrow, handOver, listenerName, type Sockets, takeOver } from "#node-agent/network/dns/handover.ts";
+import { keeperCommand } from "#node-agent/network/dns/keeper.ts";
 import type { Step, StepContext } from "./step.ts";
 
 const FORMER_PORT = 253;

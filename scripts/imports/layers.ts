@@ -40,6 +40,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   "node-agent": [
     "main.ts",
     "missing-packages.ts",
+    "dns-stand-in.ts",
     "migrations",
     "api",
     "reports",
@@ -58,6 +59,9 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   "node-agent/tasks": ["shutdown", "reconcile", "debug", "steps"],
   "node-agent/ingress": ["floating", "vpn", "proxy"],
   "node-agent/ingress/proxy": ["requests", "haproxy"],
+  "node-agent/network": ["reconciler", "dns", "policy", "tunnels", "encryption", "faults", "flows", "desired", "lan"],
+  "node-agent/network/reconciler": ["peers"],
+  "node-agent/network/flows": ["denials"],
   "node-agent/storage": ["container-files", "volumes", "images"],
   "node-agent/storage/volumes": ["backup"],
   "node-agent/storage/images": ["reports", "store", "layers", "client"],

@@ -44,7 +44,7 @@ import { MOST_LINKS } from "#net/policy/layout.ts";
 import { MAX_BYTES as MAX_DOCKERFILE_BYTES } from "#node-agent/build/context-file.ts";
 import { MAX_BYTES as MAX_FORWARDED_LINE } from "#node-agent/containers/logs/forward-log.ts";
 import { MAX_HOSTS as MAX_FLOW_HOSTS } from "#node-agent/network/flows/many-hosts.ts";
-import { ANSWER_LIMIT_MS as DHCP_LIMIT_MS } from "#node-agent/network/reconciler/lan/lan-addresses.ts";
+import { ANSWER_LIMIT_MS as DHCP_LIMIT_MS } from "#node-agent/network/lan/lan-addresses.ts";
 import { MAX_LAYERS } from "#node-agent/storage/images/check-config.ts";
 import { MAX_DOCUMENT_BYTES } from "#node-agent/storage/images/client/documents.ts";
 import { MAX_ATTEMPTS, MAX_RETRY_AFTER_MS } from "#node-agent/storage/images/client/retry.ts";

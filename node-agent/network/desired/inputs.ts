@@ -1,8 +1,8 @@
 import type { PathLimits } from "#net/model/host-networks.ts";
 import type { WireGuardKey } from "#net/model/wireguard.ts";
 import type { View } from "#node-agent/cluster/session/view.ts";
+import type { Self } from "#node-agent/network/desired/desired-networks.ts";
 import type { ProxyProcess } from "#node-agent/network/desired/proxy-attachment.ts";
-import type { Self } from "#node-agent/network/reconciler/desired-networks.ts";
 import type { Task } from "#proto/gen/types.ts";
 
 /** The current inputs of the desired state. They are changed in place. */

@@ -6,7 +6,7 @@ import { Reconciler } from "#net/exec/reconciler.ts";
 import { scratchHost } from "#net/exec/testing/scratch-host.ts";
 import { hostEndName } from "#net/model/ifname.ts";
 import { emptyView } from "#node-agent/cluster/session/view.ts";
-import { desiredNetworks } from "#node-agent/network/reconciler/desired-networks.ts";
+import { desiredNetworks } from "#node-agent/network/desired/desired-networks.ts";
 import { Workload } from "#proto/gen/policy.ts";
 import { Network, Task, TaskState } from "#proto/gen/types.ts";
 import { Enforcer } from "./enforcer.ts";

@@ -12,7 +12,7 @@ import type { Difference } from "#net/plan/differences.ts";
 import { openPolicyKernel } from "#net/policy/kernel.ts";
 import type { GuardedLink, PolicyKernel } from "#net/policy/types.ts";
 import type { NetworkingInputs } from "#node-agent/network/desired/inputs.ts";
-import type { LanAddresses } from "#node-agent/network/reconciler/lan/lan-addresses.ts";
+import type { LanAddresses } from "#node-agent/network/lan/lan-addresses.ts";
 import type { Workload } from "#proto/gen/policy.ts";
 import { damagedMaps, guardError, missingGuard } from "./findings.ts";
 import { Guards, type GuardsOptions } from "./guards.ts";

@@ -6,10 +6,10 @@ import type { FirewallFinding } from "#net/firewall/examine.ts";
 import type { InvalidItem } from "#net/model/valid-networks.ts";
 import type { Difference } from "#net/plan/differences.ts";
 import { attach, container, host, overlayNetwork } from "#net/plan/testing/testdata.ts";
+import type { DnsProblem } from "#node-agent/network/dns/dns-servers.ts";
+import type { LanProblem } from "#node-agent/network/lan/lan-addresses.ts";
 import { describeObject } from "#node-agent/network/reconciler/describe-object.ts";
-import type { DnsProblem } from "#node-agent/network/reconciler/dns-servers.ts";
 import { startDoctor } from "#node-agent/network/reconciler/doctor.ts";
-import type { LanProblem } from "#node-agent/network/reconciler/lan/lan-addresses.ts";
 import type { PathProblem } from "#node-agent/network/reconciler/path-states.ts";
 
 const difference = (change: Partial<Difference> = {}): Difference => ({

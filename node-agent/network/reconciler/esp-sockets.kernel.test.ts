@@ -11,8 +11,8 @@ import { type ScratchHost, scratchHost } from "#net/exec/testing/scratch-host.ts
 import { socketFdsOf } from "#net/kernel/listeners.ts";
 import { natPort } from "#net/model/encryption.ts";
 import { host } from "#net/plan/testing/testdata.ts";
+import { takeOver } from "#node-agent/network/dns/handover.ts";
 import { resumeEspSockets } from "#node-agent/network/reconciler/esp-sockets.ts";
-import { takeOver } from "#node-agent/network/reconciler/handover.ts";
 
 describe("the UDP socket for ESP", () => {
   const desired = host({ encrypted: [{ vtep: "192.0.2.9", cipher: "aes-gcm-128", inbound: [], inUdp: true }] });

@@ -7,8 +7,8 @@ import { realClock } from "#base/node/system.ts";
 import { createSupervisor } from "#base/supervisor.ts";
 import type { EspCopies } from "#net/exec/esp-ports.ts";
 import type { EspPort } from "#net/model/host-state.ts";
-import { handOver, takeOver } from "#node-agent/network/reconciler/handover.ts";
-import { createKeeper, idleKeeperCommand } from "#node-agent/network/reconciler/keeper.ts";
+import { handOver, takeOver } from "#node-agent/network/dns/handover.ts";
+import { createKeeper, idleKeeperCommand } from "#node-agent/network/dns/keeper.ts";
 
 const nameOf = ({ family, port }: EspPort): string => JSON.stringify({ family, port });
 

@@ -5,14 +5,15 @@ import { realClock, systemRandom } from "#base/node/system.ts";
 import type { Supervisor } from "#base/supervisor.ts";
 import { probeCapabilities } from "#net/kernel/capabilities.ts";
 import { containerNs } from "#net/model/ifname.ts";
+import { hostForwarder } from "#node-agent/network/dns/dns-servers.ts";
+import { resumeDnsServers } from "#node-agent/network/dns/resume-dns-servers.ts";
 import { sparingFaults } from "#node-agent/network/faults/peers.ts";
 import type { Denials } from "#node-agent/network/flows/denials/denials.ts";
 import type { ResolvedNames } from "#node-agent/network/flows/resolved-names.ts";
-import { hostForwarder } from "#node-agent/network/reconciler/dns-servers.ts";
+import { createLanAddresses } from "#node-agent/network/lan/lan-addresses.ts";
 import type { Doctor } from "#node-agent/network/reconciler/doctor.ts";
 import { resumeEspSockets } from "#node-agent/network/reconciler/esp-sockets.ts";
 import { type HostReconciler, startHostReconciler } from "#node-agent/network/reconciler/host-reconciler.ts";
-import { createLanAddresses } from "#node-agent/network/reconciler/lan/lan-addresses.ts";
 import { createNetworking, type NetworkingOptions, type ViewProxy } from "#node-agent/network/reconciler/networking.ts";
 import { pingSources } from "#node-agent/network/reconciler/node-pings.ts";
 import { followPathLimits } from "#node-agent/network/reconciler/path-limits.ts";
@@ -20,7 +21,6 @@ import { type PathProbes, startPathProbes } from "#node-agent/network/reconciler
 import { createHostPings } from "#node-agent/network/reconciler/peers/host-pings.ts";
 import { createPeerWatch } from "#node-agent/network/reconciler/peers/peer-watch.ts";
 import { withResolverNotices } from "#node-agent/network/reconciler/resolver-notices.ts";
-import { resumeDnsServers } from "#node-agent/network/reconciler/resume-dns-servers.ts";
 import { Tunnels } from "#node-agent/network/tunnels/tunnels.ts";
 import type { DoctorResponse } from "#proto/gen/control.ts";
 

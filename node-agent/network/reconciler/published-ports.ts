@@ -7,7 +7,7 @@ import { TswarmError } from "#base/errors.ts";
 import { errnoOf } from "#base/linux/errno.ts";
 import { type Listener, releasePort, takePort } from "#net/kernel/listeners.ts";
 import type { PublishedPort } from "#net/model/host-networks.ts";
-import type { HostPort } from "#node-agent/network/reconciler/desired-networks.ts";
+import type { HostPort } from "#node-agent/network/desired/desired-networks.ts";
 import { hasAddress } from "#specs/network/ports.ts";
 
 export type PortProblem = Pick<PublishedPort, "protocol" | "port"> & { readonly text: string };

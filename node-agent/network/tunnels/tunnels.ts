@@ -11,7 +11,7 @@ import { TUNNEL_LINK } from "#net/model/ifname.ts";
 import type { WireGuardKey } from "#net/model/wireguard.ts";
 import { probePing } from "#net/probe/ping.ts";
 import type { View } from "#node-agent/cluster/session/view.ts";
-import type { Self } from "#node-agent/network/reconciler/desired-networks.ts";
+import type { Self } from "#node-agent/network/desired/desired-networks.ts";
 import type { TunnelPath, TunnelPeer, TunnelReport } from "#proto/gen/tunnel.ts";
 import { needsRelay } from "#proto/model/tunnel.ts";
 import { dataPathIn, hasConnected, partnersOf, type TunnelMesh, tunnelMeshOf, workingRelay } from "./desired.ts";

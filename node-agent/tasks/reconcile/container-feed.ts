@@ -4,7 +4,7 @@ import { fieldError, TswarmError } from "#base/errors.ts";
 import { messageBytes } from "#base/message-bytes.ts";
 import { createQueue, type Queue } from "#base/queue.ts";
 import type { View } from "#node-agent/cluster/session/view.ts";
-import { withPresentAddresses } from "#node-agent/network/reconciler/lan/lan-addresses.ts";
+import { withPresentAddresses } from "#node-agent/network/lan/lan-addresses.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import type { ContainerPaths, HealthLog, ListContainersResponse, WatchContainersResponse } from "#proto/gen/node.ts";
 import type { Task } from "#proto/gen/types.ts";

@@ -1,7 +1,7 @@
 // Gives a container its network namespace, its hostname and its files in /etc: its own, or those of another container.
 
 import type { ContainerSpec } from "#node-agent/containers/runtime/runtime.ts";
-import { withPresentAddresses } from "#node-agent/network/reconciler/lan/lan-addresses.ts";
+import { withPresentAddresses } from "#node-agent/network/lan/lan-addresses.ts";
 import type { Networking } from "#node-agent/network/reconciler/networking.ts";
 import type { Entry } from "#node-agent/tasks/reconcile/entry.ts";
 import { hostnameOf, shareEtcFiles, writeEtcFiles } from "#node-agent/tasks/reconcile/etc-files.ts";

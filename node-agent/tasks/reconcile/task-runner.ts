@@ -5,7 +5,7 @@ import { createTopic } from "#base/topic.ts";
 import { emptyView } from "#node-agent/cluster/session/view.ts";
 import type { ContainerSpec, Runtime } from "#node-agent/containers/runtime/runtime.ts";
 import type { Counters } from "#node-agent/containers/usage/counters.ts";
-import { withPresentAddresses } from "#node-agent/network/reconciler/lan/lan-addresses.ts";
+import { withPresentAddresses } from "#node-agent/network/lan/lan-addresses.ts";
 import { realRootfs } from "#node-agent/storage/images/rootfs.ts";
 import { endDebugContainer } from "#node-agent/tasks/debug/clean-up.ts";
 import { createActions } from "#node-agent/tasks/reconcile/actions.ts";

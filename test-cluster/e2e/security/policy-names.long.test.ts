@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect } from "chai";
 import { tcpListenerIn, tcpSocketIn, udpSocketIn } from "#net/kernel/sockets.ts";
-import { GRACE_SECONDS } from "#node-agent/network/reconciler/policy/name-gate.ts";
+import { GRACE_SECONDS } from "#node-agent/network/dns/name-gate.ts";
 import { allOf, eventually, ROOT, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { runIn } from "#test-cluster/faults/planted/site.ts";
 import { usualArchives } from "#test-cluster/harness/images/images.ts";

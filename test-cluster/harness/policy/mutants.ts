@@ -10,7 +10,7 @@ export const MUTANTS: Readonly<Record<string, Edit>> = {
   "audit denies": { file: RULES, from: '? "audit" : denial', to: "? denial : denial" },
   "clients outside are refused": { file: RULES, from: '? "drop" : "refuse"', to: '? "refuse" : "refuse"' },
   "a client loses its identity at a published port": {
-    file: "node-agent/network/reconciler/policy/restricted-ports.ts",
+    file: "node-agent/network/desired/restricted-ports.ts",
     from: "ports.length === 0 ?",
     to: "ports.length >= 0 ?",
   },

@@ -17,7 +17,7 @@ import { createNodeStore, nodePaths } from "#node-agent/cluster/membership/node-
 import { loadView } from "#node-agent/cluster/session/view.ts";
 import { readLogs } from "#node-agent/containers/logs/read-logs.ts";
 import { openRuntime } from "#node-agent/containers/runtime/crun-runtime.ts";
-import { desiredNetworks } from "#node-agent/network/reconciler/desired-networks.ts";
+import { desiredNetworks } from "#node-agent/network/desired/desired-networks.ts";
 import { openImageStore } from "#node-agent/storage/images/store.ts";
 import { openVolumes } from "#node-agent/storage/volumes/volumes.ts";
 import { loadTasks, taskPaths } from "#node-agent/tasks/reconcile/task-files.ts";

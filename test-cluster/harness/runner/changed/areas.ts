@@ -26,7 +26,7 @@ const STORED_DATA = [
      node-agent/containers/runtime/{container-record,crun-runtime,exit-dir}.ts
      node-agent/storage/images/{layout,store}.ts node-agent/storage/images/store/**
      node-agent/storage/volumes/volume-folder.ts node-agent/containers/logs/**
-     node-agent/network/reconciler/{handover,resume-dns-servers}.ts`,
+     node-agent/network/dns/{handover,resume-dns-servers}.ts`,
     "upgrade:{latest,format-3} upgrade:format-2 upgrade:format-1",
   ),
   area(
@@ -230,8 +230,9 @@ const FEATURES = [
      vm:node-agent/ingress/floating`,
   ),
   area(
-    `net/policy/** node-agent/network/policy/** net/bpf/gen/policy.ts node-agent/network/reconciler/policy/**
-     control-plane/nodes/view/policy-*.ts`,
+    `net/policy/** node-agent/network/policy/** node-agent/network/reconciler/unfiltered-notices.ts
+     net/bpf/gen/policy.ts node-agent/network/dns/{name-gate,task-names}.ts
+     node-agent/network/desired/{restricted-ports,shortcuts}.ts control-plane/nodes/view/policy-*.ts`,
     `e2e/security/{policy-fail-closed,policy-mutants,policy-links,policy-names,policy-denials,policy,route-policy}.long
      e2e/networks/bandwidth.long upgrade:{latest,format-3} vm:net/policy vm:node-agent/network/policy
      vm:e2e/security/isolation.vm`,
@@ -263,8 +264,8 @@ const FEATURES = [
     "e2e/observing/inspect-traffic.long",
   ),
   area(
-    `node-agent/network/policy/** control-plane/operations/policy/** control-plane/nodes/view/policy-*.ts
-     net/plan/nat/{udp-timeouts,vip}.ts`,
+    `node-agent/network/policy/** node-agent/network/reconciler/unfiltered-notices.ts
+     control-plane/operations/policy/** control-plane/nodes/view/policy-*.ts net/plan/nat/{udp-timeouts,vip}.ts`,
     "e2e/ingress/shared-ingress.long",
   ),
   area("net/bpf/** net/kernel/bpf*", "bpf faults/fuzz/policy-program e2e/networks/bandwidth.long"),
@@ -292,12 +293,12 @@ const NETWORKING = [
      vm:net/kernel vm:release/hosts/profiles.vm`,
   ),
   area(
-    `net/dns/** net/model/dns.ts net/kernel/dns-program.ts node-agent/network/reconciler/*dns*
-     node-agent/network/reconciler/keeper.* node-agent/network/reconciler/{stand-in,handover,zones}.ts`,
-    `e2e/networks/{dns-restarts,dns-in-containers}.long e2e/security/policy-names.long
-     vm:node-agent/network/reconciler`,
+    `net/dns/** net/model/dns.ts net/kernel/dns-program.ts
+     node-agent/network/dns/{dns-servers,dns-sockets,resume-dns-servers,keeper,handover,zones}.ts
+     node-agent/network/dns/keeper.c node-agent/dns-stand-in.ts`,
+    "e2e/networks/{dns-restarts,dns-in-containers}.long e2e/security/policy-names.long vm:node-agent/network/dns",
   ),
-  area("net/dhcp/** node-agent/network/reconciler/lan/**", "faults/fuzz/decoders vm:node-agent/network/reconciler/lan"),
+  area("net/dhcp/** node-agent/network/lan/**", "faults/fuzz/decoders vm:node-agent/network/lan"),
   area(
     "net/firewall/** bin/tswarm-firewall",
     `release/hosts/{tswarm-firewall,firewall-doctor,reported-firewalls,profiles} vm:net/firewall
@@ -309,7 +310,9 @@ const NETWORKING = [
      vm:net/{probe/station,trace} vm:node-agent/api/streams vm:node-agent/api/streams/probes`,
   ),
   area(
-    "node-agent/network/reconciler/*",
+    `node-agent/network/reconciler/* node-agent/network/desired/{balancing,desired-networks}.ts
+     node-agent/network/dns/{dns-servers,dns-sockets,handover,keeper,resume-dns-servers,zones}.ts
+     node-agent/network/dns/keeper.c node-agent/dns-stand-in.ts`,
     "e2e/networks/{load-balancing,lost-peers}.long release/hosts/dead-backends upgrade:{latest,format-3}",
   ),
   area(
@@ -416,7 +419,10 @@ const SCENARIOS = [
     "e2e/nodes/faults e2e/workloads/zero-loss",
   ),
   area(
-    "net/{plan,exec,firewall}/** node-agent/network/reconciler/*",
+    `net/{plan,exec,firewall}/** node-agent/network/reconciler/*
+     node-agent/network/desired/{balancing,desired-networks}.ts
+     node-agent/network/dns/{dns-servers,dns-sockets,handover,keeper,resume-dns-servers,zones}.ts
+     node-agent/network/dns/keeper.c node-agent/dns-stand-in.ts`,
     "e2e/workloads/zero-loss e2e/networks/host-profiles",
   ),
   area(
@@ -424,18 +430,20 @@ const SCENARIOS = [
     "e2e/diagnosis/planted-faults",
   ),
   area(
-    `net/policy/** node-agent/network/policy/** specs/policy/** control-plane/operations/policy/**
-     test-cluster/harness/policy/**`,
+    `net/policy/** node-agent/network/policy/** node-agent/network/reconciler/unfiltered-notices.ts specs/policy/**
+     control-plane/operations/policy/** test-cluster/harness/policy/**`,
     "e2e/security/policy",
   ),
   area("node-agent/storage/images/** control-plane/operations/images/{images,service-images}.ts", "e2e/data/registry"),
   area(
     `{tsctl,control-plane/operations}/container/** node-agent/tasks/reconcile/** node-agent/tasks/steps/**
-     node-agent/network/reconciler/*`,
+     node-agent/network/reconciler/* node-agent/network/desired/{balancing,desired-networks}.ts
+     node-agent/network/dns/{dns-servers,dns-sockets,handover,keeper,resume-dns-servers,zones}.ts
+     node-agent/network/dns/keeper.c node-agent/dns-stand-in.ts`,
     "e2e/workloads/containers",
   ),
   area("engine-api/{routes,translate}/**", "e2e/clients/docker-cluster"),
-  area("net/dhcp/** node-agent/network/reconciler/lan/**", "e2e/networks/lan-addresses"),
+  area("net/dhcp/** node-agent/network/lan/**", "e2e/networks/lan-addresses"),
   area("docs/tutorial.md tsctl/{net,node,output,service,stack}/**", "e2e/workloads/tutorial"),
 ];
 

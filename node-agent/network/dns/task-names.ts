@@ -7,7 +7,7 @@ import { parseResolvConf } from "#net/dns/resolv-conf.ts";
 import type { Gate } from "#net/dns/server.ts";
 import type { PolicyKernel } from "#net/policy/types.ts";
 import type { View } from "#node-agent/cluster/session/view.ts";
-import { createNameGate } from "#node-agent/network/reconciler/policy/name-gate.ts";
+import { createNameGate } from "#node-agent/network/dns/name-gate.ts";
 import { Policy } from "#proto/gen/policy.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { workloadIdOf } from "#specs/policy/workload.ts";

@@ -14,7 +14,7 @@ import { Forwarder } from "#net/dns/forwarder.ts";
 import { Rtnl } from "#net/kernel/rtnl.ts";
 import { type ScratchNetns, scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
 import { emptyView, type View } from "#node-agent/cluster/session/view.ts";
-import { createDnsServers, type DnsServers } from "#node-agent/network/reconciler/dns-servers.ts";
+import { createDnsServers, type DnsServers } from "#node-agent/network/dns/dns-servers.ts";
 import { writeEtcFiles } from "#node-agent/tasks/reconcile/etc-files.ts";
 import { taskPaths } from "#node-agent/tasks/reconcile/task-files.ts";
 import { ServiceEndpoint } from "#proto/gen/dispatcher.ts";

@@ -6,9 +6,9 @@ import {
   type DnsServers,
   type DnsServersOptions,
   dnsHandoverPath,
-} from "#node-agent/network/reconciler/dns-servers.ts";
-import { handOver, takeOver } from "#node-agent/network/reconciler/handover.ts";
-import { type AgentFolders, createKeeper, keeperCommand } from "#node-agent/network/reconciler/keeper.ts";
+} from "#node-agent/network/dns/dns-servers.ts";
+import { handOver, takeOver } from "#node-agent/network/dns/handover.ts";
+import { type AgentFolders, createKeeper, keeperCommand } from "#node-agent/network/dns/keeper.ts";
 
 /** DNS servers with the sockets of the previous agent. `suspend` stops them, and leaves the sockets to the next one. */
 export const resumeDnsServers = (

@@ -2,7 +2,7 @@
 import { type Family, familyOf } from "#net/model/cidr.ts";
 import type { Relay, RestrictedPorts } from "#net/model/host-networks.ts";
 import type { View } from "#node-agent/cluster/session/view.ts";
-import { hostPortOf } from "#node-agent/network/reconciler/desired-networks.ts";
+import { hostPortOf } from "#node-agent/network/desired/desired-networks.ts";
 import { PolicyMode, type Workload } from "#proto/gen/policy.ts";
 import type { PortConfig } from "#proto/gen/types.ts";
 import { withWorkloadAddresses } from "#specs/policy/addresses.ts";

@@ -11,9 +11,9 @@ import { type ScratchHost, scratchHost } from "#net/exec/testing/scratch-host.ts
 import { probeCapabilities } from "#net/kernel/capabilities.ts";
 import { scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
 import { emptyView } from "#node-agent/cluster/session/view.ts";
+import { createLanAddresses, type LanAddresses } from "#node-agent/network/lan/lan-addresses.ts";
+import { createLeaseFiles } from "#node-agent/network/lan/lease-files.ts";
 import { type HostReconciler, startHostReconciler } from "#node-agent/network/reconciler/host-reconciler.ts";
-import { createLanAddresses, type LanAddresses } from "#node-agent/network/reconciler/lan/lan-addresses.ts";
-import { createLeaseFiles } from "#node-agent/network/reconciler/lan/lease-files.ts";
 import { createLan, type Lan, ROUTER } from "#node-agent/network/reconciler/testing/lan.ts";
 import { Network, Task } from "#proto/gen/types.ts";
 

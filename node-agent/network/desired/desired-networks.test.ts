@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { meshMac } from "#net/model/mac.ts";
-import { desiredNetworks, type NetworkView, netnsOf } from "#node-agent/network/reconciler/desired-networks.ts";
+import { desiredNetworks, type NetworkView, netnsOf } from "#node-agent/network/desired/desired-networks.ts";
 import { Endpoint, PublishedService, ServiceEndpoint } from "#proto/gen/dispatcher.ts";
 import { Network, PortMode, PortProtocol, Task, TaskState } from "#proto/gen/types.ts";
 

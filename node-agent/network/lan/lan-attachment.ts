@@ -13,13 +13,9 @@ import { DHCP6_FILTER } from "#net/dhcp/message6.ts";
 import { splitPrefix } from "#net/model/cidr.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { LanSettings } from "#net/model/host-networks.ts";
-import { readAddresses, watchIpv6 } from "#node-agent/network/reconciler/lan/ipv6-watch.ts";
-import type { LeaseRecord } from "#node-agent/network/reconciler/lan/lease-files.ts";
-import {
-  type LeaseKeeper,
-  type LeaseProtocol,
-  startLeaseKeeper,
-} from "#node-agent/network/reconciler/lan/lease-keeper.ts";
+import { readAddresses, watchIpv6 } from "#node-agent/network/lan/ipv6-watch.ts";
+import type { LeaseRecord } from "#node-agent/network/lan/lease-files.ts";
+import { type LeaseKeeper, type LeaseProtocol, startLeaseKeeper } from "#node-agent/network/lan/lease-keeper.ts";
 import type { Network, NetworkAttachment, Task } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 

@@ -1,4 +1,4 @@
-// Holds copies of the agent's DNS sockets, and runs a stand-in while queries wait for the agent. See keeper.ts and stand-in.ts.
+// Holds copies of the agent's DNS sockets, and runs a stand-in while queries wait for the agent. See keeper.ts and dns-stand-in.ts.
 //
 //     keeper RUN_DIR PROGRAM ARGUMENT...
 //

@@ -8,12 +8,8 @@ import type { Logger } from "#base/log.ts";
 import type { Random } from "#base/random.ts";
 import { createTopic } from "#base/topic.ts";
 import type { View } from "#node-agent/cluster/session/view.ts";
-import {
-  type LanAttachment,
-  type LanPlan,
-  startLanAttachment,
-} from "#node-agent/network/reconciler/lan/lan-attachment.ts";
-import { createLeaseFiles, type LeaseRecords } from "#node-agent/network/reconciler/lan/lease-files.ts";
+import { type LanAttachment, type LanPlan, startLanAttachment } from "#node-agent/network/lan/lan-attachment.ts";
+import { createLeaseFiles, type LeaseRecords } from "#node-agent/network/lan/lease-files.ts";
 import type { LanAddress } from "#proto/gen/dispatcher.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { withLanAddresses } from "#proto/model/network.ts";

@@ -6,7 +6,7 @@ import { flood } from "#net/dns/testing/flood.ts";
 import { Rtnl } from "#net/kernel/rtnl.ts";
 import { type ScratchNetns, scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
 import { emptyView } from "#node-agent/cluster/session/view.ts";
-import { createDnsServers, type DnsServers } from "#node-agent/network/reconciler/dns-servers.ts";
+import { createDnsServers, type DnsServers } from "#node-agent/network/dns/dns-servers.ts";
 import { ServiceEndpoint } from "#proto/gen/dispatcher.ts";
 import { Task } from "#proto/gen/types.ts";
 

@@ -5,8 +5,8 @@ import { nodeView } from "#control-plane/nodes/view/testing/node-view.ts";
 import { createFakeCluster, makeNetwork, makeSpec, setSpec } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { resolve } from "#net/dns/zone.ts";
 import { applyAssignments, emptyView } from "#node-agent/cluster/session/view.ts";
+import { Zones } from "#node-agent/network/dns/zones.ts";
 import { createUsableBackends } from "#node-agent/network/reconciler/usable-backends.ts";
-import { Zones } from "#node-agent/network/reconciler/zones.ts";
 import { Assignments, Assignments_Kind } from "#proto/gen/dispatcher.ts";
 import { HealthState, TaskState } from "#proto/gen/types.ts";
 

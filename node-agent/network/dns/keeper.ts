@@ -1,5 +1,5 @@
 // An agent that crashes can't hand over its sockets. So a small process, the keeper, has copies of them all the time, and the next
-// agent takes them from there (handover.ts). It also starts the stand-in (stand-in.ts).
+// agent takes them from there (handover.ts). It also starts the stand-in (dns-stand-in.ts).
 // It only runs while there are sockets. `make build` compiles it from keeper.c.
 
 import { Socket } from "node:net";
@@ -14,7 +14,7 @@ import { type Child, spawn } from "#base/linux/spawn.ts";
 import { socketPair } from "#base/linux/unix-sockets.ts";
 import { realClock } from "#base/node/system.ts";
 import { type Supervised, type Supervisor, untilAborted } from "#base/supervisor.ts";
-import { announceKeeper, NAME_BYTES, type Sockets } from "#node-agent/network/reconciler/handover.ts";
+import { announceKeeper, NAME_BYTES, type Sockets } from "#node-agent/network/dns/handover.ts";
 
 /** A keeper that hangs is replaced, because the removal of containers waits for it. */
 const ANSWER_MS = 10_000;
@@ -36,7 +36,7 @@ const [PING, PONG] = [255, -1];
 export type AgentFolders = { readonly runDir: string; readonly dataDir: string };
 
 const keeperIn = (runDir: string): string[] => [
-  fileURLToPath(import.meta.resolve("#node-agent/network/reconciler/keeper")),
+  fileURLToPath(import.meta.resolve("#node-agent/network/dns/keeper")),
   resolve(runDir),
 ];
 
@@ -48,7 +48,7 @@ export const keeperCommand = ({ runDir, dataDir }: AgentFolders): string[] => [
   process.execPath,
   "--disable-warning=ExperimentalWarning",
   "--max-semi-space-size=1",
-  fileURLToPath(import.meta.resolve("#node-agent/network/reconciler/stand-in.ts")),
+  fileURLToPath(import.meta.resolve("#node-agent/dns-stand-in.ts")),
   resolve(runDir),
   resolve(dataDir),
   runDir,

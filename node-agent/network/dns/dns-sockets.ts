@@ -4,8 +4,8 @@ import { closeFd } from "#base/linux/descriptors.ts";
 import type { DnsServerOptions } from "#net/dns/server.ts";
 import { avoidTimeWait, makeTransparent, rawSenderIn, tcpListenerIn, udpSocketIn } from "#net/kernel/sockets.ts";
 import { DNS_ADDRESS, DNS_PORT } from "#net/model/dns.ts";
-import { listenerName, type Sockets } from "#node-agent/network/reconciler/handover.ts";
-import type { Keeper } from "#node-agent/network/reconciler/keeper.ts";
+import { listenerName, type Sockets } from "#node-agent/network/dns/handover.ts";
+import type { Keeper } from "#node-agent/network/dns/keeper.ts";
 
 /** Holds about 5,000 queries while the agent is busy. */
 const RECEIVE_BYTES = 4 * 1024 * 1024;

@@ -10,8 +10,8 @@ import { realClock } from "#base/node/system.ts";
 import { createSupervisor } from "#base/supervisor.ts";
 import { udpSocketIn } from "#net/kernel/sockets.ts";
 import { type ScratchNetns, scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
-import { handOver, listenerName, type Sockets, takeOver } from "#node-agent/network/reconciler/handover.ts";
-import { createKeeper, type Keeper, keeperCommand } from "#node-agent/network/reconciler/keeper.ts";
+import { handOver, listenerName, type Sockets, takeOver } from "#node-agent/network/dns/handover.ts";
+import { createKeeper, type Keeper, keeperCommand } from "#node-agent/network/dns/keeper.ts";
 
 describe("sockets between two agents", () => {
   const sockets: Sockets = new Map();

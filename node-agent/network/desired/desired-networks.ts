@@ -19,8 +19,8 @@ import type {
 import { containerNs } from "#net/model/ifname.ts";
 import { meshMac } from "#net/model/mac.ts";
 import { ingressOf, type View } from "#node-agent/cluster/session/view.ts";
-import { balancingOf, type Here } from "#node-agent/network/reconciler/balancing.ts";
-import type { LanPlan } from "#node-agent/network/reconciler/lan/lan-attachment.ts";
+import { balancingOf, type Here } from "#node-agent/network/desired/balancing.ts";
+import type { LanPlan } from "#node-agent/network/lan/lan-attachment.ts";
 import type { Endpoint, PublishedService, ServiceEndpoint } from "#proto/gen/dispatcher.ts";
 import { type Network, type PortConfig, PortProtocol, type Task } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";

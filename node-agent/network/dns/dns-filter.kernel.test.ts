@@ -15,8 +15,8 @@ import { netnsPathOf } from "#net/exec/kernel.ts";
 import { type ScratchHost, scratchHost } from "#net/exec/testing/scratch-host.ts";
 import { tcpSocketIn } from "#net/kernel/sockets.ts";
 import { emptyView, type View } from "#node-agent/cluster/session/view.ts";
-import { createDnsServers, type DnsServers } from "#node-agent/network/reconciler/dns-servers.ts";
-import { handOver, type Sockets, takeOver } from "#node-agent/network/reconciler/handover.ts";
+import { createDnsServers, type DnsServers } from "#node-agent/network/dns/dns-servers.ts";
+import { handOver, type Sockets, takeOver } from "#node-agent/network/dns/handover.ts";
 import { type HostReconciler, startHostReconciler } from "#node-agent/network/reconciler/host-reconciler.ts";
 import { Network, Task } from "#proto/gen/types.ts";
 

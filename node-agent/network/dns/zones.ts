@@ -8,7 +8,7 @@ import type { DnsBackend, DnsService } from "#net/model/dns.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { vpnDomain, vpnSearchDomain } from "#net/model/vpn.ts";
 import type { View } from "#node-agent/cluster/session/view.ts";
-import { PROTOCOLS } from "#node-agent/network/reconciler/desired-networks.ts";
+import { PROTOCOLS } from "#node-agent/network/desired/desired-networks.ts";
 import type { Backend, ServiceEndpoint } from "#proto/gen/dispatcher.ts";
 import type { Network, NetworkAttachment, Task } from "#proto/gen/types.ts";
 import { isOfCanary } from "#proto/model/canary.ts";

@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { seededRandom } from "#base/random.ts";
 import { resolve, type Zone } from "#net/dns/zone.ts";
-import { Zones } from "#node-agent/network/reconciler/zones.ts";
+import { Zones } from "#node-agent/network/dns/zones.ts";
 import { ServiceEndpoint } from "#proto/gen/dispatcher.ts";
 import { Network, PortProtocol, Task } from "#proto/gen/types.ts";
 

@@ -12,18 +12,18 @@ import { type Outlet, outletIn } from "#net/dns/outlet.ts";
 import { DNS_OUTCOMES, type DnsOutcome, DnsServer, type Outside } from "#net/dns/server.ts";
 import { UPSTREAM_TIMEOUT_MS } from "#net/dns/upstream.ts";
 import { DNS_PORT, DNS_SOCKET_PORT } from "#net/model/dns.ts";
-import { createFailedLookups, type FailedLookup } from "#node-agent/network/flows/failed-lookups.ts";
-import { createResolvedNames, type ResolvedNames } from "#node-agent/network/flows/resolved-names.ts";
-import { DnsSockets } from "#node-agent/network/reconciler/dns-sockets.ts";
-import { HANDOVER_MS, type Sockets } from "#node-agent/network/reconciler/handover.ts";
-import type { Keeper } from "#node-agent/network/reconciler/keeper.ts";
+import { DnsSockets } from "#node-agent/network/dns/dns-sockets.ts";
+import { HANDOVER_MS, type Sockets } from "#node-agent/network/dns/handover.ts";
+import type { Keeper } from "#node-agent/network/dns/keeper.ts";
 import {
   createTaskNames,
   type NamePolicyView,
   type TaskNames,
   type TaskNamesOptions,
-} from "#node-agent/network/reconciler/policy/task-names.ts";
-import { Zones, type ZoneView } from "#node-agent/network/reconciler/zones.ts";
+} from "#node-agent/network/dns/task-names.ts";
+import { Zones, type ZoneView } from "#node-agent/network/dns/zones.ts";
+import { createFailedLookups, type FailedLookup } from "#node-agent/network/flows/failed-lookups.ts";
+import { createResolvedNames, type ResolvedNames } from "#node-agent/network/flows/resolved-names.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { isVpnClient } from "#proto/model/vpn.ts";
 import { workloadIdOf } from "#specs/policy/workload.ts";

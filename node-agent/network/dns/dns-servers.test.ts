@@ -16,8 +16,8 @@ import { Rtnl } from "#net/kernel/rtnl.ts";
 import { tcpListenerIn, udpSocketIn } from "#net/kernel/sockets.ts";
 import { type ScratchNetns, scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
 import { emptyView } from "#node-agent/cluster/session/view.ts";
-import { createDnsServers, type DnsServers } from "#node-agent/network/reconciler/dns-servers.ts";
-import { handOver, takeOver } from "#node-agent/network/reconciler/handover.ts";
+import { createDnsServers, type DnsServers } from "#node-agent/network/dns/dns-servers.ts";
+import { handOver, takeOver } from "#node-agent/network/dns/handover.ts";
 import { Network, Task } from "#proto/gen/types.ts";
 
 const task = Task.fromPartial({ id: "t", attachments: [{ networkId: "n" }] });
