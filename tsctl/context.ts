@@ -2,10 +2,8 @@
 //   --host, --context, TSWARM_HOST, TSWARM_CONTEXT, the current context of the configuration file,
 //   the test cluster of `make up`, the socket of the local agent.
 // TSWARM_TOKEN replaces the token and the certificate of a context.
-import { succeeds } from "#base/attempt.ts";
 import { fieldError } from "#base/errors.ts";
 import { ownValue } from "#base/own-value.ts";
-import { parseJoinToken } from "#proto/model/join-token.ts";
 import { isUserToken } from "#proto/model/user.ts";
 
 export type Context = {
@@ -77,12 +75,11 @@ type Variables = Readonly<Record<string, string | undefined>>;
 /**
  * `reason` of the result says where the host comes from. Throws `not_found` when the selected context does not exist, and
  * `invalid` for a wrong TSWARM_TOKEN. An empty one is wrong too: a pipeline that lacks its secret must not go on as root.
- * A join token is ignored, because provisioning scripts keep theirs under that name.
  */
 export const resolveContext = (choice: ContextChoice, env: Variables, files: ContextFiles): Resolved => {
   const context = chosenContext(choice, env, files);
   const token = env.TSWARM_TOKEN;
-  if (token === undefined || succeeds(() => parseJoinToken(token))) return context;
+  if (token === undefined) return context;
   return { ...context, token: readToken(token, "TSWARM_TOKEN") };
 };
 

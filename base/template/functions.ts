@@ -50,8 +50,8 @@ const itemOf = (value: unknown, key: unknown): unknown => {
   if (!isObject(value)) throw new Error("the first argument has no items");
   if (Array.isArray(value) && !(numberOf(key) in value)) throw new Error(`the list has only ${value.length} items`);
   if (Object.hasOwn(value, textOf(key))) return value[textOf(key)];
-  // Go refuses a number for a map. Here it is a position, because earlier versions had lists where Docker has maps.
-  return typeof key === "number" ? Object.values(value)[key] : undefined;
+  if (typeof key === "number") throw new Error("a map has no positions. Give a key in quotes");
+  return undefined;
 };
 
 /** Wider fields are refused, because a template must not fill the memory. */

@@ -35,6 +35,7 @@ describe("a template", () => {
     ['{{template "a"}}', "character 3: template is not supported"],
     ["{{range .Name}}{{end}}", "character 3: range needs a list"],
     ["{{index .Args 3}}", "character 3: index: the list has only 3 items"],
+    ["{{index . 0}}", "character 3: index: a map has no positions"],
     ["{{printf `%d` .Name}}", "character 3: printf: an argument is not a number"],
     ["{{printf `%s`}}", "there is no value for verb 1"],
     ["{{printf `%y` 1}}", "verb 1 is not supported"],

@@ -517,10 +517,9 @@ describe("the kinds of findings", () => {
 
 describe("risks in a cluster that works", () => {
   for (const code of ["policy_incomplete", "secret_split", "backup_incomplete"])
-    it(`are sent as alerts, but don't fail status: ${code}`, () => {
+    it(`fail status: ${code}`, () => {
       const cluster = clusterWith(FAULTS[code]);
-      expect(findingsOf(cluster).map(({ kind }) => kind)).to.eql(["advice"]);
-      expect(KINDS.filter(isAlerting).map((kind) => kind.code)).to.include(code);
+      expect(findingsOf(cluster).map(({ kind }) => kind)).to.eql(["wrong"]);
     });
 
   it("include a translated address, which hides no lost path", () => {

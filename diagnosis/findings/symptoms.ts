@@ -81,9 +81,7 @@ export const keyOf = (code: string, args: Args): string => {
 export const codeOfKey = (key: string): string => key.split(" ", 1)[0]!;
 
 /** These are only advice, because all may work. But the failure that follows would be too late for a message. */
-const URGENT_ADVICE = wordsOf(
-  "certificate_expiring address_translated backup_incomplete policy_incomplete secret_split",
-);
+const URGENT_ADVICE = wordsOf("certificate_expiring address_translated");
 
 export const isAlerting = ({ severity, code }: Case["kind"]): boolean =>
   severity === "wrong" || URGENT_ADVICE.includes(code);

@@ -9,7 +9,6 @@ import { withBackups } from "#specs/stack/backup.ts";
 import { bridgeWarnings, withSameNodeLabels } from "#specs/stack/bridges.ts";
 import { withReadLimit } from "#specs/stack/budget.ts";
 import { checkExtensions } from "#specs/stack/extensions/check.ts";
-import { unlessForeignFlag } from "#specs/stack/foreign-extensions.ts";
 import type { Variables } from "#specs/stack/interpolate.ts";
 import type { Keys } from "#specs/stack/key-set.ts";
 import { FILE } from "#specs/stack/keys.ts";
@@ -227,7 +226,7 @@ export const draftStack = (files: string | readonly StackText[], options: StackO
     volumes,
     files: [...stored, ...configs.values()],
     sources: { local, others },
-    shipsFiles: flag(unlessForeignFlag(top["x-ship-files"])),
+    shipsFiles: flag(top["x-ship-files"]),
   };
 };
 

@@ -5,9 +5,9 @@ import { STACK_LABEL } from "#proto/model/object-names.ts";
 import { driverProblem } from "#specs/container/volume-options.ts";
 import { stackBackup } from "#specs/stack/backup.ts";
 import { externalName } from "#specs/stack/external.ts";
-import { unlessForeign } from "#specs/stack/foreign-extensions.ts";
 import { VOLUME } from "#specs/stack/keys.ts";
 import { addIssue, fields, pairs, text, type Value } from "#specs/stack/reader.ts";
+import { unlessSwitchedOff } from "#specs/stack/switched-off.ts";
 
 /** `name`: the name on the nodes. The volume is created on each node where a task uses it. */
 export type StackVolume = Pick<Mount, "driverOpts" | "labels"> & {
@@ -23,7 +23,7 @@ export const stackVolume = (key: string, value: Value | undefined, stack: string
     value!.found.warnings.add(
       `Volume ${key} is a folder on a node, because there is no driver ${driver}. Its tasks stay on the node with the data`,
     );
-  const backup = unlessForeign(given["x-backup"]);
+  const backup = unlessSwitchedOff(given["x-backup"]);
   const external = externalName(key, given);
   if (external !== undefined)
     return { name: external, driverOpts: {}, labels: {}, backup: stackBackup(external, backup) };

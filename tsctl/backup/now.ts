@@ -1,4 +1,4 @@
-import type { BackupSeries } from "#proto/gen/types.ts";
+import type { BackupSeries, SavedImage } from "#proto/gen/types.ts";
 import { isUnfinished, seriesText } from "#proto/model/backup.ts";
 import { followRecords } from "#tsctl/backup/records.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
@@ -6,6 +6,17 @@ import { waitPrinter } from "#tsctl/output/budget-waits.ts";
 import { warn, writeLine } from "#tsctl/output/control-characters.ts";
 import { humanSize } from "#tsctl/output/human.ts";
 import { startWaiting, type TimeoutOption, timeoutOption } from "#tsctl/waiting.ts";
+
+/** The backup has failed if it lacks an image that a service uses. */
+const reportUnsavedImages = (cli: Cli, images: readonly SavedImage[]): void => {
+  for (const { name, error, isInUse } of images) {
+    if (error === "") continue;
+    if (isInUse) {
+      writeLine(cli.err, `tsctl: failed to save the image ${name}, which a recovery needs: ${error}`);
+      cli.exit(1);
+    } else warn(cli, `the image ${name}, which a rollback needs, is not saved: ${error}`);
+  }
+};
 
 /** Prints the result of each backup. Returns false if `signal` is aborted before all have ended. */
 const followBackups = async (cli: Cli, begun: readonly BackupSeries[], signal: AbortSignal): Promise<boolean> => {
@@ -29,9 +40,7 @@ const followBackups = async (cli: Cli, begun: readonly BackupSeries[], signal: A
         continue;
       }
       open.delete(id);
-      for (const { name, error, isInUse } of series?.images ?? [])
-        if (error !== "")
-          warn(cli, `the image ${name}, which a ${isInUse ? "recovery" : "rollback"} needs, is not saved: ${error}`);
+      reportUnsavedImages(cli, series?.images ?? []);
       if (series?.last && !series.failure)
         writeLine(cli.out, `Saved ${subject} as snapshot ${series.last.id} (${humanSize(series.last.bytes)})`);
       else {

@@ -20,13 +20,6 @@ describe("saved contexts", () => {
     expect((await run("inspect -f {{.Host}} prod")).out).to.equal("10.0.0.1:2377\n");
   });
 
-  it("are created with --address as with --host", async () => {
-    expect((await run("create dev --address /run/a.sock")).config.contexts.dev).to.deep.equal({
-      host: "unix:/run/a.sock",
-    });
-    expect(await run("create dev --address /a --host /b")).to.include({ code: 2, config: undefined });
-  });
-
   it("keep what an update or a copy does not change", async () => {
     const updated = await run("update prod --description shop --ca new.pem", { "new.pem": "NEW" });
     expect(updated.config).to.deep.equal({

@@ -62,15 +62,8 @@ describe("tsctl network with a manager", () => {
     expect((await run("network inspect -f {{.Nodes}} bridge")).out).to.equal("[]\n");
   });
 
-  it("passes on the filters for tasks that the help leaves out", async () => {
-    const filters = ["service=x", "network=x", "stack=x", "label=x", "is-task=true", "status=running"];
-    for (const line of ["node ps alpha", "ps"])
-      for (const filter of [...filters, "desired-state=running"])
-        expect(await run(`${line} -q --filter ${filter}`), `${line} ${filter}`).to.include({ code: 0, err: "" });
-  });
-
   it("supports all filters that the help names, and lists them if another one is used", async () => {
-    for (const line of ["node ls", "network ls", "service ls", "ps", "stack services x"]) {
+    for (const line of ["node ls", "network ls", "service ls", "ps", "node ps alpha", "stack services x"]) {
       const { out } = await run(`${line} --help`);
       const keys = /filter by (.*?) \(repeatable\)/
         .exec(out.replace(/\s+/g, " "))![1]!

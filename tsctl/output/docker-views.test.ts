@@ -50,7 +50,7 @@ describe("templates with Docker's paths", () => {
       "{{.Config.Env}} {{.Config.Env.A}} {{.Config.Cmd}} {{.Config.ReadOnly}}": "[A=1] 1 [] false",
       "{{range .Mounts}}{{.Source}} {{.Destination}} {{.Target}}{{end}}": "data /d /d",
       "{{range .NetworkSettings.Networks}}{{.IPAddress}} {{.IPv4}}{{end}}": "10.0.0.7 10.0.0.7/24",
-      '{{(index .NetworkSettings.Networks 0).IPv4}} {{(index .NetworkSettings.Networks "back").IPAddress}}':
+      '{{(index .NetworkSettings.Networks "back").IPv4}} {{(index .NetworkSettings.Networks "back").IPAddress}}':
         "10.0.0.7/24 10.0.0.7",
       "{{.NetworkSettings.IPAddress}} {{.NetworkSettings.Networks.back.IPPrefixLen}}": "10.0.0.7 24",
     }));

@@ -33,9 +33,9 @@ export const collect = (value: string, previous: string[] = []): string[] => [..
 export class FilterOption extends Option {
   readonly keys: readonly string[];
 
-  constructor(flags: string, filters: readonly string[], hidden: readonly string[]) {
+  constructor(flags: string, filters: readonly string[]) {
     super(`${flags} <key=value>`, `filter by ${filters.join(", ")} (repeatable)`);
-    this.keys = [...filters.map((filter) => filter.split(" ", 1)[0]!), ...hidden];
+    this.keys = filters.map((filter) => filter.split(" ", 1)[0]!);
     this.default([]).argParser((value: string, previous: string[]): string[] => {
       const key = splitPair(value)[0];
       if (value.includes("=") && !this.keys.includes(key))
@@ -45,30 +45,18 @@ export class FilterOption extends Option {
   }
 }
 
-/**
- * @param filters the supported keys, each optionally with a hint: "status (created, running, exited)"
- * @param hidden more keys, which the help leaves out
- */
-export const filterOption = (
-  command: Command,
-  flags: string,
-  filters: readonly string[],
-  hidden: readonly string[] = [],
-): Command => command.addOption(new FilterOption(flags, filters, hidden));
+/** @param filters the supported keys, each optionally with a hint: "status (created, running, exited)" */
+export const filterOption = (command: Command, flags: string, filters: readonly string[]): Command =>
+  command.addOption(new FilterOption(flags, filters));
 
 /** Adds the options that every list has. Adds --filter only if there are `filters`. */
-export const listOptions = (
-  { columns }: ListLayout,
-  command: Command,
-  filters: readonly string[] = [],
-  hiddenFilters: readonly string[] = [],
-): Command => {
+export const listOptions = ({ columns }: ListLayout, command: Command, filters: readonly string[] = []): Command => {
   const example = columns.slice(0, 2).map((field) => `{{.${field}}}`);
   command
     .option("--format <format>", `"json", "table TEMPLATE" or a template such as "${example.join(" ")}"`)
     .option("-q, --quiet", "show only ids")
     .option("--no-trunc", "don't truncate output");
-  return filters.length > 0 ? filterOption(command, "-f, --filter", filters, hiddenFilters) : command;
+  return filters.length > 0 ? filterOption(command, "-f, --filter", filters) : command;
 };
 
 /** The values of "key=value" filters, by key. */

@@ -45,11 +45,18 @@ const LAYOUT = {
   states: ["CurrentState"],
 };
 
-const FILTERS = ["id", "name", "node", "desired-state", "current-state (pending, running, failed, …)"];
-const HIDDEN_FILTERS = ["service", "network", "stack", "label", "status", "is-task"];
+const FILTERS = [
+  "id",
+  "name",
+  "node",
+  "service",
+  "label",
+  "desired-state",
+  "current-state (pending, running, failed, …)",
+];
 
 export const taskListOptions = (command: Command): Command =>
-  listOptions(LAYOUT, command, FILTERS, HIDDEN_FILTERS).option("--no-resolve", "show ids of nodes instead of names");
+  listOptions(LAYOUT, command, FILTERS).option("--no-resolve", "show ids of nodes instead of names");
 
 /** Sorts by service and slot. Within a slot, tasks that should run come first, then the newest. */
 export const orderTasks = (tasks: readonly Task[]): Task[] =>

@@ -21,16 +21,11 @@ import { type TimeoutOption, timeoutOption } from "#tsctl/waiting.ts";
 
 type Options = TimeoutOption & StackRequestOptions & { detach?: true; quiet?: true; rollbackOnFailure?: true };
 
-/** `--no-detach` is the default. It remains for scripts from the time when it was not. */
-const detachOptions = (command: Command): Command =>
-  command
-    .option("-d, --detach", "return immediately instead of following the services")
-    .addOption(new Option("--no-detach").hideHelp())
-    // Only a default value conflicts with no other flag.
-    .on("option:no-detach", () => command.setOptionValueWithSource("detach", undefined, "default"));
+const detachOption = (command: Command): Command =>
+  command.option("-d, --detach", "return immediately instead of following the services");
 
 export const stackDeploy: Verb = (noun, cli) =>
-  detachOptions(
+  detachOption(
     registryOptions(
       pruneOption(stackFileOptions(timeoutOption(messageOption(shipFilesOption(noun.command("deploy")))))),
     ),

@@ -171,23 +171,6 @@ describe("stack files from a pipe", () => {
   });
 });
 
-describe("stack deploy --no-detach", () => {
-  const follows = async (...flags: string[]): Promise<boolean> => {
-    const cluster = new FakeCluster();
-    expect(await stack(cluster, "deploy", "i:1", "-q", ...flags)).to.include({ code: 0, err: "" });
-    return cluster.calls.some(([method]) => method === "followService");
-  };
-
-  it("waits for the services, unless --detach follows it", async () => {
-    expect(await follows("--no-detach")).to.equal(true);
-    expect(await follows("--detach", "--no-detach")).to.equal(true);
-    expect(await follows("--no-detach", "--detach")).to.equal(false);
-  });
-
-  it("does not conflict with flags that need to wait", async () =>
-    expect(await follows("--no-detach", "--rollback-on-failure")).to.equal(true));
-});
-
 describe("stack config --format json", () => {
   const text = `
 services:
@@ -208,8 +191,6 @@ secrets:
       "networks[0].annotations.name": "shop_default",
       "services[0].annotations.name": "shop_web",
       "services[0].ports[0].mode": "ingress",
-      "services[0].task.restart.condition": "any",
-      "services[0].task.container.stopGraceMs": 10_000,
     });
     expect(out).not.to.contain("password").and.not.to.contain(btoa("password"));
   });

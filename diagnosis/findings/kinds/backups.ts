@@ -49,7 +49,7 @@ const MOST_IMAGES = 3;
 
 const incomplete = declareKind({
   code: "backup_incomplete",
-  severity: "advice",
+  severity: "wrong",
   example: { images: ["localhost/app:1 (from node2: the node is not ready)"] },
   title: () => "The last backup lacks images that services use",
   text: ({ images }) => `A recovery would not bring back ${someOf(images, MOST_IMAGES)}. The next backup tries again`,

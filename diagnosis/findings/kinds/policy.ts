@@ -27,7 +27,7 @@ const example = (verb: string): string => `web to db on port 5432/tcp ${verb} de
 
 const policyIncomplete = declareKind({
   code: "policy_incomplete",
-  severity: "advice",
+  severity: "wrong",
   example: { name: "scanner", isService: true as boolean },
   title: ({ name }) => `${name} can send past its allow_to`,
   text: () =>

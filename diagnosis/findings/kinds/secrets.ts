@@ -5,7 +5,7 @@ import { declareKind, type Kind } from "../kind.ts";
 
 const secretSplit = declareKind({
   code: "secret_split",
-  severity: "advice",
+  severity: "wrong",
   example: { secret: "shop_password", values: "one in shop_db, another in shop_web" },
   title: ({ secret }) => `Secret ${secret} has different values`,
   text: ({ values }) =>

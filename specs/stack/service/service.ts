@@ -10,13 +10,13 @@ import type { Placed, StackScope } from "#specs/settings/setting.ts";
 import { GROUPS, valueAt, withValue } from "#specs/settings/spec-path.ts";
 import { SETTINGS } from "#specs/settings/table.ts";
 import { quotaCpus, withComposeKeys } from "#specs/stack/compose-keys.ts";
-import { unlessForeign } from "#specs/stack/foreign-extensions.ts";
 import { addIssue, flag, isNothing, missing, text, type Value } from "#specs/stack/reader.ts";
 import { envFiles } from "#specs/stack/service/env-files.ts";
 import type { Relations } from "#specs/stack/service/relations.ts";
 import { type LookUp, lookUp } from "#specs/stack/service/service-keys.ts";
 import type { StackService } from "#specs/stack/service/stack-service.ts";
 import { extensionPorts } from "#specs/stack/service/x-ports.ts";
+import { unlessSwitchedOff } from "#specs/stack/switched-off.ts";
 
 const SHORT_RESTART = /^(?:(always|unless-stopped)|(no)|on-failure(?::(\d{1,9}))?)$/;
 
@@ -79,7 +79,7 @@ const withLists = (base: ServiceSpec, lists: StackService["lists"]): ServiceSpec
 const withScalars = (base: ServiceSpec, at: LookUp): ServiceSpec => {
   let spec = base;
   for (const { field, type, stack } of SETTINGS) {
-    const written = stack === undefined || type.shape === "list" ? undefined : unlessForeign(at(stack));
+    const written = stack === undefined || type.shape === "list" ? undefined : unlessSwitchedOff(at(stack));
     if (type.shape === "list" || isNothing(written)) continue;
     const value = type.fromStack(written);
     if (value !== undefined) spec = withValue(spec, field, value);

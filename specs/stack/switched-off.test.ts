@@ -1,0 +1,29 @@
+import { expect } from "chai";
+import { parseStack } from "./parse.ts";
+
+const parse = (service, volume) =>
+  parseStack(`services: { db: { image: db, volumes: [data:/d], ${service} } }\nvolumes: { data: { ${volume} } }`, {
+    name: "s",
+  });
+
+describe("an extension", () => {
+  it("is turned off by false", () => {
+    const parsed = parse("x-canary: false, x-autoscale: off, x-request-log: false", "x-backup: false");
+    expect(parsed).to.deep.include({ services: parse("", "").services, warnings: [] });
+  });
+
+  for (const [service, volume, field] of [
+    ["", "x-backup: true", "volumes.data.x-backup"],
+    ["", "x-backup: [nightly]", "volumes.data.x-backup"],
+    ["x-canary: true", "", "services.db.x-canary"],
+    ["x-request-log: { format: json }", "", "services.db.x-request-log"],
+  ])
+    it(`is refused with a value of another shape: ${service}${volume}`, () =>
+      expect(() => parse(service, volume)).to.throw(field));
+
+  for (const value of ["[a]", "{ a: b }", "rsync"])
+    it(`is refused with a value of another shape: x-ship-files: ${value}`, () => {
+      const text = `x-ship-files: ${value}\nservices: { a: { image: a } }`;
+      expect(() => parseStack(text, { name: "s" })).to.throw("x-ship-files");
+    });
+});
