@@ -5,7 +5,7 @@ NODES ?= 3
 MANAGERS ?= $(if $(filter 1 2,$(NODES))$(HOMES),1,3)
 NODEJS := node_modules/.bin/node
 TESTS := $(NODEJS) test-cluster/harness/runner/main.ts
-CHANGED := $(NODEJS) test-cluster/harness/runner/changed/main.ts
+CHANGED := $(NODEJS) test-cluster/harness/runner/verify/main.ts
 PACKAGES := crun conmon nftables libnftables1 iproute2 iputils-ping tcpdump bind9-dnsutils dnsmasq-base curl iperf3 busybox-static conntrack jq procps util-linux tini openssh-client dropbear-bin man-db skopeo xz-utils bzip2 buildah python3-docker ca-certificates openssl haproxy rsync restic
 # To compile the C programs in node-agent/containers/runtime
 BUILD_PACKAGES := gcc libc6-dev

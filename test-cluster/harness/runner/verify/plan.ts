@@ -1,8 +1,8 @@
 // Selects and orders the long tests for changed files, and finds the gaps in the table of areas. Pure.
 import { dirname } from "node:path";
-import { type Area, NOT_PRODUCT } from "#test-cluster/harness/runner/changed/areas.ts";
-import { isTestFile, type LongTest } from "#test-cluster/harness/runner/changed/long-tests.ts";
 import { matchesPath, withoutBraces } from "#test-cluster/harness/runner/matches-path.ts";
+import { type Area, NOT_PRODUCT } from "#test-cluster/harness/runner/verify/areas.ts";
+import { isTestFile, type LongTest } from "#test-cluster/harness/runner/verify/long-tests.ts";
 
 export type Table = { readonly areas: readonly Area[]; readonly tests: readonly LongTest[] };
 

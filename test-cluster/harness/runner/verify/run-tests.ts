@@ -3,8 +3,8 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { closeSync, mkdirSync, openSync } from "node:fs";
 import { join } from "node:path";
-import type { LongTest } from "#test-cluster/harness/runner/changed/long-tests.ts";
-import { fitsBeside } from "#test-cluster/harness/runner/changed/plan.ts";
+import type { LongTest } from "#test-cluster/harness/runner/verify/long-tests.ts";
+import { fitsBeside } from "#test-cluster/harness/runner/verify/plan.ts";
 
 export type Result = {
   readonly test: LongTest;

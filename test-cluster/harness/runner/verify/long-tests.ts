@@ -130,7 +130,7 @@ const ofFile = (file: string): LongTest[] => {
   if (suite === "vm" || suite === "clients" || IN_MAKE_TEST.includes(suite)) return [];
   const known = BY_FILE[suite];
   if (known === undefined)
-    throw new Error(`the suite ${suite} is missing in test-cluster/harness/runner/changed/long-tests.ts`);
+    throw new Error(`the suite ${suite} is missing in test-cluster/harness/runner/verify/long-tests.ts`);
   const name = nameOf(file);
   // Only the target installs the packages of virtual machines.
   const command =

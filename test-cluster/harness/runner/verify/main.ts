@@ -1,15 +1,15 @@
 // `make verify-changed`, and the part of `make check` that keeps its table complete.
-//   node test-cluster/harness/runner/changed/main.ts --since COMMIT [--plan]
-//   node test-cluster/harness/runner/changed/main.ts --check
+//   node test-cluster/harness/runner/verify/main.ts --since COMMIT [--plan]
+//   node test-cluster/harness/runner/verify/main.ts --check
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { ROOT } from "#test-cluster/harness/namespaces/cluster.ts";
-import { AREAS } from "#test-cluster/harness/runner/changed/areas.ts";
-import { allFiles } from "#test-cluster/harness/runner/changed/checkout.ts";
-import { longTestsOf } from "#test-cluster/harness/runner/changed/long-tests.ts";
-import { gapsIn } from "#test-cluster/harness/runner/changed/plan.ts";
-import { verifyChanged } from "#test-cluster/harness/runner/changed/verify.ts";
+import { AREAS } from "#test-cluster/harness/runner/verify/areas.ts";
+import { allFiles } from "#test-cluster/harness/runner/verify/checkout.ts";
+import { longTestsOf } from "#test-cluster/harness/runner/verify/long-tests.ts";
+import { gapsIn } from "#test-cluster/harness/runner/verify/plan.ts";
+import { verifyChanged } from "#test-cluster/harness/runner/verify/verify.ts";
 
 /** The targets of `make verify`. The check must also work where make is missing. */
 const verifyTargets = (): string[] =>
@@ -23,7 +23,7 @@ const main = async (): Promise<number> => {
   const table = { areas: AREAS, tests: longTestsOf(files, (file) => readFileSync(join(ROOT, file), "utf8")) };
   if (values.check) {
     const gaps = gapsIn(table, files, verifyTargets());
-    for (const gap of gaps) console.error(`test-cluster/harness/runner/changed/areas.ts: ${gap}`);
+    for (const gap of gaps) console.error(`test-cluster/harness/runner/verify/areas.ts: ${gap}`);
     if (gaps.length === 0) console.log(`long tests: ${table.tests.length}, all selected by a folder`);
     return gaps.length === 0 ? 0 : 1;
   }

@@ -4,7 +4,7 @@ import { hash } from "node:crypto";
 import { existsSync, globSync, mkdirSync, readFileSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { writeFileDurably } from "#base/node/files.ts";
-import type { LongTest } from "#test-cluster/harness/runner/changed/long-tests.ts";
+import type { LongTest } from "#test-cluster/harness/runner/verify/long-tests.ts";
 
 const git = (root: string, ...args: string[]): string[] =>
   execFileSync("git", ["-C", root, ...args], { encoding: "utf8", stdio: "pipe" })

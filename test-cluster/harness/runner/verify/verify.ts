@@ -2,23 +2,17 @@
 import { readFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { shellWord } from "#base/text/shell-word.ts";
-import type { Area } from "#test-cluster/harness/runner/changed/areas.ts";
+import type { Area } from "#test-cluster/harness/runner/verify/areas.ts";
 import {
   addPasses,
   allFiles,
   changedFiles,
   fingerprint,
   readPasses,
-} from "#test-cluster/harness/runner/changed/checkout.ts";
-import type { LongTest } from "#test-cluster/harness/runner/changed/long-tests.ts";
-import {
-  type Selected,
-  select,
-  type Table,
-  totalMinutes,
-  unlisted,
-} from "#test-cluster/harness/runner/changed/plan.ts";
-import { type Result, runTests } from "#test-cluster/harness/runner/changed/run-tests.ts";
+} from "#test-cluster/harness/runner/verify/checkout.ts";
+import type { LongTest } from "#test-cluster/harness/runner/verify/long-tests.ts";
+import { type Selected, select, type Table, totalMinutes, unlisted } from "#test-cluster/harness/runner/verify/plan.ts";
+import { type Result, runTests } from "#test-cluster/harness/runner/verify/run-tests.ts";
 
 export type VerifyOptions = {
   readonly root: string;
@@ -70,7 +64,7 @@ export const verifyChanged = async ({
     changed.filter((file) => files.has(file)),
   );
   if (gap !== undefined)
-    throw new Error(`${gap} is in no area. Add its folder to test-cluster/harness/runner/changed/areas.ts`);
+    throw new Error(`${gap} is in no area. Add its folder to test-cluster/harness/runner/verify/areas.ts`);
   const passes = readPasses(root);
   const tests = table.tests.map((test) => ({ ...test, minutes: passes[test.name]?.minutes ?? test.minutes }));
   const plan = select({ areas, tests }, changed);
