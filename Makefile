@@ -5,7 +5,6 @@ NODES ?= 3
 MANAGERS ?= $(if $(filter 1 2,$(NODES))$(HOMES),1,3)
 NODEJS := node_modules/.bin/node
 TESTS := $(NODEJS) test-cluster/harness/runner/main.ts
-CHANGED := $(NODEJS) test-cluster/harness/runner/verify/main.ts
 PACKAGES := crun conmon nftables libnftables1 iproute2 iputils-ping tcpdump bind9-dnsutils dnsmasq-base curl iperf3 busybox-static conntrack jq procps util-linux tini openssh-client dropbear-bin man-db skopeo xz-utils bzip2 buildah python3-docker ca-certificates openssl haproxy rsync restic
 # To compile the C programs in node-agent/containers/runtime
 BUILD_PACKAGES := gcc libc6-dev
@@ -32,7 +31,8 @@ present=$$(dpkg-query -W -f '$${db:Status-Status} $${Package}, $${Provides},\n' 
 endef
 
 .PHONY: help install build deb packages host up down node-kill node-start node-cut node-heal node-run vm-up vm-down vm-packages vagrant-box images record-cases unit test \
-	test-packages test-clients docker-clients suite verify verify-changed vm-test install-test upgrade-test check bench bench-against sim nemesis nemesis-agents clean root
+	test-packages test-clients docker-clients suite verify verify-release verify-changed long-test-packages vm-test-packages install-test-packages \
+	upgrade-test check bench bench-against sim nemesis nemesis-agents clean root
 
 help: ## List all targets
 	@grep -hE '^[a-z-]+:.*##' Makefile | sed 's/:.*##/\t/' | expand -t 22
@@ -149,7 +149,7 @@ bench: root build docker-clients vm-packages ## Run all benchmarks (needs microm
 
 bench-against: root build ## Compare the headline figures with those of COMMIT within 20 minutes; FIGURES selects some, and PERCENT (100) scales the time
 	@$(call apt_install,nghttp2-client python3)
-	@$(NODEJS) bench/against/main.ts --commit="$$COMMIT" --figures="$$FIGURES" --percent=$(PERCENT)
+	@$(NODEJS) bench/against/main.ts --commit="$$COMMIT" --figures="$$FIGURES" --percent=$(or $(PERCENT),100)
 
 sim: install ## Simulate raft clusters for SECONDS (60) each, with SEEDS (1000) seeds or for MINUTES, beginning with seed FIRST
 	@$(NODEJS) test-cluster/simulators/raft/main.ts --seconds $(or $(SECONDS),60) $(SEEDS:%=--seeds %) $(MINUTES:%=--minutes %) $(FIRST:%=--first %)
@@ -164,96 +164,21 @@ upgrade-test: root build ## Create a cluster with the commit FROM, upgrade it no
 	@[ -n "$(FROM)" ] || { echo "FROM is not set. Choose a commit, for example: make $@ FROM=b30b4d39"; exit 1; }
 	@$(NODEJS) test-cluster/release/upgrade/main.ts --from $(FROM)
 
-PERCENT := 100
-part = $(shell expr \( $(1) \* $(PERCENT) + 99 \) / 100)
-
-CORES = $(shell nproc)
-
-VERIFY := $(addprefix verify-,mutants raft control properties fuzz network nftables bpf scale faults interruptions clusters etcd hosts install upgrade vm)
-.PHONY: $(VERIFY)
-
-verify: root ## Run all targets verify-*. PERCENT (100) shortens those that repeat something
-	@failed=; for target in $(VERIFY); do echo "==== $$target"; $(MAKE) --no-print-directory $$target || failed="$$failed $$target"; done; \
-	[ -z "$$failed" ] || { echo "failed:$$failed"; exit 1; }
-
-.PHONY: list-verify
-list-verify: ## Print the targets of `make verify` as JSON
-	@echo '["$(VERIFY)"]' | sed 's/ /","/g'
-
+# test-cluster/harness/runner/verify/long-tests.ts lists the tests of these three targets.
 IS_PLAN = $(filter-out 0,$(PLAN))
-verify-changed: $(if $(IS_PLAN),install,$(if $(SINCE),test-packages,install)) ## Run the long tests that the changes since the commit SINCE need; PLAN=1 only lists them
-	@exec $(CHANGED) --since="$$SINCE" $(if $(IS_PLAN),--plan)
+verify: ## Prove HEAD or COMMIT with the long tests that `make test` leaves out. ONLY=GLOB selects some, PLAN=1 lists them, and CORES limits the load
+verify-release: ## Like `make verify`, with installation, emulated machines and the long repeats
+verify-changed: ## Like both, with only the tests that the working tree's changes since the commit SINCE need
+verify verify-release verify-changed: $(if $(IS_PLAN),,root) node_modules/.installed
+	@exec $(NODEJS) test-cluster/harness/runner/verify/main.ts $@ --commit="$$COMMIT" --since="$$SINCE" --only="$$ONLY" --cores="$$CORES" $(if $(IS_PLAN),--plan)
 
-verify-mutants: install ## Check that the simulators find bugs that are planted in raft and the control plane
-	@$(TESTS) mutants
+long-test-packages: test-packages docker-clients
+	@$(NODEJS) test-cluster/harness/runner/prepare.ts --long
 
-verify-raft: install ## Simulate raft with 3,000 seeds
-	@$(NODEJS) test-cluster/simulators/raft/main.ts --first 1 --seeds $(call part,3000)
+vm-test-packages: test-packages vm-packages
 
-verify-control: install ## Simulate the control plane with 1,000 seeds, and its operators with 2,000
-	@seq $(CORES) | xargs -P $(CORES) -I {} \
-		$(NODEJS) test-cluster/simulators/control-plane/main.ts --first {} --step $(CORES) --seeds $(call part,1000 / $(CORES))
-	@$(MAKE) --no-print-directory simulate-operators
-
-.PHONY: simulate-operators
-simulate-operators: install
-	@seq $(CORES) | xargs -P $(CORES) -I {} \
-		$(NODEJS) test-cluster/simulators/operators/main.ts --first {} --step $(CORES) --seeds $(call part,2000 / $(CORES))
-
-verify-properties: install ## Run the unit tests with five times as many random cases
-	@THOROUGH=1 $(TESTS) unit
-
-verify-fuzz: install ## Fuzz all decoders
-	@FUZZ_SECONDS=$(call part,300) $(TESTS) fuzz
-
-verify-network: root build ## Damage the kernel's networking at random, and check its repair
-	@ROUNDS=$(call part,100) STRIDE=1 $(TESTS) --long net/exec/random-damage.test.ts net/exec/backend-sets.test.ts
-
-NFTABLES_TESTS = $(filter-out %.vm.test.ts,$(wildcard net/exec/*.test.ts net/kernel/nft*.test.ts))
-verify-nftables: test-packages ## Run the tests of net/exec with nftables of other releases of Debian: RELEASES (trixie)
-	@$(call apt_install,mmdebstrap)
-	@for release in $(or $(RELEASES),trixie); do test-cluster/release/hosts/with-debian.sh $$release $(TESTS) $(NFTABLES_TESTS) || exit; done
-
-verify-scale: test-packages ## Test large services, many nodes and large streams
-	@$(TESTS) scale
-
-verify-faults: test-packages ## Inject faults into managers and agents
-	@$(TESTS) faults
-	@$(MAKE) --no-print-directory nemesis nemesis-agents MINUTES=$(call part,8)
-
-verify-interruptions: test-packages ## Kill clients and the agent at each step of a request, and look for leftovers
-	@$(NODEJS) test-cluster/faults/interruptions/main.ts --steps $(PERCENT) --kills $(call part,12) --containers $(call part,500)
-
-verify-clusters: test-packages ## Run the tests of clusters with the default timers and all repetitions, and the long ones
-	@THOROUGH=1 $(TESTS) clusters scenarios long
-
-verify-etcd: test-packages ## Run the tests of clusters with the state in etcd, and inject faults into etcd and managers
-	@DATASTORE=etcd $(TESTS) clusters scenarios
-	@$(MAKE) --no-print-directory nemesis DATASTORE=etcd MINUTES=$(call part,8)
-
-verify-hosts: test-packages ## Test on hosts with firewalls, Docker, a VPN, several links, a proxy or no IPv6
-	@$(TESTS) hosts
-
-verify-install: test-packages vm-packages deb ## Install with npm, and install, upgrade and remove the Debian package, also with systemd and on arm64
+install-test-packages: vm-test-packages deb
 	@$(call apt_install,qemu-system-arm $(CROSS_PACKAGES_arm64))
-	@$(TESTS) $(or $(FILES),install)
-
-verify-upgrade: root build ## Upgrade clusters of each released commit, and of the last commit
-	@$(MAKE) --no-print-directory upgrade-test FROM=88d3740b
-	@$(MAKE) --no-print-directory upgrade-test FROM=57c607c2
-	@$(MAKE) --no-print-directory upgrade-test FROM=b30b4d39
-	@$(MAKE) --no-print-directory upgrade-test FROM=f043f2a0
-	@$(MAKE) --no-print-directory upgrade-test FROM=HEAD
-
-verify-vm: test-packages vm-packages ## Run the tests that need Debian's kernel or cgroup v2, or FILES, in virtual machines
-	@$(NODEJS) test-cluster/harness/machines/main.ts test $(or $(FILES),$$($(TESTS) --list vm))
-
-verify-bpf: ## Run the tests of the eBPF programs on the kernels of Debian 12 and 13
-	@for release in bookworm trixie; do TSWARM_TEST_KERNEL=$$release $(MAKE) --no-print-directory verify-vm \
-	  FILES="net/policy/policy.kernel.test.ts net/flows/counter.kernel.test.ts net/exec/policer.kernel.test.ts" || exit; done
-
-install-test: verify-install
-vm-test: verify-vm $(if $(FILES),,verify-install)
 
 clean: down ## Stop the cluster, and remove the build and node_modules
 	rm -rf dist build node_modules

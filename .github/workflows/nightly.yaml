@@ -11,23 +11,16 @@ env:
   GIT_CONFIG_KEY_0: safe.directory
   GIT_CONFIG_VALUE_0: "*"
 jobs:
-  list:
-    runs-on: ubuntu-24.04
-    outputs:
-      targets: ${{ steps.list.outputs.targets }}
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          persist-credentials: false
-      - id: list
-        run: echo "targets=$(make --silent list-verify)" >>"$GITHUB_OUTPUT"
-  # A job may take six hours, so each target gets its own.
+  # A job may take six hours, so `make verify-release` is split.
   verify:
-    needs: list
     strategy:
       fail-fast: false
       matrix:
-        target: ${{ fromJSON(needs.list.outputs.targets) }}
+        include:
+          - { target: verify, only: "" }
+          - { target: verify-release, only: "release/install/**" }
+          - { target: verify-release, only: "vm/**" }
+          - { target: verify-release, only: "!release/install/** !vm/**" }
     runs-on: ubuntu-24.04
     container:
       image: node:24-bookworm
@@ -45,9 +38,11 @@ jobs:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
       - run: make ${{ matrix.target }}
+        env:
+          ONLY: ${{ matrix.only }}
       - uses: actions/upload-artifact@v4
         if: always()
         with:
-          name: ${{ matrix.target }}-logs
+          name: logs-${{ strategy.job-index }}
           path: build/test-logs
           if-no-files-found: ignore

@@ -3,13 +3,14 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
 import { unpackPackage } from "#base/testing/debian-package.ts";
+import { repetitions } from "#base/testing/repetitions.ts";
 import { eventually, exec, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { answerOf, WORKS } from "#test-cluster/faults/planted/rows/row.ts";
 import { testImages } from "#test-cluster/harness/images/images.ts";
 import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
 import { loadImages } from "#test-cluster/harness/namespaces/form.ts";
 
-const RUNS = 20;
+const RUNS = repetitions(20);
 const ROUTE = "https://app.localhost";
 
 /** The slow page takes longer than `net why` waits by default. */

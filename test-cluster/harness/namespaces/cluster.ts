@@ -3,14 +3,30 @@
 // virtual machines with Debian's kernel, which can do and show more. Set TSWARM_TEST_CLUSTER=machines to use those.
 
 import { AsyncLocalStorage } from "node:async_hooks";
-import { appendFileSync, existsSync, mkdirSync, readFileSync, rmdirSync, rmSync, writeFileSync } from "node:fs";
+import {
+  appendFileSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmdirSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { dirname, join, resolve } from "node:path";
+import { DEAD_END, unlessMissing } from "#base/node/files.ts";
 import { isEmulated } from "#test-cluster/harness/machines/accelerator.ts";
 import { machineHosts } from "#test-cluster/harness/machines/machine-hosts.ts";
 import { diskFlags } from "#test-cluster/harness/namespaces/disk-flags.ts";
-import { type ClusterLayout, layout, type NodeLayout } from "#test-cluster/harness/namespaces/layout.ts";
+import {
+  CLUSTERS_FOLDER,
+  type ClusterLayout,
+  layout,
+  type NodeLayout,
+} from "#test-cluster/harness/namespaces/layout.ts";
 import { namespaceHosts } from "#test-cluster/harness/namespaces/namespace-hosts.ts";
-import { killCgroup, removeCgroup, run } from "#test-cluster/harness/namespaces/system.ts";
+import { addCpuSecondsOfCluster } from "#test-cluster/harness/namespaces/owner.ts";
+import { cpuSecondsOf, killCgroup, removeCgroup, run } from "#test-cluster/harness/namespaces/system.ts";
 import { runInThread } from "#test-cluster/harness/namespaces/tsctl-thread.ts";
 
 export const ROOT = resolve(import.meta.dirname, "../../..");
@@ -40,6 +56,8 @@ type Saved = {
   readonly kind: HostKind;
   /** The folder that gets the logs of the nodes when the cluster is removed. */
   readonly logs?: string | undefined;
+  /** See owner.ts. */
+  readonly owner?: string | undefined;
 };
 
 const statePath = (dir: string): string => join(dir, "cluster.json");
@@ -157,6 +175,7 @@ const attach = (saved: Saved, logLevel: string): TestCluster => {
     },
     async down() {
       await killCgroup(cluster.cgroup);
+      if (saved.owner !== undefined) addCpuSecondsOfCluster(saved.owner, cpuSecondsOf(cluster.cgroup));
       await removeCgroup(cluster.cgroup);
       const existing = new Set(
         run("ip", ["netns", "list"])
@@ -191,7 +210,7 @@ export const createCluster = async ({
   // Save this first, so that `down` can clean up whatever is created from here on.
   const logs = process.env.TSWARM_TEST_LOGS ? join(process.env.TSWARM_TEST_LOGS, name) : undefined;
   if (logs !== undefined) mkdirSync(logs, { recursive: true });
-  const saved = { name, number, count: nodes, kind, root: ROOT, logs };
+  const saved = { name, number, count: nodes, kind, root: ROOT, logs, owner: process.env.TSWARM_TEST_OWNER };
   writeFileSync(statePath(cluster.dir), JSON.stringify(saved));
   makeSwitch(cluster);
   const hosts = KINDS[kind];
@@ -206,6 +225,16 @@ export const findCluster = (name: string, logLevel = "info"): TestCluster | unde
   const path = statePath(layout(name, 1, 0).dir);
   return existsSync(path) ? attach(JSON.parse(readFileSync(path, "utf8")), logLevel) : undefined;
 };
+
+/** The clusters of this owner, and of all owners below it. */
+export const clustersOf = (owner: string): TestCluster[] =>
+  (unlessMissing(() => readdirSync(CLUSTERS_FOLDER)) ?? []).flatMap((name) => {
+    // Other processes create and remove clusters meanwhile.
+    const text = unlessMissing(() => readFileSync(statePath(join(CLUSTERS_FOLDER, name)), "utf8"), DEAD_END);
+    if (!text) return [];
+    const saved: Saved = JSON.parse(text);
+    return `${saved.owner}/`.startsWith(`${owner}/`) ? attach(saved, "info") : [];
+  });
 
 const isPolling = new AsyncLocalStorage<true>();
 

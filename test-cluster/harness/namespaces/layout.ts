@@ -26,7 +26,7 @@ export type ClusterLayout = {
   readonly etcdHosts: readonly HostLayout[];
 };
 
-const ROOT = "/var/lib/tswarm-test";
+export const CLUSTERS_FOLDER = "/var/lib/tswarm-test";
 /** The addresses of etcd's members follow this one. */
 const ETCD_ADDRESSES = 230;
 
@@ -35,7 +35,7 @@ export const endpointOf = ({ ipv4, ipv6 }: HostLayout, family: 4 | 6, port: numb
 
 /** `number` (1 to 254) determines the node networks: 192.168.<number>.0/24 and fd77:<number>::/64. */
 export const layout = (name: string, number: number, count: number): ClusterLayout => {
-  const dir = join(ROOT, name);
+  const dir = join(CLUSTERS_FOLDER, name);
   const cgroup = `tswarm-${name}`;
   const hostLayout = (host: string, address: number): HostLayout => ({
     name: host,

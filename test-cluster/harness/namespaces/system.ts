@@ -4,7 +4,7 @@
 import { type ExecFileSyncOptions, execFileSync } from "node:child_process";
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { unlessMissing } from "#base/node/files.ts";
+import { readTextIfExists, unlessMissing } from "#base/node/files.ts";
 
 export const run = (command: string, args: readonly string[], options: ExecFileSyncOptions = {}): string =>
   execFileSync(command, args, { encoding: "utf8", stdio: ["ignore", "pipe", "pipe"], ...options }) as string;
@@ -53,6 +53,17 @@ export const cgroupProcesses = (path: string): number[] => {
       }
     }
   return [...pids];
+};
+
+/** The CPU time of all processes that have run in the cgroup and below it. */
+export const cpuSecondsOf = (path: string): number => {
+  for (const root of cgroupRoots()) {
+    const nanoseconds = readTextIfExists(join(root, path, "cpuacct.usage"));
+    if (nanoseconds !== undefined) return Number(nanoseconds) / 1e9;
+    const microseconds = readTextIfExists(join(root, path, "cpu.stat"))?.match(/(?<=^usage_usec )\d+/m);
+    if (microseconds) return Number(microseconds[0]) / 1e6;
+  }
+  return 0;
 };
 
 const KILL_MS = 60_000;

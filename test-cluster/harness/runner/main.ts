@@ -1,7 +1,6 @@
 // Runs suites of tests, one after the other, and ends with "N passed, N failed".
 //   node test-cluster/harness/runner/main.ts SUITE...        a test file stands for its part of its suite
 //   node test-cluster/harness/runner/main.ts --long FILE...  each in a process of its own, without a timeout
-//   node test-cluster/harness/runner/main.ts --list SUITE    prints its files; "vm" lists those for virtual machines
 import { globSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -9,16 +8,9 @@ import { parseArgs } from "node:util";
 import { ROOT } from "#test-cluster/harness/namespaces/cluster.ts";
 import { type Outcome, runBatch } from "#test-cluster/harness/runner/run-batch.ts";
 import { SECOND_TRIES } from "#test-cluster/harness/runner/second-tries.ts";
-import {
-  batchesOf,
-  runsInMachine,
-  SUITES,
-  type Suite,
-  type SuiteName,
-  suiteOf,
-} from "#test-cluster/harness/runner/suites.ts";
+import { batchesOf, SUITES, type Suite, type SuiteName, suiteOf } from "#test-cluster/harness/runner/suites.ts";
 
-const options = { list: { type: "boolean" }, long: { type: "boolean" } } as const;
+const options = { long: { type: "boolean" } } as const;
 const { values, positionals } = parseArgs({ allowPositionals: true, options });
 
 const SLOW_SECONDS = 20;
@@ -27,8 +19,7 @@ const LOG_PREFIX = process.getuid?.() === 0 ? join(ROOT, "build/test-logs/") : j
 const LOGS = `${LOG_PREFIX}${new Date().toISOString().replaceAll(":", "")}-${process.pid}`;
 
 const testFiles = globSync("**/*.test.ts", { cwd: ROOT, exclude: ["node_modules", "build", "dist"] }).sort();
-const filesOf = (name: string): string[] =>
-  testFiles.filter((file) => (name === "vm" ? runsInMachine(file) : suiteOf(file) === name));
+const filesOf = (name: string): string[] => testFiles.filter((file) => suiteOf(file) === name);
 
 const bytesOf = (files: readonly string[]): number =>
   files.reduce((sum, file) => sum + statSync(join(ROOT, file)).size, 0);
@@ -88,10 +79,9 @@ const runSuites = async (names: readonly string[]): Promise<number> => {
   return total(outcomes, "failed") === 0 ? 0 : 1;
 };
 
-const known = [...Object.keys(SUITES), ...(values.list ? ["vm"] : [])];
-const isFile = (name: string): boolean => !values.list && testFiles.includes(name) && suiteOf(name) !== "vm";
+const known = Object.keys(SUITES);
+const isFile = (name: string): boolean => testFiles.includes(name) && suiteOf(name) !== "vm";
 if (positionals.length === 0 || !positionals.every((name) => known.includes(name) || isFile(name))) {
-  console.error(`usage: runner/main.ts SUITE|FILE... | --list SUITE...\nThe suites are ${known.join(", ")}.`);
+  console.error(`usage: runner/main.ts SUITE|FILE...\nThe suites are ${known.join(", ")}.`);
   process.exitCode = 2;
-} else if (values.list) console.log(positionals.flatMap(filesOf).join("\n"));
-else process.exitCode = await runSuites(positionals);
+} else process.exitCode = await runSuites(positionals);

@@ -15,25 +15,15 @@ const none = (paths: string, needsNone: string): Area => ({ paths: words(paths),
 /** Code that reads what an earlier build has left on a disk or in the kernel. */
 const STORED_DATA = [
   area(
-    `base/node/{stored-format,identity-files,sealed-box,last-record,pki,x509}.ts proto/versions.*
-     proto/v1/{store,types}.proto control-plane/store/{backup-file,log/raft}/** control-plane/store/log/*
-     control-plane/store/member-keys.ts control-plane/state/* control-plane/operations/cluster/cluster-version.ts`,
-    "upgrade:{latest,format-3} upgrade:format-2 upgrade:format-1",
+    `{control-plane/state,node-agent}/migrations/** control-plane/store/{backup-file,log/raft}/** control-plane/store/log/*
+     base/node/{stored-format,identity-files,sealed-box,last-record,pki,x509}.ts proto/v1/{store,types}.proto`,
+    "upgrade:latest upgrade:*",
   ),
   area(
-    `node-agent/{main,config}.ts node-agent/cluster/membership/node-store.ts
-     node-agent/cluster/session/{view,data-path-port}.ts node-agent/tasks/reconcile/{adoption,task-files}.ts
-     node-agent/containers/runtime/{container-record,crun-runtime,exit-dir}.ts
-     node-agent/storage/images/{layout,store}.ts node-agent/storage/images/store/**
-     node-agent/storage/volumes/volume-folder.ts node-agent/containers/logs/**
-     node-agent/network/dns/{handover,resume-dns-servers}.ts`,
-    "upgrade:{latest,format-3} upgrade:format-2 upgrade:format-1",
-  ),
-  area(
-    `net/policy/{layout,maps,kernel}.ts node-agent/containers/userns/**
-     node-agent/tasks/reconcile/{task-namespace,user-namespaces}.ts
-     node-agent/ingress/proxy/haproxy/{folder,processes}.ts`,
-    "upgrade:{latest,format-3}",
+    `proto/versions.* control-plane/state/* control-plane/store/member-keys.ts net/policy/{layout,maps,kernel}.ts
+     node-agent/*.ts node-agent/{cluster,containers}/** node-agent/storage/{images,volumes}/**
+     node-agent/tasks/reconcile/{adoption,task-files,task-namespace,user-namespaces}.ts`,
+    "upgrade:latest",
   ),
 ];
 
@@ -42,7 +32,7 @@ const CONTROL_PLANE = [
   area(
     "control-plane/store/log/* control-plane/store/log/raft/**",
     `raft nemesis faults/fuzz/decoders release/hosts/manager-disk simulators/mutants/raft
-     vm:release/machines/power-off`,
+     vm/release/machines/power-off`,
   ),
   area(
     "control-plane/store/log/etcd/** proto/etcd/** test-cluster/harness/namespaces/etcd.ts",
@@ -112,10 +102,7 @@ const CONTROL_PLANE = [
     "deploy/stacks/{postgres,etcd}.yaml control-plane/operations/container/run-in-service.ts",
     "e2e/data/databases.long",
   ),
-  area(
-    "control-plane/nodes/view/** proto/node-view/**",
-    "control release/scale/large-service upgrade:{latest,format-3}",
-  ),
+  area("control-plane/nodes/view/** proto/node-view/**", "control release/scale/large-service upgrade:latest"),
   area(
     "control-plane/nodes/dispatcher/**",
     `control e2e/nodes/{witnesses,silent-nodes}.long faults/nemesis/agents release/scale/large-service
@@ -134,7 +121,7 @@ const CONTROL_PLANE = [
   area(
     "control-plane/{manager,api/quorum}/* control-plane/store/member-keys.ts",
     `faults/nemesis/nemesis e2e/nodes/{recovery,etcd-failures,etcd-partition}.long e2e/security/autolock.long
-     vm:release/machines/restarts`,
+     vm/release/machines/restarts`,
   ),
   area(
     "control-plane/{store/backup-file,manager/recovery}/**",
@@ -216,7 +203,7 @@ const FEATURES = [
     `node-agent/ingress/proxy/** specs/route/** tsctl/route/**
      control-plane/nodes/view/route-items.ts`,
     `e2e/ingress/{routes,haproxy,behind-proxies,route-failures,route-stacks,acme,route-faults}.long
-     e2e/security/route-policy.long release/hosts/routes upgrade:{latest,format-3}`,
+     e2e/security/route-policy.long release/hosts/routes upgrade:latest`,
   ),
   area(
     `node-agent/ingress/vpn/** tsctl/vpn/** {net/plan,net/model,proto/model}/vpn.ts net/kernel/wireguard.ts
@@ -227,15 +214,15 @@ const FEATURES = [
     `control-plane/api/floating/** node-agent/ingress/floating/**
      control-plane/operations/networks/floating-addresses.ts`,
     `e2e/ingress/floating-address.long e2e/security/route-policy.long release/hosts/{routes,profiles}
-     vm:node-agent/ingress/floating`,
+     vm/node-agent/ingress/floating`,
   ),
   area(
     `net/policy/** node-agent/network/policy/** node-agent/network/reconciler/unfiltered-notices.ts
      net/bpf/gen/policy.ts node-agent/network/dns/{name-gate,task-names}.ts
      node-agent/network/desired/{restricted-ports,shortcuts}.ts control-plane/nodes/view/policy-*.ts`,
     `e2e/security/{policy-fail-closed,policy-mutants,policy-links,policy-names,policy-denials,policy,route-policy}.long
-     e2e/networks/bandwidth.long upgrade:{latest,format-3} vm:net/policy vm:node-agent/network/policy
-     vm:e2e/security/isolation.vm`,
+     e2e/networks/bandwidth.long upgrade:latest vm/net/policy vm/node-agent/network/policy
+     vm/e2e/security/isolation.vm`,
   ),
   area(
     "{specs,tsctl,diagnosis}/policy/** control-plane/operations/policy/**",
@@ -244,18 +231,18 @@ const FEATURES = [
   area(
     `control-plane/operations/networks/{fault-ends,faults}.ts control-plane/nodes/faults/**
      node-agent/network/faults/** net/*/fault*.ts`,
-    "e2e/diagnosis/injected-faults.long vm:e2e/diagnosis/net-why.vm",
+    "e2e/diagnosis/injected-faults.long vm/e2e/diagnosis/net-why.vm",
   ),
   area(
     `node-agent/network/tunnels/** net/*/wireguard*.ts net/plan/overlay/tunnel.ts
      control-plane/operations/networks/tunnels.ts specs/network/tunnels.ts diagnosis/findings/kinds/tunnels.ts
      control-plane/controllers/follow-tunnels.ts`,
-    "e2e/networks/tunnels.long release/hosts/{homes,tunnel-addresses} vm:release/machines/tunnels",
+    "e2e/networks/tunnels.long release/hosts/{homes,tunnel-addresses} vm/release/machines/tunnels",
   ),
   area("docs/guides/tunnels.md", "e2e/networks/tunnels.long"),
   area(
     "node-agent/network/encryption/** control-plane/operations/networks/encryption.ts",
-    "vm:release/machines/encrypted-networks vm:node-agent/network/reconciler",
+    "vm/release/machines/encrypted-networks vm/node-agent/network/reconciler",
   ),
   area(
     `node-agent/api/streams/capture/** node-agent/tasks/debug/** node-agent/api/streams/debug.ts
@@ -268,10 +255,13 @@ const FEATURES = [
      control-plane/operations/policy/** control-plane/nodes/view/policy-*.ts net/plan/nat/{udp-timeouts,vip}.ts`,
     "e2e/ingress/shared-ingress.long",
   ),
-  area("net/bpf/** net/kernel/bpf*", "bpf faults/fuzz/policy-program e2e/networks/bandwidth.long"),
+  area(
+    "net/bpf/** net/kernel/bpf*",
+    "bpf vm/net/{policy,flows} faults/fuzz/policy-program e2e/networks/bandwidth.long vm/net/exec",
+  ),
   area(
     "net/flows/** node-agent/network/flows/** net/bpf/gen/flows.ts",
-    "e2e/observing/dashboard.long e2e/security/{policy-guide,policy-denials}.long vm:net/flows",
+    "e2e/observing/dashboard.long e2e/security/{policy-guide,policy-denials}.long vm/net/flows",
   ),
 ];
 
@@ -285,35 +275,32 @@ const NETWORKING = [
     "net/{plan,exec}/** net/model/!(dns.ts)",
     `network e2e/networks/load-balancing.long e2e/security/policy-fail-closed.long
      release/hosts/{port-addresses,reported-firewalls,reported-settings,reported-vpns,profiles}
-     upgrade:{latest,format-3} properties vm:net/exec`,
+     upgrade:latest properties vm/net/exec`,
   ),
   area(
     "net/{kernel,codec}/**",
     `network e2e/ingress/floating-address.long e2e/security/policy-fail-closed.long faults/fuzz/decoders
-     vm:net/kernel vm:release/hosts/profiles.vm`,
+     vm/net/kernel vm/release/hosts/profiles.vm`,
   ),
   area(
     `net/dns/** net/model/dns.ts net/kernel/dns-program.ts
-     node-agent/network/dns/{dns-servers,dns-sockets,resume-dns-servers,keeper,handover,zones}.ts
-     node-agent/network/dns/keeper.c node-agent/dns-stand-in.ts`,
-    "e2e/networks/{dns-restarts,dns-in-containers}.long e2e/security/policy-names.long vm:node-agent/network/dns",
+     node-agent/network/dns/* node-agent/dns-stand-in.ts`,
+    "e2e/networks/{dns-restarts,dns-in-containers}.long e2e/security/policy-names.long vm/node-agent/network/dns",
   ),
-  area("net/dhcp/** node-agent/network/lan/**", "faults/fuzz/decoders vm:node-agent/network/lan"),
+  area("net/dhcp/** node-agent/network/lan/**", "faults/fuzz/decoders vm/node-agent/network/lan"),
   area(
     "net/firewall/** bin/tswarm-firewall",
-    `release/hosts/{tswarm-firewall,firewall-doctor,reported-firewalls,profiles} vm:net/firewall
+    `release/hosts/{tswarm-firewall,firewall-doctor,reported-firewalls,profiles} vm/net/firewall
      release/install/firewalls`,
   ),
   area(
     "net/{probe,trace}/** node-agent/api/streams/probes/**",
     `e2e/diagnosis/{planted-faults-1,planted-faults-2,planted-faults-3,planted-oddities,healthy-servers}.long
-     vm:net/{probe/station,trace} vm:node-agent/api/streams vm:node-agent/api/streams/probes`,
+     vm/net/{probe/station,trace} vm/node-agent/api/streams vm/node-agent/api/streams/probes`,
   ),
   area(
-    `node-agent/network/reconciler/* node-agent/network/desired/{balancing,desired-networks}.ts
-     node-agent/network/dns/{dns-servers,dns-sockets,handover,keeper,resume-dns-servers,zones}.ts
-     node-agent/network/dns/keeper.c node-agent/dns-stand-in.ts`,
-    "e2e/networks/{load-balancing,lost-peers}.long release/hosts/dead-backends upgrade:{latest,format-3}",
+    "node-agent/network/{reconciler,desired,dns}/* node-agent/dns-stand-in.ts",
+    "e2e/networks/{load-balancing,lost-peers}.long release/hosts/dead-backends upgrade:latest",
   ),
   area(
     "node-agent/network/reconciler/{parts,networking,host-reconciler}.ts",
@@ -335,18 +322,18 @@ const AGENT = [
   area(
     "node-agent/tasks/reconcile/**",
     `e2e/data/damaged-files.long release/hosts/node-on-its-own faults/nemesis/agents interruptions clusters:thorough
-     vm:release/machines/container-records`,
+     vm/release/machines/container-records`,
   ),
   area(
     "node-agent/containers/runtime/**",
-    `e2e/data/damaged-files.long upgrade:{latest,format-3} interruptions vm:node-agent/containers/runtime
-     vm:release/machines/{containers,host-memory}`,
+    `e2e/data/damaged-files.long upgrade:latest interruptions vm/node-agent/containers/runtime
+     vm/release/machines/{containers,host-memory}`,
   ),
   area(
     `node-agent/containers/userns/** node-agent/tasks/reconcile/{task-namespace,user-namespaces}.ts
      node-agent/containers/apparmor/** node-agent/containers/runtime/oci/user-namespace.ts`,
-    `e2e/security/user-namespaces.long vm:node-agent/tasks/reconcile vm:node-agent/containers/apparmor
-     vm:e2e/security/user-namespaces.long vm:e2e/security/isolation.vm`,
+    `e2e/security/user-namespaces.long vm/node-agent/{tasks/reconcile,containers/{userns,apparmor}}
+     vm/e2e/security/user-namespaces.long vm/e2e/security/isolation.vm`,
   ),
   area(
     `node-agent/storage/images/** node-agent/build/** node-agent/storage/container-files/**
@@ -354,7 +341,7 @@ const AGENT = [
      node-agent/containers/runtime/places.ts base/node/tar/**`,
     "e2e/data/{files-and-images,image-versions,other-builders}.long clients interruptions",
   ),
-  area("tsctl/{build,image,volume}/**", "e2e/data/{files-and-images,image-versions}.long upgrade:{latest,format-3}"),
+  area("tsctl/{build,image,volume}/**", "e2e/data/{files-and-images,image-versions}.long upgrade:latest"),
   area(
     `node-agent/api/** node-agent/containers/logs/** node-agent/tasks/reconcile/container-feed.ts
      node-agent/api/streams/* base/flow-control/**`,
@@ -392,11 +379,11 @@ const CLIENTS = [
   ),
   area(
     "specs/* specs/{container,flags,network,settings,stack}/** tsctl/stack/**",
-    "e2e/workloads/example-stacks.long upgrade:{latest,format-3}",
+    "e2e/workloads/example-stacks.long upgrade:latest",
   ),
   area(
     "proto/model/** proto/v1/** tsctl/* tsctl/{container,file,flags,network,node,output,service,system}/** base/template/**",
-    "upgrade:{latest,format-3}",
+    "upgrade:latest",
   ),
   area("tsctl/{file,node,service,stack}/** tsctl/{status,waiting}.ts diagnosis/findings/** client/*", "operators"),
   area("tsctl/{connection,context,start}/**", "e2e/clients/{kept-ssh,remote-clients}.long"),
@@ -421,8 +408,7 @@ const SCENARIOS = [
   area(
     `net/{plan,exec,firewall}/** node-agent/network/reconciler/*
      node-agent/network/desired/{balancing,desired-networks}.ts
-     node-agent/network/dns/{dns-servers,dns-sockets,handover,keeper,resume-dns-servers,zones}.ts
-     node-agent/network/dns/keeper.c node-agent/dns-stand-in.ts`,
+     node-agent/network/dns/* node-agent/dns-stand-in.ts`,
     "e2e/workloads/zero-loss e2e/networks/host-profiles",
   ),
   area(
@@ -438,8 +424,7 @@ const SCENARIOS = [
   area(
     `{tsctl,control-plane/operations}/container/** node-agent/tasks/reconcile/** node-agent/tasks/steps/**
      node-agent/network/reconciler/* node-agent/network/desired/{balancing,desired-networks}.ts
-     node-agent/network/dns/{dns-servers,dns-sockets,handover,keeper,resume-dns-servers,zones}.ts
-     node-agent/network/dns/keeper.c node-agent/dns-stand-in.ts`,
+     node-agent/network/dns/* node-agent/dns-stand-in.ts`,
     "e2e/workloads/containers",
   ),
   area("engine-api/{routes,translate}/**", "e2e/clients/docker-cluster"),
@@ -464,7 +449,7 @@ const INSTALLATION = [
 ];
 
 const SHARED = [
-  area("base/linux/**", "vm:base/linux e2e/data/files-and-images.long"),
+  area("base/linux/**", "vm/base/linux e2e/data/files-and-images.long"),
   area("base/node/*", "e2e/security/{autolock,ca-rotation}.long faults/nemesis/agents"),
   none("base/* base/text/**", "pure functions, which the unit tests cover"),
   none("proto/gen/** proto/*.*", "generated from proto/v1, or settings of the generator"),
@@ -490,7 +475,7 @@ const TEST_CODE = [
   area("test-cluster/release/hosts/**", "release/hosts/{programs,profiles}"),
   area("test-cluster/release/install/**", "release/install/{install,machine}"),
   area("test-cluster/release/scale/**", "release/scale/large-service"),
-  area("test-cluster/harness/machines/**", "vm:harness/machines/machine-hosts"),
+  area("test-cluster/harness/machines/**", "vm/harness/machines/machine-hosts"),
 ];
 
 export const AREAS: readonly Area[] = [

@@ -1,155 +1,139 @@
-// The tests that `make test` leaves out, in the parts that `make verify-changed` runs one by one.
+// The only list of the tests that `make test` leaves out. `make verify`, `make verify-release` and `make verify-changed` run them.
 import { dirname, join } from "node:path";
 import { matchesPath } from "#test-cluster/harness/runner/matches-path.ts";
-import { runsInMachine, SUITES, type SuiteName, suiteOf } from "#test-cluster/harness/runner/suites.ts";
+import { runsInMachine, type SuiteName, suiteOf } from "#test-cluster/harness/runner/suites.ts";
+import { CALM, LOADS, type Load } from "#test-cluster/harness/runner/verify/loads.ts";
 
-export type LongTest = {
+export const TARGETS = ["verify", "verify-release"] as const;
+export type Target = (typeof TARGETS)[number];
+
+export type LongTest = Load & {
   readonly name: string;
-  /** The target of the Makefile that runs this test among others. */
-  readonly target: string;
+  /** `verify` tests each behaviour once. `verify-release` has installation, emulated machines and repeats. */
+  readonly target: Target;
   readonly command: readonly string[];
+  /** The target of the Makefile that installs what it needs. */
+  readonly setup: string;
   /** Its test files, and the test code that they import. A change of one of them selects it. */
   readonly files: readonly string[];
-  /** The part of the machine that it needs, from 0 to 1. */
-  readonly share: number;
-  /** An estimate for two cores. The time of its last run on this machine replaces it. */
-  readonly minutes: number;
+  /** Tests with the same lock never run side by side. */
+  readonly lock?: string;
 };
 
-const make = (name: string, minutes: number, line: string, target = line.split(" ", 1)[0]!): LongTest => ({
-  name,
-  target,
-  command: ["make", ...line.split(" ")],
-  files: [],
-  share: 1,
-  minutes,
-});
+const USUAL = { setup: "long-test-packages", files: [], cores: 0.5, spareCores: 0, minutes: 1 };
+const COMPUTES = { cores: 1 };
+const ALONE = { spareCores: Number.POSITIVE_INFINITY };
+const IN_MACHINE = { ...ALONE, target: "verify-release", setup: "vm-test-packages" } as const;
+/** They share build/commits, and the tests of upgrades also share the name of their cluster. */
+const EARLIER_COMMITS = { lock: "earlier commits" };
 
-/** Those that repeat something are shorter than in `make verify`. */
+const RUNNER = "node test-cluster/harness/runner/main.ts";
+const MACHINE = "node test-cluster/harness/machines/main.ts test";
+const SIMULATORS = "node test-cluster/simulators";
+const INTERRUPTIONS = "node test-cluster/faults/interruptions/main.ts";
+const NEMESIS = "node test-cluster/faults/nemesis/main.ts --minutes 8";
+const UPGRADE = "node test-cluster/release/upgrade/main.ts";
+const DAMAGE = "net/exec/random-damage.test.ts net/exec/backend-sets.test.ts";
+const BPF = "net/policy/policy.kernel.test.ts net/flows/counter.kernel.test.ts net/exec/policer.kernel.test.ts";
+
+const commandOf =
+  (target: Target) =>
+  (name: string, minutes: number, line: string, more: Partial<LongTest> = {}): LongTest => ({
+    ...USUAL,
+    name,
+    target,
+    minutes,
+    command: line.split(" "),
+    ...more,
+  });
+const always = commandOf("verify");
+const beforeRelease = commandOf("verify-release");
+
+/** These go on with further seeds where another test stops, or repeat it with other settings. No change selects them. */
+export const isVariant = ({ name }: LongTest): boolean => /:more$|^(thorough|etcd)\//.test(name);
+
 const COMMANDS: readonly LongTest[] = [
-  make("raft", 5, "verify-raft PERCENT=20"),
-  make("control", 6, "verify-control PERCENT=20"),
-  make("operators", 2, "simulate-operators PERCENT=10", "verify-control"),
-  make("properties", 5, "verify-properties"),
-  make("network", 5, "verify-network PERCENT=20"),
-  make("nftables", 4, "verify-nftables"),
-  make("bpf", 8, "verify-bpf"),
-  make("interruptions", 8, "verify-interruptions PERCENT=20"),
-  make("nemesis", 4, "nemesis MINUTES=3", "verify-faults"),
-  make("nemesis:agents", 4, "nemesis-agents MINUTES=3", "verify-faults"),
-  make("nemesis:etcd", 4, "nemesis MINUTES=3 DATASTORE=etcd", "verify-etcd"),
-  make("clusters:thorough", 9, "suite SUITE=clusters THOROUGH=1", "verify-clusters"),
-  make("clusters:etcd", 9, "suite SUITE=clusters DATASTORE=etcd", "verify-etcd"),
-  make("upgrade:latest", 4, "upgrade-test FROM=88d3740b", "verify-upgrade"),
-  make("upgrade:format-3", 3, "upgrade-test FROM=57c607c2", "verify-upgrade"),
-  make("upgrade:format-2", 3, "upgrade-test FROM=b30b4d39", "verify-upgrade"),
-  make("upgrade:format-1", 2, "upgrade-test FROM=f043f2a0", "verify-upgrade"),
+  always("raft", 2, `${SIMULATORS}/raft/main.ts --jobs 1 --first 101 --seeds 200`, COMPUTES),
+  always("control", 3, `${SIMULATORS}/control-plane/main.ts --first 11 --seeds 50`, COMPUTES),
+  always("operators", 3, `${SIMULATORS}/operators/main.ts --first 21 --seeds 130`, COMPUTES),
+  always("interruptions", 4, `${INTERRUPTIONS} --steps 10 --kills 1 --containers 30`, { lock: "interruptions" }),
+  always("upgrade:latest", 5, `${UPGRADE} --from c957b8e4`, { ...EARLIER_COMMITS, ...CALM }),
+
+  beforeRelease("upgrade:0.3.0", 6, `${UPGRADE} --from 88d3740b`, { ...EARLIER_COMMITS, ...CALM }),
+  beforeRelease("upgrade:0.2.0", 2, `${UPGRADE} --from 57c607c2`, EARLIER_COMMITS),
+  beforeRelease("upgrade:format-2", 2, `${UPGRADE} --from b30b4d39`, EARLIER_COMMITS),
+  beforeRelease("upgrade:format-1", 2, `${UPGRADE} --from f043f2a0`, EARLIER_COMMITS),
+  beforeRelease("raft:more", 23, `${SIMULATORS}/raft/main.ts --jobs 1 --first 301 --seeds 2700`, COMPUTES),
+  beforeRelease("control:more", 50, `${SIMULATORS}/control-plane/main.ts --first 61 --seeds 940`, COMPUTES),
+  beforeRelease("operators:more", 37, `${SIMULATORS}/operators/main.ts --first 151 --seeds 1850`, COMPUTES),
+  beforeRelease("interruptions:more", 35, INTERRUPTIONS, { lock: "interruptions" }),
+  beforeRelease(
+    "fuzz:more",
+    5,
+    `env FUZZ_SECONDS=300 FUZZ_SEED=2 ${RUNNER} test-cluster/faults/fuzz/decoders.test.ts`,
+    COMPUTES,
+  ),
+  beforeRelease("properties", 5, `env THOROUGH=1 ${RUNNER} unit`, ALONE),
+  beforeRelease("network", 20, `env ROUNDS=100 STRIDE=1 ${RUNNER} --long ${DAMAGE}`),
+  beforeRelease("nemesis", 9, NEMESIS, ALONE),
+  beforeRelease("nemesis:agents", 9, `${NEMESIS} --agents`, ALONE),
+  beforeRelease("nemesis:etcd", 9, `env DATASTORE=etcd ${NEMESIS}`, ALONE),
+  beforeRelease("clusters:thorough", 9, `env THOROUGH=1 ${RUNNER} clusters`, ALONE),
+  beforeRelease("clusters:etcd", 9, `env DATASTORE=etcd ${RUNNER} clusters`, ALONE),
+  beforeRelease("bpf", 4, `env TSWARM_TEST_KERNEL=trixie ${MACHINE} ${BPF}`, IN_MACHINE),
 ];
 
-/** The suites whose files run one by one, with the minutes of a usual file. */
-const BY_FILE: Partial<Record<SuiteName, { readonly target: string; readonly minutes: number }>> = {
-  scenarios: { target: "verify-clusters", minutes: 3 },
-  long: { target: "verify-clusters", minutes: 1 },
-  mutants: { target: "verify-mutants", minutes: 10 },
-  fuzz: { target: "verify-fuzz", minutes: 1 },
-  scale: { target: "verify-scale", minutes: 1 },
-  faults: { target: "verify-faults", minutes: 1 },
-  hosts: { target: "verify-hosts", minutes: 1 },
-  install: { target: "verify-install", minutes: 5 },
+/** The suites whose files run one by one. */
+const BY_FILE: Partial<Record<SuiteName, Partial<LongTest>>> = {
+  scenarios: { minutes: 2 },
+  long: {},
+  hosts: {},
+  fuzz: COMPUTES,
+  scale: ALONE,
+  faults: CALM,
+  mutants: { ...COMPUTES, target: "verify-release", minutes: 10 },
+  install: { ...ALONE, target: "verify-release", setup: "install-test-packages", minutes: 5 },
 };
 const IN_MAKE_TEST: readonly string[] = ["unit", "simulators", "components", "clusters"];
-const MACHINE_MINUTES = 3;
 
-/** Files that take much longer than the others of their suite. */
-const MINUTES: Readonly<Record<string, number>> = {
-  "e2e/ingress/acme.long": 2,
-  "e2e/workloads/aged-cluster.long": 4,
-  "e2e/observing/alerts.long": 13,
-  "e2e/data/lost-builder.long": 2,
-  "e2e/workloads/upgraded-rollouts.long": 4,
-  "e2e/nodes/copied-disk.long": 2,
-  "e2e/nodes/control-plane-faults.long": 4,
-  "e2e/observing/dashboard.long": 2,
-  "e2e/networks/dns-restarts.long": 6,
-  "e2e/networks/dns-in-containers.long": 2,
-  "e2e/nodes/etcd-failures.long": 2,
-  "e2e/workloads/example-stacks.long": 3,
-  "e2e/diagnosis/healthy-servers.long": 12,
-  "e2e/workloads/held-tasks.long": 1,
-  "e2e/data/volume-jobs.long": 2,
-  "e2e/data/backups.long": 8,
-  "e2e/data/damaged-backups.long": 3,
-  "e2e/data/newer-restic.long": 4,
-  "e2e/data/databases.long": 5,
-  "e2e/data/disaster.long": 7,
-  "e2e/data/host-restore.long": 6,
-  "e2e/data/saved-images.long": 1,
-  "e2e/data/stored-repositories.long": 1,
-  "e2e/workloads/traffic.long": 10,
-  "e2e/security/users.long": 5,
-  "e2e/data/volume-moves.long": 5,
-  "e2e/data/lost-volumes.long": 3,
-  "e2e/data/file-remedies.long": 3,
-  "e2e/observing/findings.long": 4,
-  "e2e/ingress/floating-address.long": 2,
-  "e2e/ingress/haproxy.long": 3,
-  "e2e/data/volume-remedies.long": 1,
-  "e2e/data/other-builders.long": 2,
-  "e2e/workloads/overlapping-changes.long": 3,
-  "e2e/data/overlapping-volumes.long": 3,
-  "e2e/diagnosis/planted-faults-1.long": 9,
-  "e2e/diagnosis/planted-faults-2.long": 9,
-  "e2e/diagnosis/planted-faults-3.long": 9,
-  "e2e/diagnosis/planted-oddities.long": 2,
-  "e2e/security/policy-fail-closed.long": 2,
-  "e2e/security/policy-mutants.long": 9,
-  "e2e/security/policy-names.long": 2,
-  "e2e/security/policy.long": 4,
-  "e2e/nodes/recovery.long": 3,
-  "e2e/ingress/route-failures.long": 2,
-  "e2e/ingress/route-faults.long": 3,
-  "e2e/ingress/routes.long": 4,
-  "e2e/ingress/shared-ingress.long": 5,
-  "e2e/nodes/silent-nodes.long": 2,
-  "e2e/workloads/slow-start.long": 2,
-  "e2e/clients/slow-clients.long": 2,
-  "release/hosts/profiles": 12,
-  "release/install/firewalls": 35,
-  "release/install/https": 20,
-  "release/install/tunnels": 7,
-  "release/install/machine": 35,
-  "release/install/shutdown": 35,
-  "release/install/tutorial": 20,
-  "vm:net/exec": 15,
-};
+/** Each of these files repeats the test in its comment with further rows, seeds, mutants or programs. */
+const REPEATS: readonly string[] = [
+  "e2e/diagnosis/planted-faults-*.long", // e2e/diagnosis/planted-faults
+  "e2e/security/policy{,-mutants}.long", // e2e/security/policy
+  "e2e/data/newer-restic.long", // e2e/data/{storage-faults,damaged-backups}.long
+  "release/hosts/profiles", // e2e/networks/host-profiles
+];
 
 const nameOf = (file: string): string => file.replace(/^test-cluster\/|\.test\.ts$/g, "");
 
 const ofFile = (file: string): LongTest[] => {
   const suite = suiteOf(file);
   if (suite === "vm" || suite === "clients" || IN_MAKE_TEST.includes(suite)) return [];
-  const known = BY_FILE[suite];
-  if (known === undefined)
+  const ofSuite = BY_FILE[suite];
+  if (ofSuite === undefined)
     throw new Error(`the suite ${suite} is missing in test-cluster/harness/runner/verify/long-tests.ts`);
   const name = nameOf(file);
-  // Only the target installs the packages of virtual machines.
-  const command =
-    suite === "install"
-      ? ["make", known.target, `FILES=${file}`]
-      : ["node", "test-cluster/harness/runner/main.ts", file];
-  return [
-    { ...known, name, command, files: [file], share: 1 / SUITES[suite].jobs, minutes: MINUTES[name] ?? known.minutes },
-  ];
+  const create = REPEATS.some((glob) => matchesPath(name, glob)) ? beforeRelease : always;
+  return [create(name, USUAL.minutes, `${RUNNER} ${file}`, { ...ofSuite, files: [file] })];
 };
 
 /** The files of a folder of the product share one machine. Those in test-cluster/ start machines of their own. */
 const inMachines = (testFiles: readonly string[]): LongTest[] => {
   const groupOf = (file: string): string => (file.startsWith("test-cluster/") ? nameOf(file) : dirname(file));
-  return [...Map.groupBy(testFiles.filter(runsInMachine), groupOf)].map(([group, files]) => ({
-    ...make(`vm:${group}`, MINUTES[`vm:${group}`] ?? MACHINE_MINUTES, "verify-vm"),
-    command: ["make", "verify-vm", `FILES=${files.join(" ")}`],
-    files,
-  }));
+  return [...Map.groupBy(testFiles.filter(runsInMachine), groupOf)].map(([group, files]) =>
+    beforeRelease(`vm/${group}`, 3, `${MACHINE} ${files.join(" ")}`, { ...IN_MACHINE, files }),
+  );
+};
+
+const withNewestClients = (testFiles: readonly string[]): LongTest => {
+  const files = testFiles.filter((file) => suiteOf(file) === "clients");
+  return always("clients", 1, `${RUNNER} clients`, { ...COMPUTES, files });
+};
+
+const withNewerNftables = (testFiles: readonly string[]): LongTest => {
+  const files = testFiles.filter((file) => matchesPath(file, "net/{exec/*,kernel/nft*}") && suiteOf(file) !== "vm");
+  const line = `test-cluster/release/hosts/with-debian.sh trixie ${RUNNER} ${files.join(" ")}`;
+  return beforeRelease("nftables", 4, line, { ...ALONE, setup: IN_MACHINE.setup });
 };
 
 export const isTestFile = (file: string): boolean => file.endsWith(".test.ts");
@@ -163,15 +147,37 @@ const testCodeIn = (file: string, source: string): string[] =>
     .map(([, name]) => (name!.startsWith("#") ? name!.slice(1) : join(dirname(file), name!)))
     .filter((imported) => matchesPath(imported, TEST_CODE) && !matchesPath(imported, COMMON_TEST_CODE));
 
+/** The same file with the product's default timers and all repetitions, and a scenario also with the state in etcd. */
+const variantsOf = (test: LongTest): LongTest[] => {
+  const [file] = test.files;
+  if (test.target !== "verify" || !test.name.startsWith("e2e/")) return [];
+  const variant = (folder: string, variable: string): LongTest => ({
+    ...test,
+    name: `${folder}/${test.name}`,
+    target: "verify-release",
+    command: ["env", variable, ...test.command],
+    files: [],
+    // The variants give their clusters the same name.
+    lock: test.lock ?? test.name,
+  });
+  const inEtcd = suiteOf(file!) === "scenarios" ? [variant("etcd", "DATASTORE=etcd")] : [];
+  return [variant("thorough", "THOROUGH=1"), ...inEtcd];
+};
+
 /** @param files all files of the repository */
 export const longTestsOf = (files: readonly string[], read: (file: string) => string): LongTest[] => {
   const testFiles = files.filter(isTestFile);
-  const clients = {
-    ...make("clients", 1, "test-clients"),
-    files: testFiles.filter((file) => suiteOf(file) === "clients"),
-  };
-  return [...COMMANDS, clients, ...testFiles.flatMap(ofFile), ...inMachines(testFiles)].map((test) => ({
-    ...test,
-    files: [...test.files, ...test.files.flatMap((file) => testCodeIn(file, read(file)))],
-  }));
+  const tests = [
+    ...COMMANDS,
+    withNewestClients(testFiles),
+    withNewerNftables(testFiles),
+    ...testFiles.flatMap(ofFile),
+    ...inMachines(testFiles),
+  ];
+  const complete = tests.map((test) => {
+    const imported = test.files.flatMap((file) => testCodeIn(file, read(file)));
+    const lock = imported.includes("test-cluster/release/upgrade/builds.ts") ? EARLIER_COMMITS : {};
+    return { ...test, ...lock, ...LOADS[test.name], files: [...test.files, ...imported] };
+  });
+  return [...complete, ...complete.flatMap(variantsOf)];
 };

@@ -1,8 +1,8 @@
 import { expect } from "chai";
 import { longTestsOf } from "./long-tests.ts";
-import { gapsIn, select, totalMinutes } from "./plan.ts";
+import { gapsIn, select, selectByName } from "./plan.ts";
 
-const test = (name, more = {}) => ({ name, target: "verify-x", command: [], files: [], share: 1, minutes: 1, ...more });
+const test = (name, more = {}) => ({ name, command: [], files: [], spareCores: 0, minutes: 1, ...more });
 const TABLE = {
   areas: [
     { paths: ["net/plan/**"], tests: ["damage", "hosts/*"] },
@@ -32,15 +32,17 @@ describe("the plan of long tests", () => {
     expect(names("net/dns/a.test.ts", "net/dns/testdata/a", "base/a.ts", "README.md")).to.deep.equal([]);
   });
 
-  it("takes less time if tests can share the machine", () => {
-    const half = (minutes) => test("", { share: 1 / 2, minutes });
-    expect(totalMinutes([half(4), half(1), half(2), test("", { minutes: 3 }), half(1)])).to.equal(8);
-    expect(totalMinutes([])).to.equal(0);
+  it("can be narrowed by globs of names, none of which may be a typo", () => {
+    const only = (globs) => selectByName(TABLE.tests, globs).map(({ name }) => name);
+    expect(only("")).to.have.lengthOf(4);
+    expect(only("dns hosts/* !*/slow")).to.deep.equal(["hosts/quick", "dns"]);
+    expect(only("!hosts/**")).to.deep.equal(["damage", "dns"]);
+    expect(() => only("dns typo")).to.throw(/^invalid ONLY: typo matches no test/);
   });
 });
 
 describe("gaps in the table of long tests", () => {
-  const gaps = (files, table = TABLE, targets = ["verify-x"]) => gapsIn(table, files, targets).join("\n");
+  const gaps = (files, table = TABLE) => gapsIn(table, files).join("\n");
 
   it("are none if all is listed", () => expect(gaps([...FILES, "docs/a.ts", "new/a.test.ts"])).to.equal(""));
 
@@ -53,8 +55,7 @@ describe("gaps in the table of long tests", () => {
     expect(gaps([...FILES, "lone.test.ts"], { ...TABLE, tests })).to.match(/^no folder selects the long test lone/);
   });
 
-  it("are a target without a test, and patterns that match nothing", () => {
-    expect(gaps(FILES, TABLE, ["verify-new"])).to.match(/^no long test belongs to make verify-new/);
+  it("are patterns that match nothing", () => {
     const areas = [...TABLE.areas, { paths: ["{net,gone}/**"], tests: ["{dns,typo}"] }];
     expect(gaps(FILES, { ...TABLE, areas })).to.match(/^gone\/\*\* matches no file.*\ntypo matches no long test/);
   });
@@ -74,8 +75,27 @@ describe("long tests", () => {
       "e2e/a.long 1",
       "release/hosts/d 1",
       "release/install/e 1",
-      "vm:e2e/c.vm 1",
-      "vm:net/x 2",
+      "vm/e2e/c.vm 1",
+      "vm/net/x 2",
+    ]);
+  });
+
+  it("run each file once in make verify, and leave variants, installation and machines to make verify-release", () => {
+    const files = ["e2e/x/a.long", "e2e/nodes/faults", "e2e/c.vm", "release/install/e", "e2e/security/policy.long"];
+    const found = longTestsOf(
+      files.map((name) => `test-cluster/${name}.test.ts`),
+      () => "",
+    );
+    const namesIn = (target) =>
+      found.filter((test) => test.target === target && test.name.includes("/")).map(({ name }) => name);
+    expect(namesIn("verify")).to.deep.equal(["e2e/x/a.long", "e2e/nodes/faults"]);
+    expect(namesIn("verify-release")).to.have.members([
+      "thorough/e2e/x/a.long",
+      "thorough/e2e/nodes/faults",
+      "etcd/e2e/nodes/faults",
+      "vm/e2e/c.vm",
+      "release/install/e",
+      "e2e/security/policy.long",
     ]);
   });
 

@@ -2,7 +2,7 @@
 import { dirname } from "node:path";
 import { matchesPath, withoutBraces } from "#test-cluster/harness/runner/matches-path.ts";
 import { type Area, NOT_PRODUCT } from "#test-cluster/harness/runner/verify/areas.ts";
-import { isTestFile, type LongTest } from "#test-cluster/harness/runner/verify/long-tests.ts";
+import { isTestFile, isVariant, type LongTest } from "#test-cluster/harness/runner/verify/long-tests.ts";
 
 export type Table = { readonly areas: readonly Area[]; readonly tests: readonly LongTest[] };
 
@@ -39,25 +39,23 @@ export const select = ({ areas, tests }: Table, files: readonly string[]): Selec
     return { test, rank: reasons[0]!.rank, causes: [...new Set(reasons.flatMap(({ causes }) => causes))] };
   });
   // Tests that can share the machine stay together.
-  return selected.sort((a, b) => a.rank - b.rank || a.test.share - b.test.share || a.test.minutes - b.test.minutes);
+  return selected.sort(
+    (a, b) => a.rank - b.rank || a.test.spareCores - b.test.spareCores || a.test.minutes - b.test.minutes,
+  );
 };
 
-/** Whether a test can start beside those that run. */
-export const fitsBeside = (running: readonly LongTest[], test: LongTest): boolean =>
-  running.reduce((sum, { share }) => sum + share, test.share) <= 1 + Number.EPSILON;
-
-/** How long these tests take, if each starts in this order as soon as it fits. */
-export const totalMinutes = (tests: readonly LongTest[]): number => {
-  let now = 0;
-  let running: (LongTest & { readonly endsAt: number })[] = [];
-  for (const test of tests) {
-    while (!fitsBeside(running, test)) {
-      now = Math.min(...running.map(({ endsAt }) => endsAt));
-      running = running.filter(({ endsAt }) => endsAt > now);
-    }
-    running.push({ ...test, endsAt: now + test.minutes });
-  }
-  return Math.max(now, ...running.map(({ endsAt }) => endsAt));
+/** @param only globs of names with spaces between them. One that begins with "!" excludes tests */
+export const selectByName = (tests: readonly LongTest[], only: string): LongTest[] => {
+  const words = only.split(/\s+/).filter((word) => word !== "");
+  const excluded = words.filter((word) => word.startsWith("!")).map((word) => word.slice(1));
+  const included = words.filter((word) => !word.startsWith("!"));
+  const unknown = [...included, ...excluded].find((glob) => !tests.some(({ name }) => matchesPath(name, glob)));
+  if (unknown !== undefined)
+    throw new Error(
+      `invalid ONLY: ${unknown} matches no test of this target. PLAN=1 lists the tests of \`make verify\` and \`make verify-release\``,
+    );
+  const isIn = (globs: readonly string[], { name }: LongTest): boolean => globs.some((glob) => matchesPath(name, glob));
+  return tests.filter((test) => (included.length === 0 || isIn(included, test)) && !isIn(excluded, test));
 };
 
 const isProduct = (file: string): boolean =>
@@ -77,9 +75,8 @@ export const unlisted = (areas: readonly Area[], files: readonly string[]): stri
 /**
  * Returns a sentence for each gap in the table.
  * @param files all files of the repository
- * @param targets the targets of `make verify`
  */
-export const gapsIn = (table: Table, files: readonly string[], targets: readonly string[]): string[] => {
+export const gapsIn = (table: Table, files: readonly string[]): string[] => {
   const { areas, tests } = table;
   const folders = Map.groupBy(unlisted(areas, files), (file) => dirname(file));
   // An alternative that matches nothing must not hide among the others.
@@ -90,11 +87,8 @@ export const gapsIn = (table: Table, files: readonly string[], targets: readonly
       ([folder, [file]]) => `${folder}/ selects no long test for ${file}. Add it to an area, or say why it needs none`,
     ),
     ...tests
-      .filter(({ name }) => !globs.some((glob) => matchesPath(name, glob)))
+      .filter((test) => !isVariant(test) && !globs.some((glob) => matchesPath(test.name, glob)))
       .map(({ name }) => `no folder selects the long test ${name}. Add it to an area`),
-    ...targets
-      .filter((target) => !tests.some((test) => test.target === target))
-      .map((target) => `no long test belongs to make ${target}. Add one to long-tests.ts, and to an area`),
     ...paths
       .filter((path) => matching(files, [path]).length === 0)
       .map((path) => `${path} matches no file. Correct or remove it`),
