@@ -8,7 +8,7 @@ import { ensureImages } from "#test-cluster/harness/images/images.ts";
 import { inNetworkOf, liveContainers } from "#test-cluster/harness/namespaces/containers.ts";
 import { run } from "#test-cluster/harness/namespaces/system.ts";
 import { createRouter } from "#test-cluster/release/hosts/outside.ts";
-import { type Build, buildCommit, FORMAT_3, WORKING_TREE } from "#test-cluster/release/upgrade/builds.ts";
+import { type Build, buildCommit, RELEASE_0_4, WORKING_TREE } from "#test-cluster/release/upgrade/builds.ts";
 import { type Client, createMixedCluster, type MixedCluster } from "#test-cluster/release/upgrade/mixed-cluster.ts";
 
 const TOOLS = "localhost/tools:1";
@@ -45,7 +45,7 @@ describe("DNS in containers", function () {
   };
 
   before(async () => {
-    released = buildCommit(FORMAT_3);
+    released = buildCommit(RELEASE_0_4);
     cluster = await createMixedCluster("tswowndns", 104, 2);
     for (const node of ["node1", "node2"]) await cluster.start(released, node);
     await cluster.init(released, "node1");

@@ -1,11 +1,11 @@
-// A cluster of 0.3.0 is upgraded while canaries wait and updates are paused. The same story on a cluster that is only restarted shows
+// A cluster of 0.4.0 is upgraded while canaries wait and updates are paused. The same story on a cluster that is only restarted shows
 // how they would have ended.
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
 import { usualArchives } from "#test-cluster/harness/images/images.ts";
-import { buildCommit, RELEASE_0_3, WORKING_TREE } from "#test-cluster/release/upgrade/builds.ts";
+import { buildCommit, RELEASE_0_4, WORKING_TREE } from "#test-cluster/release/upgrade/builds.ts";
 import {
   type Client,
   createMixedCluster,
@@ -23,7 +23,7 @@ const PROGRAM = "test -e /shared/$0-$RELEASE && echo $0 $RELEASE >>/shared/start
 const COMMON = "--replicas 2 --stop-signal KILL --update-monitor 3s --rollback-monitor 1s --env RELEASE=1";
 
 for (const isUpgraded of [true, false])
-  describe(`canaries and paused updates of 0.3.0, after ${isUpgraded ? "an upgrade" : "a restart"}`, function () {
+  describe(`canaries and paused updates of 0.4.0, after ${isUpgraded ? "an upgrade" : "a restart"}`, function () {
     this.timeout(600_000);
     let cluster: MixedCluster;
     let tsctl: Client;
@@ -58,7 +58,7 @@ for (const isUpgraded of [true, false])
     };
 
     before(async () => {
-      const old = buildCommit(RELEASE_0_3);
+      const old = buildCommit(RELEASE_0_4);
       const busybox = (await usualArchives()).find((archive) => archive.includes("busybox"));
       cluster = await createMixedCluster("tswrollouts", 213, NODES.length);
       tsctl = cluster.client(old, "node1");
@@ -84,7 +84,7 @@ for (const isUpgraded of [true, false])
     after(() => cluster?.hosts.down());
 
     it("keep their tasks, and go on waiting", async () => {
-      const build = isUpgraded ? WORKING_TREE : buildCommit(RELEASE_0_3);
+      const build = isUpgraded ? WORKING_TREE : buildCommit(RELEASE_0_4);
       const before = await snapshot();
       expect(before.tasks).to.have.length(11);
       for (const node of NODES) {

@@ -1,20 +1,25 @@
 // `make upgrade-test FROM=COMMIT`, and the recording of stored data for stored-data.system.test.ts.
 import { parseArgs } from "node:util";
-import { type Build, buildCommit, WORKING_TREE } from "#test-cluster/release/upgrade/builds.ts";
+import { allStopped } from "#test-cluster/release/upgrade/all-stopped.ts";
+import {
+  type Build,
+  buildCommit,
+  descendsFrom,
+  RELEASE_0_3,
+  RELEASE_0_4,
+  WORKING_TREE,
+} from "#test-cluster/release/upgrade/builds.ts";
+import { type Reporter, testUpgrade, type Way } from "#test-cluster/release/upgrade/checks.ts";
 import { createMixedCluster, type MixedCluster } from "#test-cluster/release/upgrade/mixed-cluster.ts";
+import { nodeByNode, throughPreviousRelease } from "#test-cluster/release/upgrade/node-by-node.ts";
 import { RECORDED_NODES, record } from "#test-cluster/release/upgrade/record.ts";
-import { type Reporter, testUpgrade } from "#test-cluster/release/upgrade/rolling-upgrade.ts";
 import { compareValues, VALUES_NODES } from "#test-cluster/release/upgrade/values/run.ts";
 import { NODES } from "#test-cluster/release/upgrade/workload.ts";
 
-const USAGE = `usage: main.ts --from COMMIT [--and-back] [--leader-first]
-       main.ts --from COMMIT --only-values [--to COMMIT]
+const USAGE = `usage: main.ts --from COMMIT [--only PART]
        main.ts --from COMMIT --record NAME [--next COMMIT]
 
-  --and-back      after the upgrade, go back to COMMIT and upgrade again
-  --leader-first  switch the leader first and the workers last, and only report failed requests
-  --only-values   don't upgrade a cluster, and only compare what commands print
-  --to COMMIT     compare with this commit instead of the working tree
+  --only PART     run one part: values or node-by-node from 0.4.0 on, all-stopped before it, and through for 0.3.0
   --record NAME   store what COMMIT writes in testdata/NAME.tar.gz
   --next COMMIT   run this commit on the recorded nodes before their data is stored
 
@@ -63,43 +68,56 @@ const withCluster = async (cluster: MixedCluster, use: () => Promise<void>): Pro
   }
 };
 
-const testValues = async (from: Build, to: Build): Promise<void> => {
+const testValues = async (from: Build): Promise<void> => {
   const earlier = await createMixedCluster("tswup-values-a", 132, VALUES_NODES.length);
   await withCluster(earlier, async () => {
     const later = await createMixedCluster("tswup-values-b", 133, VALUES_NODES.length);
     await withCluster(later, () =>
-      compareValues({ build: from, cluster: earlier }, { build: to, cluster: later }, reporter),
+      compareValues({ build: from, cluster: earlier }, { build: WORKING_TREE, cluster: later }, reporter),
     );
   });
+};
+
+const testWay = async (from: Build, way: Way): Promise<void> => {
+  const cluster = await createMixedCluster("tswup", 130, NODES.length);
+  await withCluster(cluster, () => testUpgrade(cluster, from, way, reporter));
+};
+
+/** The parts of the test that apply to a build, by name. */
+const partsFor = (from: Build): Record<string, () => Promise<void>> => {
+  if (descendsFrom(from.name, RELEASE_0_4))
+    return { values: () => testValues(from), "node-by-node": () => testWay(from, nodeByNode) };
+  const parts = { "all-stopped": () => testWay(from, allStopped) };
+  if (!descendsFrom(from.name, RELEASE_0_3)) return parts;
+  return { ...parts, through: () => testWay(from, throughPreviousRelease) };
+};
+
+const runParts = async (from: Build, only: string | undefined): Promise<void> => {
+  const parts = Object.entries(partsFor(from)).filter(([name]) => only === undefined || name === only);
+  if (parts.length === 0) throw new Error(`there is no part "${only}" for ${from.name}\n${USAGE}`);
+  for (const [name, runPart] of parts) {
+    reporter.note(`part ${name}`);
+    await runPart().catch((error) => fail(`the part ${name} could not go on`, error));
+  }
 };
 
 const main = async (): Promise<void> => {
   const { values } = parseArgs({
     options: {
       from: { type: "string", default: "" },
-      "and-back": { type: "boolean", default: false },
-      "leader-first": { type: "boolean", default: false },
-      "only-values": { type: "boolean", default: false },
-      to: { type: "string" },
+      only: { type: "string" },
       record: { type: "string" },
       next: { type: "string" },
     },
   });
-  if (values.from === "") throw new Error(`FROM is not set. For example: make upgrade-test FROM=HEAD~10\n${USAGE}`);
-  if (values.to !== undefined && !values["only-values"]) throw new Error(`--to needs --only-values\n${USAGE}`);
+  if (values.from === "")
+    throw new Error(`FROM is not set. For example: make upgrade-test FROM=${RELEASE_0_4}\n${USAGE}`);
   reporter.note(`building ${values.from}`);
   const from = buildCommit(values.from);
   const { record: name } = values;
-  if (name === undefined) {
-    const to = values.to === undefined ? WORKING_TREE : buildCommit(values.to);
-    await testValues(from, to).catch((error) => fail("the values could not be compared", error));
-    if (values["only-values"]) return;
-    const options = { from, goesBack: values["and-back"], isLeaderFirst: values["leader-first"] };
-    const cluster = await createMixedCluster("tswup", 130, NODES.length);
-    return withCluster(cluster, () => testUpgrade(cluster, options, reporter));
-  }
+  if (name === undefined) return runParts(from, values.only);
   const next = values.next === undefined ? undefined : buildCommit(values.next);
-  const cluster = await createMixedCluster(`tswup-record${next ? "-next" : ""}`, 131, RECORDED_NODES);
+  const cluster = await createMixedCluster("tswup-record", 131, RECORDED_NODES);
   return withCluster(cluster, () => reporter.check(`recording ${name}`, () => record(cluster, name, from, next)));
 };
 

@@ -6,7 +6,7 @@ import { promisify } from "node:util";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
 import { createCluster, findCluster, type TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
 import { isAlive } from "#test-cluster/harness/namespaces/system.ts";
-import { type Build, WORKING_TREE } from "#test-cluster/release/upgrade/builds.ts";
+import type { Build } from "#test-cluster/release/upgrade/builds.ts";
 
 /** Runs tsctl. The words of `line` are separated by blanks. Each of `more` is one argument. */
 export type Client = (line: string, ...more: string[]) => Promise<string>;
@@ -20,8 +20,6 @@ export type MixedCluster = {
   start(build: Build, node: string): Promise<void>;
   /** Stops an agent as a service manager does, and waits for its manager too. Its containers continue. */
   stop(node: string): Promise<void>;
-  /** Does what the package's postinst does before it restarts an agent of format 1 or 2. */
-  keepDnsSockets(node: string): Promise<void>;
   /** Creates the cluster on a node. */
   init(build: Build, node: string, ...flags: string[]): Promise<void>;
   join(build: Build, node: string, role: "manager" | "worker", manager: string): Promise<void>;
@@ -41,7 +39,9 @@ export const createMixedCluster = async (name: string, number: number, nodes: nu
     (build, node) =>
     async (line, ...more) => {
       const args = ["--host", `unix:${hosts.node(node).socket}`, ...line.split(" "), ...more];
-      const running = promisify(execFile)(join(build.root, "bin/tsctl"), args, { env, timeout: TSCTL_LIMIT_MS });
+      // The addresses of the nodes exist only in the cluster's namespaces.
+      const command = ["netns", "exec", hosts.layout.switchNetns, join(build.root, "bin/tsctl"), ...args];
+      const running = promisify(execFile)("ip", command, { env, timeout: TSCTL_LIMIT_MS });
       // Most commands end without reading it.
       running.child.stdin!.on("error", () => {}).end(`${unlockKey}\n`);
       return (await running).stdout;
@@ -62,11 +62,6 @@ export const createMixedCluster = async (name: string, number: number, nodes: nu
       process.kill(hosts.agentPid(node), "SIGTERM");
       const hasEnded = (): boolean => hosts.agentPid(node) === 0 && (manager === 0 || !isAlive(manager));
       await eventually(`the agent of ${node} has ended`, 15_000, hasEnded);
-    },
-    async keepDnsSockets(node) {
-      const flags = [`--run-dir=${join(hosts.node(node).dir, "run")}`, `--keep-dns-sockets=${hosts.agentPid(node)}`];
-      const agent = join(WORKING_TREE.root, "bin/tswarm-agent");
-      await promisify(execFile)(agent, flags, { env: { ...env, TSWARM_MOUNT_NAMESPACE: "" } });
     },
     async init(build, node, ...flags) {
       const tsctl = client(build, node);

@@ -18,7 +18,7 @@ const stackFile = (tag: string, shipsFiles: boolean): string => `
 x-ship-files: ${shipsFiles}
 services:
   app:
-    image: team/app:${tag}
+    image: localhost/app:${tag}
     command: [/busybox, sh, -c, "${WRITE_AND_WAIT}"]
     stop_grace_period: 1s
     volumes: [/bin/busybox:/busybox:ro, data:/files${shipsFiles ? ", ./site:/site:ro" : ""}]
@@ -37,7 +37,7 @@ export const addStack = async ({ hosts, tsctl }: Site, base: string, shipsFiles:
   for (const tag of ["1", "2"]) {
     writeFileSync(join(dir, "site/index.html"), `page ${tag}\n`);
     writeFileSync(join(dir, "compose.yaml"), stackFile(tag, shipsFiles));
-    await tsctl(`build -t team/app:${tag}`, dir);
+    await tsctl(`build -t localhost/app:${tag}`, dir);
     await tsctl("stack deploy -q blog -c", join(dir, "compose.yaml"));
   }
 };

@@ -69,6 +69,10 @@ export const failureOn = async (route: Route): Promise<string | undefined> => {
   return outcome === "answered" ? "no response" : outcome;
 };
 
+/** Such as "2 × refused, 1 × timeout". */
+export const counted = (texts: readonly string[]): string =>
+  [...Map.groupBy(texts, (text) => text)].map(([text, same]) => `${same.length} × ${text}`).join(", ");
+
 /** @param phase returns what the test is doing, for the texts */
 export const startTraffic = (routes: readonly Route[], phase: () => string): Traffic => {
   let isStopped = false;

@@ -2,24 +2,19 @@
 import type { Difference } from "#test-cluster/release/upgrade/values/compare.ts";
 import { contentLines } from "#test-cluster/release/upgrade/values/script.ts";
 
-export type Accepted = Difference & {
-  /** The released commits that have the earlier value. */
-  readonly releases: readonly string[];
-  readonly reason: string;
-};
+export type Accepted = Difference & { readonly reason: string };
 
 export const parseAccepted = (text: string): Accepted[] => {
   const entries: Accepted[] = [];
-  let group: Pick<Accepted, "releases" | "reason"> | undefined;
+  let reason: string | undefined;
   let command: string | undefined;
   for (const line of contentLines(text)) {
-    const heading = /^from ([0-9a-f]{8}(?: [0-9a-f]{8})*): (\S.*)$/.exec(line);
-    if (heading !== null) {
-      group = { releases: heading[1]!.split(" "), reason: heading[2]! };
+    if (/^\S/.test(line)) {
+      reason = line;
       command = undefined;
-    } else if (group !== undefined && /^ {2}\S/.test(line)) command = line.trim();
-    else if (group !== undefined && command !== undefined && /^ {4}\S.*: .+ -> .+/.test(line))
-      entries.push({ ...group, command, change: line.trim() });
+    } else if (reason !== undefined && /^ {2}\S/.test(line)) command = line.trim();
+    else if (reason !== undefined && command !== undefined && /^ {4}\S.*: .+ -> .+/.test(line))
+      entries.push({ reason, command, change: line.trim() });
     else throw new Error(`expected a reason, a command or a change in the list of accepted differences: ${line}`);
   }
   return entries;

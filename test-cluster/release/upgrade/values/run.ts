@@ -5,16 +5,9 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
 import { ensureImages } from "#test-cluster/harness/images/images.ts";
-import {
-  type Build,
-  descendsFrom,
-  FORMAT_2,
-  FORMAT_3,
-  RELEASE_0_3,
-  WORKING_TREE,
-} from "#test-cluster/release/upgrade/builds.ts";
+import { type Build, RELEASE_0_4 } from "#test-cluster/release/upgrade/builds.ts";
+import type { Reporter } from "#test-cluster/release/upgrade/checks.ts";
 import { lines, type MixedCluster } from "#test-cluster/release/upgrade/mixed-cluster.ts";
-import type { Reporter } from "#test-cluster/release/upgrade/rolling-upgrade.ts";
 import { formatDifferences, parseAccepted, without } from "#test-cluster/release/upgrade/values/accepted.ts";
 import { compare, mistakeOf, type Result } from "#test-cluster/release/upgrade/values/compare.ts";
 import { normalize, parseNames } from "#test-cluster/release/upgrade/values/normalize.ts";
@@ -22,10 +15,6 @@ import { isCompared, parseScript, type Step } from "#test-cluster/release/upgrad
 
 /** A manager and a worker. */
 export const VALUES_NODES = ["node1", "node2"];
-/** The commits that accepted.txt can name, oldest first. */
-const RELEASES = ["f043f2a0", FORMAT_2, FORMAT_3, RELEASE_0_3];
-/** Format 1 has fewer commands. */
-const LEAST_COMPARED = 150;
 const IMAGE = "localhost/busybox:1";
 const COMMAND_LIMIT_MS = 120_000;
 
@@ -59,7 +48,9 @@ const runCommand = ({ build, cluster }: Side, command: string): Promise<Output> 
   };
   const options = { env, cwd: join(import.meta.dirname, "testdata"), timeout: COMMAND_LIMIT_MS };
   return new Promise((resolve, reject) => {
-    const child = execFile("bash", ["--norc", "-o", "pipefail", "-c", command], options, (error, stdout, stderr) => {
+    // The addresses of the nodes exist only in the cluster's namespaces.
+    const args = ["netns", "exec", layout.switchNetns, "bash", "--norc", "-o", "pipefail", "-c", command];
+    const child = execFile("ip", args, options, (error, stdout, stderr) => {
       const exitCode = error === null ? 0 : error.code;
       if (typeof exitCode === "number" && !error?.killed) resolve({ exitCode, stdout, stderr });
       else reject(new Error(`${build.name} gave no result for: ${command}`, { cause: error }));
@@ -101,24 +92,11 @@ const runScript = async (side: Side, steps: readonly Step[]): Promise<(Result & 
   return outputs.map((output) => ({ ...output, documents: normalize(output.stdout, output.mode, names) }));
 };
 
-/** The releases whose differences a commit can have: itself, or else the last one before it and all later ones. */
-const releasesOf = (commit: string): string[] => {
-  if (RELEASES.includes(commit)) return [commit];
-  const last = RELEASES.findLastIndex((release) => descendsFrom(commit, release));
-  return RELEASES.slice(Math.max(last, 0));
-};
-
 export const compareValues = async (earlier: Side, later: Side, { check, note }: Reporter): Promise<void> => {
   const from = earlier.build.name;
-  const script = parseScript(readList("script.txt"));
-  const sections = new Set(script.map(({ since }) => since));
-  const known = [...sections].filter((since) => since === undefined || descendsFrom(from, since));
-  const steps = script.filter(({ since }) => known.includes(since));
+  const steps = parseScript(readList("script.txt"));
   const compared = steps.filter(isCompared);
-  const releases = releasesOf(from);
-  const accepted = parseAccepted(readList("accepted.txt")).filter((entry) =>
-    entry.releases.some((release) => releases.includes(release)),
-  );
+  const accepted = parseAccepted(readList("accepted.txt"));
 
   note(`comparing the values of ${from} with those of ${later.build.name}`);
   const { archive } = (await ensureImages()).images.find(({ name }) => name === IMAGE)!;
@@ -132,17 +110,15 @@ export const compareValues = async (earlier: Side, later: Side, { check, note }:
     const mistake = mistakeOf(step, before![i]!) && mistakeOf(step, after![i]!);
     return mistake === undefined ? [] : [`${step.command}\n  ${mistake}. ${after![i]!.stderr.trim()}`];
   });
-  const skipped = script.filter(isCompared).length - compared.length;
-  await check(`${compared.length} commands are compared (${skipped} are not, because ${from} lacks them)`, () => {
-    ok(mistakes.length === 0, `script.txt is wrong for both builds:\n${mistakes.join("\n")}`);
-    ok(compared.length >= LEAST_COMPARED || !descendsFrom(from, FORMAT_2), `fewer than ${LEAST_COMPARED}`);
-  });
+  await check(`${compared.length} commands are compared`, () =>
+    ok(mistakes.length === 0, `script.txt is wrong for both builds:\n${mistakes.join("\n")}`),
+  );
   const unlisted = without(differences, accepted);
   await check(`all differences have a reason (${differences.length - unlisted.length} are listed)`, () =>
     ok(unlisted.length === 0, `repair these, or add them to accepted.txt:\n${formatDifferences(unlisted)}`),
   );
   // Other commits have only some of the changes.
-  if (!RELEASES.includes(from) || later.build !== WORKING_TREE) return;
+  if (from !== RELEASE_0_4) return;
   const unused = without(accepted, differences);
   await check(`all differences that are listed for ${from} occur`, () =>
     ok(unused.length === 0, `remove these from accepted.txt:\n${formatDifferences(unused)}`),

@@ -7,8 +7,6 @@ export type Step = {
   readonly mode: Mode;
   /** A command line for bash. */
   readonly command: string;
-  /** The first commit that can run it. Without one, all can. */
-  readonly since: string | undefined;
 };
 
 /** The other steps only prepare the comparison. */
@@ -20,16 +18,10 @@ export const contentLines = (text: string): string[] => text.split("\n").filter(
 /** @throws for an unknown mode, and for a repeated command, because differences are listed by their command */
 export const parseScript = (text: string): Step[] => {
   const steps: Step[] = [];
-  let since: string | undefined;
   for (const line of contentLines(text)) {
-    const section = /^\[since (\w+)\]$/.exec(line);
-    if (section !== null) {
-      since = section[1];
-      continue;
-    }
     const [, mode = "read", command] = /^(?:(\w+): )?(.*)$/.exec(line)!;
     if (!MODES.includes(mode as Mode)) throw new Error(`unknown mode "${mode}" in the script: ${line}`);
-    const step = { mode: mode as Mode, command: command!, since };
+    const step = { mode: mode as Mode, command: command! };
     if (isCompared(step) && steps.some((other) => isCompared(other) && other.command === command))
       throw new Error(`the script repeats a command. Add a comment to its line that tells them apart: ${line}`);
     steps.push(step);

@@ -6,15 +6,15 @@ import { compare, mistakeOf } from "./compare.ts";
 import { normalize, parseNames } from "./normalize.ts";
 import { isCompared, type Mode, parseScript, type Step } from "./script.ts";
 
-const step = (mode: Mode): Step => ({ mode, command: "tsctl ps", since: undefined });
+const step = (mode: Mode): Step => ({ mode, command: "tsctl ps" });
 const result = (stdout: string, exitCode = 0) => ({ exitCode, documents: normalize(stdout, "read", []) });
 
 describe("the comparison of values", () => {
   describe("reads a script", () => {
-    it("with modes and sections", () => {
-      expect(parseScript("# comment\n\ntsctl ps\n[since abc]\nfails: tsctl rm a: b\n")).to.deep.equal([
-        { mode: "read", command: "tsctl ps", since: undefined },
-        { mode: "fails", command: "tsctl rm a: b", since: "abc" },
+    it("with modes", () => {
+      expect(parseScript("# comment\n\ntsctl ps\nfails: tsctl rm a: b\n")).to.deep.equal([
+        { mode: "read", command: "tsctl ps" },
+        { mode: "fails", command: "tsctl rm a: b" },
       ]);
     });
 
@@ -98,8 +98,8 @@ describe("the comparison of values", () => {
     const listed = { command: "tsctl ps", change: "out.a: 1 -> 2" };
 
     it("only the same change of the same command", () => {
-      const accepted = parseAccepted(`from 0123abcd 4567abcd: Why.\n${formatDifferences([listed])}`);
-      expect(accepted).to.deep.equal([{ ...listed, releases: ["0123abcd", "4567abcd"], reason: "Why." }]);
+      const accepted = parseAccepted(`Why.\n${formatDifferences([listed])}`);
+      expect(accepted).to.deep.equal([{ ...listed, reason: "Why." }]);
       const others = [
         { ...listed, change: "out.a: 1 -> 3" },
         { ...listed, command: "tsctl ps -a" },
@@ -110,7 +110,6 @@ describe("the comparison of values", () => {
 
     it("nothing without a reason", () => {
       expect(() => parseAccepted(formatDifferences([listed]))).to.throw("expected a reason");
-      expect(() => parseAccepted(`from 0123abcd: \n${formatDifferences([listed])}`)).to.throw("expected a reason");
     });
 
     it("only commands of the script", () => {

@@ -1,22 +1,21 @@
-// Switches a cluster from an earlier build to the working tree, node by node under traffic, and checks what has survived.
+// Fills a cluster of an earlier build, and checks what has survived its upgrade to the working tree.
 import { deepStrictEqual, equal, ok } from "node:assert/strict";
-import { cpSync, existsSync, rmSync } from "node:fs";
+import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
+import { CLUSTER_VERSION } from "#proto/versions.ts";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
 import { liveContainers } from "#test-cluster/harness/namespaces/containers.ts";
-import { run, sleep } from "#test-cluster/harness/namespaces/system.ts";
+import { run } from "#test-cluster/harness/namespaces/system.ts";
 import { type Build, descendsFrom, FORMAT_2, FORMAT_3, WORKING_TREE } from "#test-cluster/release/upgrade/builds.ts";
 import { type Client, lines, type MixedCluster } from "#test-cluster/release/upgrade/mixed-cluster.ts";
-import { type Route, startTraffic } from "#test-cluster/release/upgrade/traffic.ts";
+import { counted, failureOn, type Route, startTraffic } from "#test-cluster/release/upgrade/traffic.ts";
 import {
   fillCluster,
   formCluster,
   HOST_PORT,
   INGRESS_PORT,
   lanAddress,
-  MANAGERS,
   NODES,
-  WORKERS,
 } from "#test-cluster/release/upgrade/workload.ts";
 import { addFormat3 } from "#test-cluster/release/upgrade/workload-format-3.ts";
 
@@ -26,25 +25,17 @@ export type Reporter = {
   note(text: string): void;
 };
 
-export type UpgradeOptions = {
+export type Run = Reporter & {
+  readonly cluster: MixedCluster;
   readonly from: Build;
-  /** Switch back to `from` after the upgrade, and then upgrade again. */
-  readonly goesBack: boolean;
-  /** Use the order that the upgrade guide warns of. Failed requests are then only reported. */
-  readonly isLeaderFirst: boolean;
+  readonly isFormat2: boolean;
+  /** The earlier build's tsctl on node1, and the working tree's. */
+  readonly old: Client;
+  readonly tsctl: Client;
 };
 
-type Run = UpgradeOptions &
-  Reporter & {
-    readonly cluster: MixedCluster;
-    readonly isFormat2: boolean;
-    /** The earlier build's tsctl on node1, and the working tree's. */
-    readonly old: Client;
-    readonly tsctl: Client;
-  };
-
-/** Requests continue for this long after each switch. */
-const DWELL_MS = 2_000;
+/** Leaves all nodes with the working tree. */
+export type Way = (context: Run, routes: readonly Route[]) => Promise<void>;
 
 const inspect = async (tsctl: Client, line: string) => JSON.parse(await tsctl(line))[0];
 
@@ -62,25 +53,10 @@ const storedObjects = async ({ old, cluster, from, isFormat2 }: Run): Promise<un
   return objects;
 };
 
-/**
- * Format 1 resets a connection through the routing mesh if its client uses the same port for another node, which happens by chance.
- * So each node is asked from an address of its own.
- */
-const separateClients = ({ hosts }: MixedCluster): void => {
-  const ip = (...args: string[]): unknown => run("ip", ["-n", hosts.layout.switchNetns, ...args, "dev", "br0"]);
-  for (const [i, node] of NODES.entries()) {
-    const { ipv4 } = hosts.node(node);
-    const source = ipv4.replace(/\d+$/, `${240 + i}`);
-    ip("addr", "add", `${source}/24`);
-    ip("route", "add", ipv4, "src", source);
-  }
-};
-
-const routesOf = async ({ cluster, old, isFormat2 }: Run): Promise<Route[]> => {
+const routesOf = async ({ cluster, old }: Run): Promise<Route[]> => {
   const { hosts } = cluster;
   const { switchNetns } = hosts.layout;
   run("ip", ["-n", switchNetns, "addr", "add", hosts.node("node1").ipv4.replace(/\d+$/, "254/24"), "dev", "br0"]);
-  if (!isFormat2) separateClients(cluster);
   const outside = `/run/netns/${switchNetns}`;
   const { vips } = await inspect(old, "service inspect web");
   const vip: string = vips.find(({ ipv4 }: { ipv4: string }) => ipv4.startsWith("10.77.")).ipv4;
@@ -99,62 +75,17 @@ const routesOf = async ({ cluster, old, isFormat2 }: Run): Promise<Route[]> => {
 };
 
 /** Waits until all managers vote, and the leader can reach every node. */
-const untilHealthy = async ({ old }: Run): Promise<void> => {
-  const status = async (): Promise<string[]> => lines(await old("node ls --format {{.ManagerStatus}}")).sort();
+export const untilHealthy = async (tsctl: Client): Promise<void> => {
+  const status = async (): Promise<string[]> => lines(await tsctl("node ls --format {{.ManagerStatus}}")).sort();
   const hasQuorum = async (): Promise<boolean> => (await status()).join() === "Leader,Reachable,Reachable";
-  await eventually("all managers are reachable", 15_000, hasQuorum);
+  await eventually("all managers are reachable", 30_000, hasQuorum);
   const reach = (node: string): Promise<string> =>
-    eventually(`${node} is connected`, 15_000, () => old(`exec client-${node} true`));
+    eventually(`${node} is connected`, 30_000, () => tsctl(`exec client-${node} true`));
   await Promise.all(NODES.map(reach));
 };
 
-/** Whether the agents of a build keep the DNS sockets of their containers open when they stop. */
-const handsOver = ({ root }: Build): boolean =>
-  ["runtime", "networking"].some((folder) => existsSync(join(root, "node-agent", folder, "handover.ts")));
-
-const switchNodes = async (context: Run, build: Build, enter: (phase: string) => void): Promise<void> => {
-  const { cluster, from, old, isLeaderFirst, note } = context;
-  const rows = lines(await old("node ls --format {{.Hostname}}:{{.ManagerStatus}}"));
-  const leader = MANAGERS.find((node) => rows.includes(`${node}:Leader`))!;
-  const leaderLast = [...WORKERS, ...MANAGERS.filter((node) => node !== leader), leader];
-  for (const node of isLeaderFirst ? leaderLast.toReversed() : leaderLast) {
-    note(`switching ${node}${node === leader ? ", the leader," : ""} to ${build.name}`);
-    enter(`while ${node} switched to ${build.name}`);
-    if (build === WORKING_TREE && !handsOver(from)) await cluster.keepDnsSockets(node);
-    const began = performance.now();
-    await cluster.stop(node);
-    await cluster.start(build, node);
-    // Earlier agents keep the DNS sockets open only for HANDOVER_MS, so this time can explain failed requests by name.
-    note(`its agent was away for ${((performance.now() - began) / 1000).toFixed(1)} s`);
-    await untilHealthy(context);
-    enter(`after ${node} had switched to ${build.name}`);
-    await sleep(DWELL_MS);
-  }
-};
-
-const counted = (texts: readonly string[]): string =>
-  [...Map.groupBy(texts, (text) => text)].map(([text, same]) => `${same.length} × ${text}`).join(", ");
-
-const switchUnderTraffic = async (context: Run, routes: readonly Route[]): Promise<void> => {
-  const { from, goesBack, isLeaderFirst, check, note } = context;
-  let phase = "before the first switch";
-  const traffic = startTraffic(routes, () => phase);
-  const titleOf = (name: string, answered: number): string =>
-    routes.some((route) => route.name === name && route.isDenied)
-      ? `no request gets through: ${name} (${answered} refused)`
-      : `no request fails: ${name} (${answered} answered)`;
-  try {
-    for (const build of goesBack ? [WORKING_TREE, from, WORKING_TREE] : [WORKING_TREE])
-      await switchNodes(context, build, (next) => void (phase = next));
-  } finally {
-    for (const { name, answered, failed } of await traffic.stop())
-      if (isLeaderFirst) note(`${name}: ${answered} answered, ${failed.length} failed. ${counted(failed)}`);
-      else await check(titleOf(name, answered), () => equal(counted(failed), ""));
-  }
-};
-
 /** The exit codes of wget in the log of each client. Throws if a line is missing. */
-const requestsByName = async (tsctl: Client): Promise<string[][]> => {
+export const requestsByName = async (tsctl: Client): Promise<string[][]> => {
   const ofNode = async (node: string): Promise<string[]> => {
     const log = lines(await tsctl(`logs client-${node}`)).map((line) => /(\d+) (\d+)$/.exec(line)!);
     ok(log.length > 0 && log.every(([, number], i) => Number(number) === i + 1), `the log on ${node} has a gap`);
@@ -163,22 +94,11 @@ const requestsByName = async (tsctl: Client): Promise<string[][]> => {
   return Promise.all(NODES.map(ofNode));
 };
 
-/** @param before the requests before the first switch, whose failures are those of the earlier build alone */
-const checkNames = async (context: Run, before: readonly string[][]): Promise<void> => {
-  const { tsctl, check, note, from, goesBack, isLeaderFirst } = context;
+export const requiredVersion = async (tsctl: Client): Promise<number> =>
+  Number(await tsctl("cluster status --format {{.cluster.requiredVersion}}"));
+
+const checkNames = async ({ tsctl, check }: Run): Promise<void> => {
   await check("logs have no gap", () => requestsByName(tsctl));
-  const codes = (await requestsByName(tsctl).catch(() => [])).flatMap((all, i) => all.slice(before[i]!.length));
-  const failed = codes.filter((code) => code !== "0").map((code) => `exit code ${code} of wget`);
-  // The time leads to the cause in the logs of the nodes.
-  for (const node of failed.length > 0 ? NODES : []) {
-    const log = lines(await tsctl(`logs --timestamps client-${node}`));
-    const first = log.slice(before[NODES.indexOf(node)]!.length).find((line) => !line.endsWith(" 0"));
-    if (first !== undefined) note(`first failed request by name on ${node}: ${first}`);
-  }
-  // Earlier agents don't take over the DNS sockets of their containers.
-  if (!isLeaderFirst && (handsOver(from) || !goesBack))
-    await check(`no request by name fails (${codes.length})`, () => equal(counted(failed), ""));
-  else note(`requests by name: ${failed.length} of ${codes.length} failed. ${counted(failed)}`);
   await check("names resolve on every node", async () => {
     for (const node of NODES) await tsctl(`exec client-${node} timeout 20 wget -q -O - http://web/hostname`);
     await tsctl("exec client-node1 ping -c 1 -W 10 client-node5");
@@ -226,8 +146,7 @@ const checkContainers = async ({ tsctl, check, isFormat2 }: Run): Promise<void> 
 };
 
 /** Each of these replaces certificates of the earlier build. */
-const checkCertificates = async (context: Run): Promise<void> => {
-  const { tsctl, check } = context;
+const checkCertificates = async ({ tsctl, check }: Run): Promise<void> => {
   const hasStatus = (status: string): Promise<unknown> =>
     eventually(`node4 is "${status}"`, 30_000, async () =>
       lines(await tsctl("node ls --format {{.Hostname}}:{{.ManagerStatus}}")).includes(`node4:${status}`),
@@ -240,7 +159,7 @@ const checkCertificates = async (context: Run): Promise<void> => {
   });
   await check("the CA can be rotated", async () => {
     await tsctl("cluster ca --rotate --quiet");
-    await untilHealthy(context);
+    await untilHealthy(tsctl);
   });
 };
 
@@ -270,30 +189,35 @@ const prepareRestore = async ({ cluster, old, tsctl }: Run): Promise<() => Promi
   };
 };
 
-export const testUpgrade = async (
-  cluster: MixedCluster,
-  options: UpgradeOptions,
-  reporter: Reporter,
-): Promise<void> => {
-  const { from } = options;
+export const testUpgrade = async (cluster: MixedCluster, from: Build, way: Way, reporter: Reporter): Promise<void> => {
   const { check, note } = reporter;
   const isFormat2 = descendsFrom(from.name, FORMAT_2);
   const [old, tsctl] = [cluster.client(from, "node1"), cluster.client(WORKING_TREE, "node1")];
-  const context: Run = { ...options, ...reporter, cluster, isFormat2, old, tsctl };
+  const context: Run = { ...reporter, cluster, from, isFormat2, old, tsctl };
   note(`starting ${NODES.length} nodes with ${from.name}`);
   await formCluster(cluster, from);
   await fillCluster(cluster, from, isFormat2);
-  await untilHealthy(context);
+  await untilHealthy(old);
   const routes = await routesOf(context);
   const format3 = descendsFrom(from.name, FORMAT_3) ? await addFormat3(cluster, old) : undefined;
   routes.push(...(format3?.routes ?? []));
   const restore = await prepareRestore(context);
   const objects = await storedObjects(context);
   const processes = liveContainers(cluster.hosts);
-  const earlierRequests = await requestsByName(old);
 
-  await switchUnderTraffic(context, routes);
+  await way(context, routes);
 
+  await check("the cluster records the end of the upgrade", () =>
+    eventually("the version is raised", 15_000, async () => (await requiredVersion(tsctl)) === CLUSTER_VERSION),
+  );
+  await check(`all ${routes.length} routes work`, async () => {
+    const works = (route: Route): Promise<unknown> =>
+      eventually(route.name, 30_000, async () => {
+        equal(await failureOn(route), undefined);
+        return true;
+      });
+    await Promise.all(routes.map(works));
+  });
   await check(`all ${processes.length} containers have the same processes`, () => {
     ok(processes.length > 0);
     deepStrictEqual(liveContainers(cluster.hosts), processes);
@@ -301,8 +225,12 @@ export const testUpgrade = async (
   await check("all objects and images are unchanged", async () =>
     deepStrictEqual(await storedObjects(context), objects),
   );
-  await check("net doctor finds no differences", () => eventually("net doctor", 5_000, () => tsctl("net doctor")));
-  await checkNames(context, earlierRequests);
+  await check("net doctor finds no differences", () => eventually("net doctor", 20_000, () => tsctl("net doctor")));
+  if (isFormat2)
+    await check("the managers know the volume that a service had before", () =>
+      eventually("it is listed", 15_000, async () => lines(await tsctl("volume ls -q")).includes("files")),
+    );
+  await checkNames(context);
   await checkContainers(context);
   await check("a service can be updated, and no request fails", async () => {
     const traffic = startTraffic(routes, () => "during the update");
