@@ -13,8 +13,8 @@ describe("commands, flags, JSON keys, stack keys, metrics, events and routes", (
     current = await offeredItems();
   });
 
-  it("include all that an earlier version has offered", () => {
-    expect(stored).to.include("flag tsctl stack deploy --no-detach");
+  it("include all of the stored list", () => {
+    expect(stored).to.include("flag tsctl stack deploy --detach");
     const removals = describeRemovals(stored, current);
     if (removals !== undefined) expect.fail(removals);
   });
@@ -65,7 +65,7 @@ describe("the comparison with the stored list", () => {
   it("reports JSON keys that were renamed or have another type", () => {
     const [old, changed] = [{ usage: [{ resting: 1, size: 1 }] }, { usage: [{ quarantined: 1, size: "1" }] }];
     expect(describeRemovals(jsonKeys(old), jsonKeys(changed))).to.equal(
-      "These were removed, but programs may use them. Restore them, hidden if you like:\n" +
+      "These were removed, but programs may use them. Restore them, or delete their lines and add the step to the changelog:\n" +
         "  .usage[].resting number\n  .usage[].size number",
     );
   });

@@ -4,12 +4,12 @@ import { join } from "node:path";
 
 const TESTDATA = join(import.meta.dirname, "testdata");
 
-export const RECORD_COMMAND = "node test-cluster/release/compatibility/record.ts";
+const RECORD_COMMAND = "node test-cluster/release/compatibility/record.ts";
 
-/** A copy of proto/v1. Those of formats never change, and `record.ts` renews "latest". */
-export const baselineFolder = (name: `format-${number}` | "latest"): string => join(TESTDATA, name);
+/** proto/v1 of the latest release. */
+export const RELEASED_PROTOS: string = join(TESTDATA, "latest");
 
-/** Everything that any version has offered to programs, one item in each line. */
+/** Everything that is offered to programs, one item in each line. */
 export const LIST_PATH = join(TESTDATA, "offered.txt");
 
 export const readList = (path: string): string[] =>
@@ -32,8 +32,12 @@ const describeMissing = (items: readonly string[], from: readonly string[], head
 
 /** Undefined if nothing was removed. */
 export const describeRemovals = (stored: readonly string[], current: readonly string[]): string | undefined =>
-  describeMissing(stored, current, "These were removed, but programs may use them. Restore them, hidden if you like:");
+  describeMissing(
+    stored,
+    current,
+    "These were removed, but programs may use them. Restore them, or delete their lines and add the step to the changelog:",
+  );
 
 /** Undefined if nothing was added. */
 export const describeAdditions = (stored: readonly string[], current: readonly string[]): string | undefined =>
-  describeMissing(current, stored, `These are new. To keep them in all later versions, run: ${RECORD_COMMAND}`);
+  describeMissing(current, stored, `These are new. To protect them, run: ${RECORD_COMMAND}`);

@@ -1,8 +1,7 @@
 // Opens what earlier commits have stored (record.ts), and compares it with what they have printed about it. No certificate
 // is verified here, so the samples don't expire.
 import { createHash } from "node:crypto";
-import { createReadStream, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
 import { silentLogger as logger } from "#base/log.ts";
@@ -10,13 +9,13 @@ import { loadIdentity } from "#base/node/identity-files.ts";
 import { readCertificate } from "#base/node/pki.ts";
 import { claimFolders, STORED_FORMAT } from "#base/node/stored-format.ts";
 import { replay } from "#control-plane/manager/recovery/replay.ts";
-import { stateOf } from "#control-plane/store/backup-file/contents.ts";
-import { decodeBackup, openBackup } from "#control-plane/store/backup-file/format.ts";
+import type { TableName } from "#control-plane/state/types.ts";
 import { nodeDisk } from "#control-plane/store/log/raft/node-disk.ts";
 import { createNodeStore, nodePaths } from "#node-agent/cluster/membership/node-store.ts";
 import { loadView } from "#node-agent/cluster/session/view.ts";
 import { readLogs } from "#node-agent/containers/logs/read-logs.ts";
 import { openRuntime } from "#node-agent/containers/runtime/crun-runtime.ts";
+import { migrateFolders } from "#node-agent/migrations/migrate.ts";
 import { desiredNetworks } from "#node-agent/network/desired/desired-networks.ts";
 import { openImageStore } from "#node-agent/storage/images/store.ts";
 import { openVolumes } from "#node-agent/storage/volumes/volumes.ts";
@@ -24,7 +23,15 @@ import { loadTasks, taskPaths } from "#node-agent/tasks/reconcile/task-files.ts"
 import { Command } from "#proto/gen/store.ts";
 import { ROOT } from "#test-cluster/harness/namespaces/cluster.ts";
 import { run } from "#test-cluster/harness/namespaces/system.ts";
-import { expectObjects, openLog, withoutHolders } from "#test-cluster/release/upgrade/open-sample.ts";
+import {
+  expectMigrates,
+  expectObjects,
+  knownPart,
+  openLog,
+  readBackup,
+  useSample,
+  withoutHolders,
+} from "#test-cluster/release/upgrade/open-sample.ts";
 import { type Printed, samplePath } from "#test-cluster/release/upgrade/sample.ts";
 import { plain } from "#tsctl/output/plain.ts";
 
@@ -65,7 +72,8 @@ describe("samples of stored data", () => {
 for (const name of Object.keys(SAMPLES))
   describe(`stored data: ${name}`, () => {
     /** Another build has run on it after the output was printed. */
-    const isContinued = name.includes("-then-");
+    const isContinued = name === "format-1-then-2";
+    const sample = useSample(name);
     let dir: string;
     let worker: string;
     let printed: Printed;
@@ -73,14 +81,12 @@ for (const name of Object.keys(SAMPLES))
     const workerTasks = () => printed.objects.task!.filter(({ nodeId }) => nodeId === workerId());
     const ids = (objects: Iterable<{ readonly id: string }>): string[] => [...objects].map(({ id }) => id).sort();
 
-    before(() => {
-      dir = mkdtempSync(join(tmpdir(), "tswarm-sample-"));
-      run("tar", ["--extract", "--file", samplePath(name), "--directory", dir]);
-      worker = join(dir, "worker");
-      printed = JSON.parse(readFileSync(join(dir, "printed.json"), "utf8"));
-      claimFolders([join(dir, "manager"), worker]);
+    before(async () => {
+      [dir, worker, printed] = [sample.path(), sample.path("worker"), sample.printed()];
+      claimFolders([sample.path("manager"), worker]);
+      for (const dataDir of [sample.path("manager"), worker])
+        await migrateFolders({ dataDir, runDir: `${dataDir}-run`, logger });
     });
-    after(() => rmSync(dir, { recursive: true, force: true }));
 
     it("has all objects in the manager's snapshot and log", async () => {
       const files = await openLog(join(dir, "manager"), printed.unlockKey);
@@ -92,14 +98,18 @@ for (const name of Object.keys(SAMPLES))
       const objects = printed.format3 === undefined ? printed.objects : withoutHolders(printed.objects);
       expectObjects(state, isContinued ? others : objects);
       expect([ids(state.all("node")), ids(state.all("task"))]).to.deep.equal([ids(node), ids(tasks)]);
-      if (name !== "format-1-then-2") return;
+      await expectMigrates(state);
+      if (!isContinued) return;
       const commands = files.restart.entries.filter(({ type }) => type !== "conf");
       expect(() => commands.map(({ data }) => Command.decode(data))).to.throw("MAX_SAFE_INTEGER");
     });
 
     it("has all objects in the backup", async () => {
-      const backup = await decodeBackup(createReadStream(join(dir, "backup")));
-      expectObjects(stateOf(openBackup(backup, printed.unlockKey)), printed.objects);
+      const state = await readBackup(sample.path("backup"), printed.unlockKey);
+      expectObjects(state, printed.objects);
+      for (const [table, objects] of Object.entries(printed.tables ?? {}))
+        expect(knownPart(plain([...state.all(table as TableName)]), objects), table).to.deep.equal(objects);
+      await expectMigrates(state);
     });
 
     it("has the identities and addresses of the nodes", () => {

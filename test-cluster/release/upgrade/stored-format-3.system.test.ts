@@ -1,10 +1,10 @@
 // Opens what only the released commits of format 3 have stored (record-format-3.ts), wherever it is stored: in the embedded log, in
 // the backup, in etcd and on the worker. No certificate is verified, so the sample does not expire.
 import { createPrivateKey, X509Certificate } from "node:crypto";
-import { createReadStream, mkdtempSync, readFileSync, rmSync, statSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
+import { silentLogger } from "#base/log.ts";
 import { loadIdentity } from "#base/node/identity-files.ts";
 import { splitCertificates } from "#base/node/pki.ts";
 import { realClock, systemRandom } from "#base/node/system.ts";
@@ -14,8 +14,6 @@ import { replay } from "#control-plane/manager/recovery/replay.ts";
 import { certificateItem } from "#control-plane/nodes/view/route-items.ts";
 import { createState } from "#control-plane/state/state.ts";
 import type { State } from "#control-plane/state/types.ts";
-import { stateOf } from "#control-plane/store/backup-file/contents.ts";
-import { decodeBackup, openBackup } from "#control-plane/store/backup-file/format.ts";
 import { withClient } from "#control-plane/store/log/etcd/client.ts";
 import { type MemberFile, readMemberFile } from "#control-plane/store/log/etcd/member-file.ts";
 import { Replica } from "#control-plane/store/log/etcd/replica.ts";
@@ -26,6 +24,7 @@ import { createReplicatedState } from "#control-plane/store/replicated-state.ts"
 import { withWorkloads } from "#diagnosis/policy/connections.ts";
 import { loadView, type View } from "#node-agent/cluster/session/view.ts";
 import { rangeOf } from "#node-agent/containers/userns/ranges.ts";
+import { migrateFolders } from "#node-agent/migrations/migrate.ts";
 import { loadTasks } from "#node-agent/tasks/reconcile/task-files.ts";
 import type { Datastore } from "#proto/gen/datastore.ts";
 import { PolicyMode, type Workload } from "#proto/gen/policy.ts";
@@ -34,20 +33,17 @@ import { specName } from "#proto/model/object-names.ts";
 import { certificateIdOf, routesOf } from "#proto/model/route.ts";
 import { RANGE_SIZE } from "#specs/container/user-namespace.ts";
 import { DIRECTION_NAMES, DIRECTIONS, NONE, portsText } from "#specs/policy/rule-text.ts";
-import { run } from "#test-cluster/harness/namespaces/system.ts";
 import {
+  expectMigrates,
   expectObjects,
   knownPart,
   openLog,
+  readBackup,
+  useSample,
   without,
   withoutHolders,
 } from "#test-cluster/release/upgrade/open-sample.ts";
-import {
-  type Format3Output,
-  type Printed,
-  type PrintedWithEtcd,
-  samplePath,
-} from "#test-cluster/release/upgrade/sample.ts";
+import type { Format3Output, Printed, PrintedWithEtcd } from "#test-cluster/release/upgrade/sample.ts";
 import { plain } from "#tsctl/output/plain.ts";
 
 /** `cluster status` prints these without their values. */
@@ -132,19 +128,16 @@ const itHasTheCluster = (open: () => Promise<State>, output: () => Format3Output
   });
 };
 
-const itOpens = (sample: string): void => {
+const itOpens = (name: string): void => {
+  const sample = useSample(name);
   let dir: string;
   let printed: Printed;
   let withEtcd: PrintedWithEtcd;
-  const readJson = (path: string) => JSON.parse(readFileSync(join(dir, path), "utf8"));
 
   before(() => {
-    dir = mkdtempSync(join(tmpdir(), "tswarm-sample-"));
-    run("tar", ["--extract", "--file", samplePath(sample), "--directory", dir]);
-    printed = readJson("printed.json");
-    withEtcd = readJson("etcd/printed.json");
+    [dir, printed] = [sample.path(), sample.printed()];
+    withEtcd = JSON.parse(readFileSync(sample.path("etcd/printed.json"), "utf8"));
   });
-  after(() => rmSync(dir, { recursive: true, force: true }));
 
   describe("in the embedded log", () => {
     const open = async () => (await replay(nodeDisk, await openLog(join(dir, "manager"), printed.unlockKey))).state;
@@ -152,8 +145,7 @@ const itOpens = (sample: string): void => {
   });
 
   describe("in the backup", () => {
-    const read = () => decodeBackup(createReadStream(join(dir, "backup")));
-    const open = async () => stateOf(openBackup(await read(), printed.unlockKey));
+    const open = (): Promise<State> => readBackup(sample.path("backup"), printed.unlockKey);
     itHasTheCluster(open, () => printed.format3!);
   });
 
@@ -199,6 +191,7 @@ const itOpens = (sample: string): void => {
     it("has all objects for a restore with the unlock key", async () => {
       const { state } = await readDatastore(datastore, printed.unlockKey);
       expectObjects(state, withoutHolders(withEtcd.objects));
+      await expectMigrates(state);
     });
 
     itHasTheCluster(openAsManager, () => withEtcd.format3);
@@ -206,7 +199,8 @@ const itOpens = (sample: string): void => {
 
   describe("on the worker", () => {
     let view: View;
-    before(() => {
+    before(async () => {
+      await migrateFolders({ dataDir: sample.path("worker"), runDir: sample.path("run"), logger: silentLogger });
       view = loadView(join(dir, "worker/view.bin"));
     });
 

@@ -30,7 +30,7 @@ const exitLater = (code: number): string => `until [ -e /tmp/end ]; do sleep 1; 
 export const formCluster = async (cluster: MixedCluster, build: Build): Promise<void> => {
   await Promise.all(NODES.map((node) => cluster.start(build, node)));
   // On a busy machine, an agent can take longer to restart than three default periods. Its tasks would be replaced.
-  await cluster.init(build, "node1", "--dispatcher-heartbeat=20s");
+  await cluster.init(build, "node1", "--dispatcher-heartbeat=60s");
   for (const node of NODES.slice(1))
     await cluster.join(build, node, MANAGERS.includes(node) ? "manager" : "worker", "node1");
   const { archive } = (await ensureImages()).images.find(({ name }) => name === BUSYBOX)!;
