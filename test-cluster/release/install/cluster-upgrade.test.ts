@@ -1,6 +1,5 @@
-// `tsctl cluster upgrade` with real SSH servers, apt and dpkg: from the package of format 2 to that of the working tree, on
-// three managers with autolock and a worker, while clients send requests. A script stands in for systemd, which
-// machine.test.ts has.
+// `tsctl cluster upgrade` with real SSH servers, apt and dpkg: from the package of 0.4.0 to that of the working tree, on
+// three managers with autolock and a worker, while clients send requests.
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
@@ -12,49 +11,15 @@ import { type HttpResult, startHttpClient } from "#test-cluster/e2e/http-client.
 import { usualArchives } from "#test-cluster/harness/images/images.ts";
 import { createCluster, findCluster, ROOT, type TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
 import { liveContainers } from "#test-cluster/harness/namespaces/containers.ts";
-import type { NodeLayout } from "#test-cluster/harness/namespaces/layout.ts";
-import { buildCommit } from "#test-cluster/release/upgrade/builds.ts";
+import { buildCommit, RELEASE_0_4 } from "#test-cluster/release/upgrade/builds.ts";
 import { ASK_BY_NAME } from "#test-cluster/release/upgrade/workload.ts";
-import { type DebianHost, makeDebianHost } from "./debian-host.ts";
+import type { DebianHost } from "./debian-host.ts";
+import { makeUpgradedHost, packageOf } from "./upgraded-host.ts";
 
 const NAME = "tswrollout";
 const NUMBER = 150;
-const FORMAT_2 = "b30b4d39";
 const PUBLISHED = 8080;
 const PAUSE_MS = 250;
-
-/** While its data folder has the file "hold", the agent is not restarted. So the test can act in the middle of an installation. */
-const systemctl = ({ name, cgroup }: NodeLayout): string => `#!/bin/sh
-runs() { [ -e /run/agent.pid ] && grep -qs '^State:.[^Z]' "/proc/$(cat /run/agent.pid)/status"; }
-case " $* " in
-  *" is-enabled "*) echo enabled ;;
-  *" tswarm-firewall"*) ;;
-  *" is-active "*) runs ;;
-  *" MainPID "*) cat /run/agent.pid ;;
-  *" daemon-reload "*) while [ -e /var/lib/tswarm/hold ]; do : >/var/lib/tswarm/held; sleep 0.5; done ;;
-  *" start "* | *" restart "*)
-    if runs; then kill "$(cat /run/agent.pid)"; fi
-    while runs; do sleep 0.05; done
-    env -i PATH=/usr/sbin:/usr/bin setsid bash -c 'for fd in {3..255}; do exec {fd}>&-; done; exec "$@"' agent \\
-      tswarm-agent --cgroup-parent ${cgroup}/containers --hostname ${name} >>/var/lib/tswarm/agent.log 2>&1 </dev/null &
-    echo $! >/run/agent.pid
-    echo started >>/run/starts ;;
-esac
-`;
-
-/** Removes what this machine has for other purposes: its package sources and hooks, and its ban on starting services. */
-const PREPARE = `rm -rf /usr/sbin/policy-rc.d /var/lib/man-db/auto-update /var/lib/apt/lists/*_* /etc/apt/apt.conf.d/* /etc/apt/sources.list*
-mkdir -p /run/systemd/system
-printf %s "$1" >/usr/bin/systemctl`;
-
-/** Builds the package of a checkout, unless it exists. */
-const packageOf = (root: string): { readonly path: string; readonly version: string } => {
-  const version = execFileSync(join(root, "bin/tsctl"), ["--version"], { encoding: "utf8" }).trim();
-  const architecture = execFileSync("dpkg", ["--print-architecture"], { encoding: "utf8" }).trim();
-  const path = join(root, `build/tswarm_${version}_${architecture}.deb`);
-  if (root === ROOT || !existsSync(path)) execFileSync(process.execPath, ["scripts/deb.ts"], { cwd: root });
-  return { path, version };
-};
 
 type Run = {
   /** The output so far. */
@@ -96,7 +61,7 @@ describe("tsctl cluster upgrade", () => {
   const backups = (): string[] => readdirSync(dir).filter((name) => name.endsWith(".backup"));
 
   before(async () => {
-    old = packageOf(buildCommit(FORMAT_2).root);
+    old = packageOf(buildCommit(RELEASE_0_4).root);
     current = packageOf(ROOT);
     await findCluster(NAME)?.down();
     cluster = await createCluster({ name: NAME, number: NUMBER, nodes: 4 });
@@ -107,9 +72,7 @@ describe("tsctl cluster upgrade", () => {
     writeFileSync(join(dir, "ssh_config"), `Host worker\nHostName ${nodes[3]!.ipv4}\nHost *\nUser root\n${config}`);
     mkdirSync(join(dir, "bin"));
     writeFileSync(join(dir, "bin/ssh"), `#!/bin/sh\nexec /usr/bin/ssh -F ${dir}/ssh_config "$@"\n`, { mode: 0o755 });
-    hosts = nodes.map(({ name }) => makeDebianHost(cluster, name, join(dir, "key.pub")));
-    for (const node of nodes)
-      cluster.onHost(node.name, "chroot", join(node.dir, "root"), "sh", "-ec", PREPARE, "prepare", systemctl(node));
+    hosts = nodes.map((node) => makeUpgradedHost(cluster, node, join(dir, "key.pub")));
 
     const add = (...args: string[]): Promise<string> => tsctl("host", "add", "--package", old.path, ...args);
     await add("--data-path-port", "7789", nodes[0]!.ipv4);
@@ -143,13 +106,25 @@ describe("tsctl cluster upgrade", () => {
     ])
       expect(await run(1, "cluster", "upgrade", "--dry-run", ...flags)).to.contain("missing/");
     const plan = await tsctl("cluster", "upgrade", "--dry-run", "--key-file", "backup.key");
-    expect(plan).to.match(/node4 +worker +0\.1\.0 +worker\n(.* manager .*\n){2}.* leader /);
+    expect(plan).to.match(/node4 +worker +0\.4\.0\S* +worker\n(.* manager .*\n){2}.* leader /);
     expect([backups(), existsSync(join(dir, "backup.key"))]).to.deep.equal([[], false]);
     expect(agentStarts()).to.deep.equal([1, 1, 1, 1]);
   });
 
-  it("upgrades all hosts across a crash of tsctl, and loses no container and no request", async () => {
+  it("goes back while other nodes are behind, after `host add` has upgraded and unlocked a manager", async () => {
     await tsctl("cluster", "update", "--autolock=true");
+    const containers = liveContainers(cluster);
+    await tsctl("host", "add", cluster.node("node2").ipv4);
+    await eventually("the manager is back", 30_000, async () => (await versions())[1] === current.version);
+    expect(await run(1, "cluster", "upgrade", "--package", old.path)).to.contain("--allow-downgrade");
+    await tsctl("cluster", "upgrade", "--package", old.path, "--allow-downgrade", "--monitor", "0s");
+    expect(await versions()).to.deep.equal(hosts.map(() => old.version));
+    expect(agentStarts()).to.deep.equal([1, 3, 1, 1]);
+    expect(liveContainers(cluster)).to.deep.equal(containers);
+    for (const name of backups()) rmSync(join(dir, name));
+  });
+
+  it("upgrades all hosts across a crash of tsctl, and loses no container and no request", async () => {
     await tsctl("image", "load", "-i", (await usualArchives()).find((path) => path.endsWith("busybox-1.tar"))!);
     const asker = ["--mode", "global", "--network", "net", "localhost/busybox:1", "sh", "-c", ASK_BY_NAME];
     await tsctl("service", "create", "--name", "asker", ...asker);
@@ -187,7 +162,7 @@ describe("tsctl cluster upgrade", () => {
       for (const client of clients) results.push(await client.stop());
     }
     expect(await versions()).to.deep.equal(hosts.map(() => current.version));
-    expect(agentStarts()).to.deep.equal([2, 2, 2, 2]);
+    expect(agentStarts()).to.deep.equal([2, 4, 2, 2]);
     expect(liveContainers(cluster)).to.deep.equal(containers);
     expect(results.flatMap(({ failed }) => failed)).to.deep.equal([]);
     expect(results.map(({ servers }) => servers.length)).to.deep.equal([4, 4, 4, 4, 4]);
@@ -204,26 +179,18 @@ describe("tsctl cluster upgrade", () => {
     expect(execFileSync(join(ROOT, "bin/tsctl"), verify, { input, encoding: "utf8" })).to.contain("2 services");
   });
 
-  it("has nothing to do afterwards, and refuses to go back without being asked to", async () => {
+  it("has nothing to do afterwards, and refuses to go back", async () => {
     expect(await tsctl("cluster", "upgrade")).to.equal(`All nodes have version ${current.version}.\n`);
-    expect(await run(1, "cluster", "upgrade", "--package", old.path)).to.contain("--allow-downgrade");
-    expect(await run(1, "host", "add", "--package", old.path, "worker")).to.contain("--allow-downgrade");
-    expect(agentStarts()).to.deep.equal([2, 2, 2, 2]);
-  });
-
-  it("goes back to format 2, where `host add` upgrades and unlocks a manager again", async () => {
-    const containers = liveContainers(cluster);
-    await tsctl("cluster", "upgrade", "--package", old.path, "--allow-downgrade", "--monitor", "0s");
-    expect(await versions()).to.deep.equal(hosts.map(() => old.version));
-    await tsctl("host", "add", cluster.node("node2").ipv4);
-    await eventually("the manager is back", 10_000, async () => (await versions())[1] === current.version);
-    expect(agentStarts()).to.deep.equal([3, 4, 3, 3]);
-    expect(liveContainers(cluster)).to.deep.equal(containers);
+    const back = ["--package", old.path, "--allow-downgrade"];
+    const refusal = "all nodes have been upgraded";
+    expect(await run(1, "cluster", "upgrade", ...back)).to.contain(refusal);
+    expect(await run(1, "host", "add", ...back, "worker")).to.contain(refusal);
+    expect(hosts[0]!.sh(`! sh ${ROOT}/deploy/install.sh ${old.path} 2>&1`)).to.contain(refusal);
+    expect(agentStarts()).to.deep.equal([2, 4, 2, 2]);
   });
 
   it("is followed by a change-over to tunnels with `host add`, which restarts no container", async () => {
     const containers = liveContainers(cluster);
-    await tsctl("cluster", "upgrade", "--monitor", "0s");
     expect(await tsctl("host", "add", "--tunnel", "worker")).to.contain("Preparing node1 for tunnels");
     expect(await tsctl("net", "tunnels", "--node", "node4", "--format", "{{.Path}}")).to.equal("direct\n".repeat(3));
     expect(liveContainers(cluster)).to.deep.equal(containers);
