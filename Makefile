@@ -1,9 +1,12 @@
 # `make up` (as root) starts a cluster of three nodes with the example stack. `make help` lists all targets.
 SHELL := /bin/sh
 NODES ?= 3
+# Not from the environment, where WSL sets NAME.
+NAME := tswarm
 # Two managers would be worse than one: both must be up.
 MANAGERS ?= $(if $(filter 1 2,$(NODES))$(HOMES),1,3)
 NODEJS := node_modules/.bin/node
+CLUSTER = $(NODEJS) test-cluster/harness/namespaces/main.ts --name='$(NAME)'
 TESTS := $(NODEJS) test-cluster/harness/runner/main.ts
 PACKAGES := crun conmon nftables libnftables1 iproute2 iputils-ping tcpdump bind9-dnsutils dnsmasq-base curl iperf3 busybox-static conntrack jq procps util-linux tini openssh-client dropbear-bin man-db skopeo xz-utils bzip2 buildah python3-docker ca-certificates openssl haproxy rsync restic
 # To compile the C programs in node-agent/containers/runtime
@@ -62,12 +65,12 @@ dist/.built: $(shell find base client control-plane dashboard diagnosis engine-a
 	@$(call apt_install,$(BUILD_PACKAGES))
 	@mkdir -p dist && touch dist/.building && $(NODEJS) scripts/build.ts && mv dist/.building $@
 
-up: root build ## Start a cluster of NODES (3) nodes with MANAGERS (3) managers, and deploy the example stack; DATASTORE=etcd keeps the state in etcd, and HOMES=2 puts two nodes behind NAT
+up: root build ## Start a cluster of NODES (3) nodes with MANAGERS (3) managers, and deploy the example stack; DATASTORE=etcd keeps the state in etcd, HOMES=2 puts two nodes behind NAT, and NAME starts a further cluster
 	$(if $(HOMES),@$(call apt_install,wireguard-tools wireguard-go))
-	@$(NODEJS) test-cluster/harness/namespaces/main.ts up --nodes $(NODES) --managers $(MANAGERS) --homes $(or $(HOMES),0)
+	@$(CLUSTER) up --nodes $(NODES) --managers $(MANAGERS) --homes $(or $(HOMES),0)
 
-down: root ## Stop the cluster and remove everything it has created
-	@[ ! -x $(NODEJS) ] || $(NODEJS) test-cluster/harness/namespaces/main.ts down
+down: root ## Stop the cluster, or the one called NAME, and remove everything it has created
+	@[ ! -x $(NODEJS) ] || $(CLUSTER) down
 
 node-kill: root ## Kill all processes on node NODE, like a power loss
 node-start: root ## Start node NODE again
@@ -75,7 +78,7 @@ node-cut: root ## Disconnect node NODE from the network; its containers keep run
 node-heal: root ## Reconnect node NODE
 node-kill node-start node-cut node-heal:
 	@[ -n "$(NODE)" ] || { echo "NODE is not set. Choose a node, for example: make $@ NODE=2"; exit 1; }
-	@$(NODEJS) test-cluster/harness/namespaces/main.ts $@ $(NODE)
+	@$(CLUSTER) $@ $(NODE)
 
 deb: build ## Build the Debian package build/tswarm_VERSION_ARCHITECTURE.deb, for ARCH (amd64 or arm64) or this machine
 	@$(call apt_install,$(if $(filter-out $(OWN_ARCH),$(ARCH)),$(CROSS_PACKAGES_$(ARCH))))
@@ -102,7 +105,7 @@ vagrant-box: vm-packages ## Build the box for `vagrant up` from Debian packages,
 
 node-run: root ## Run shell command CMD on node NODE
 	@[ -n "$(NODE)" ] && [ -n "$$CMD" ] || { echo "NODE or CMD is not set. For example: make $@ NODE=2 CMD='ip addr'"; exit 1; }
-	@$(NODEJS) test-cluster/harness/namespaces/main.ts $@ $(NODE) "$$CMD"
+	@$(CLUSTER) $@ $(NODE) "$$CMD"
 
 vm-up: export TSWARM_TEST_CLUSTER := machines
 vm-up: vm-packages up ## Like `make up`, with virtual machines as nodes

@@ -4,7 +4,7 @@ import { X509Certificate } from "node:crypto";
 import { connect as connectSocket } from "node:net";
 import type { Duplex } from "node:stream";
 import { connect as connectTls, type TLSSocket } from "node:tls";
-import { fieldError, type TswarmError } from "#base/errors.ts";
+import { fieldError, TswarmError } from "#base/errors.ts";
 import { readManagerAddress } from "#base/node/manager-address.ts";
 import { certificateDigest } from "#base/node/pki.ts";
 import { USER_SERVER_NAME } from "#proto/rpc/user-connections.ts";
@@ -21,6 +21,7 @@ export const managerBeside = (agentSocket: string): string => {
   try {
     return readManagerAddress(agentSocket);
   } catch (cause) {
+    if (cause instanceof TswarmError) throw cause;
     throw fieldError(
       "unavailable",
       "host",

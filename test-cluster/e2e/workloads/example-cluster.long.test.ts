@@ -13,13 +13,16 @@ import { USUAL_PORTS } from "#test-cluster/harness/namespaces/loopback.ts";
 import { run } from "#test-cluster/harness/namespaces/system.ts";
 
 const NAME = "tswfirsthour";
+const SECOND = "tswsecond";
 const ANSWER = /^\w+ 1 /;
 const HTTP_URL = /http:\/\/plain\.demo\.localhost:\d+\//;
 const HTTPS_URL = /https:\/\/demo\.localhost:\d+\//;
 const MANAGERS = /(?<=TSWARM_HOST=)127\.0\.0\.1:\d+/;
 
-const make = (...args: string[]): string =>
-  run(process.execPath, [join(ROOT, "test-cluster/harness/namespaces/main.ts"), "--name", NAME, ...args]);
+const makeFor = (name: string, ...args: string[]): string =>
+  run(process.execPath, [join(ROOT, "test-cluster/harness/namespaces/main.ts"), "--name", name, ...args]);
+const make = (...args: string[]): string => makeFor(NAME, ...args);
+const tsctlOf = (name: string): string => join(ROOT, `build/cluster-${name}/tsctl`);
 
 const curl = (...args: string[]): string => run("curl", ["-fsS", "--max-time", "30", "--noproxy", "*", ...args]);
 
@@ -36,7 +39,8 @@ describe("the example cluster", () => {
   let footprintBefore: Footprint;
   let networkBefore: string[];
 
-  const printed = (pattern: RegExp): string => pattern.exec(output)?.[0] ?? expect.fail(`no ${pattern} in ${output}`);
+  const printed = (pattern: RegExp, text = output): string =>
+    pattern.exec(text)?.[0] ?? expect.fail(`no ${pattern} in ${text}`);
 
   const listeningAddresses = (pattern: RegExp): string[] => {
     const [port] = /\d+(?=\/?$)/.exec(printed(pattern))!;
@@ -70,7 +74,7 @@ describe("the example cluster", () => {
   });
   after(async () => {
     otherProgram.close();
-    await findCluster(NAME)?.down();
+    for (const name of [NAME, SECOND]) makeFor(name, "down");
   });
 
   it("prints a URL that Chromium opens, although the usual port is taken", async () => {
@@ -91,6 +95,40 @@ describe("the example cluster", () => {
     for (const pattern of [HTTP_URL, HTTPS_URL, MANAGERS])
       expect(listeningAddresses(pattern).filter((address) => address !== "[::1]")).to.deep.equal(["127.0.0.1"]);
     expect(routesAndRules()).to.deep.equal(networkBefore);
+  });
+
+  it("prints no address of a node", () => {
+    expect(output).not.to.match(/192\.168\.|fd77:/);
+  });
+
+  it("runs beside a second cluster, with other addresses, ports, users and tsctl", () => {
+    const ofSecond = makeFor(SECOND, "up", "--nodes", "1", "--managers", "1");
+    const node = findCluster(SECOND)!.node("node1");
+    expect(node.ipv4).not.to.equal(cluster.node("node1").ipv4);
+    for (const pattern of [HTTP_URL, HTTPS_URL, MANAGERS])
+      expect(printed(pattern, ofSecond)).not.to.equal(printed(pattern));
+    expect(ofSecond).to.contain(`./build/cluster-${SECOND}/tsctl service ps`).and.contain(`make down NAME=${SECOND}`);
+    expect(curl(printed(HTTP_URL, ofSecond))).to.match(ANSWER);
+
+    expect(readManagerAddress(node.socket)).to.equal(printed(MANAGERS, ofSecond));
+    const TSWARM_TOKEN = run(tsctlOf(SECOND), ["user", "create", "kim", "--role", "viewer"]).trim();
+    expect(run(tsctlOf(SECOND), ["whoami"], { env: { ...process.env, TSWARM_TOKEN } })).to.contain("kim");
+    expect(run(tsctlOf(NAME), ["user", "ls"]))
+      .to.contain("sam")
+      .and.not.contain("kim");
+
+    expect(makeFor(SECOND, "node-cut", "1")).to.contain(`make node-heal NAME=${SECOND} NODE=1`);
+    makeFor(SECOND, "down");
+    expect(
+      Object.values(footprint([SECOND]))
+        .flat()
+        .filter((item) => item.includes(SECOND)),
+    ).to.deep.equal([]);
+    expect(curl(printed(HTTP_URL))).to.match(ANSWER);
+  });
+
+  it("refuses a name that is a path", () => {
+    expect(() => makeFor("a/b", "down")).to.throw(/invalid NAME=a\/b/);
   });
 
   it("accepts a token at the printed address, at a node's socket, and inside a node", () => {

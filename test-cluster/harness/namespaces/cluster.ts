@@ -204,7 +204,7 @@ export const createCluster = async ({
   const cluster = layout(name, number, nodes);
   if (existsSync(statePath(cluster.dir))) {
     const { root = ROOT } = JSON.parse(readFileSync(statePath(cluster.dir), "utf8"));
-    throw new Error(`cluster ${name} already exists, created from ${root}: run \`make down\` first`);
+    throw new Error(`cluster ${name} already exists, created from ${root}: run \`make down NAME=${name}\` first`);
   }
   mkdirSync(cluster.dir, { recursive: true });
   // Save this first, so that `down` can clean up whatever is created from here on.
@@ -226,15 +226,26 @@ export const findCluster = (name: string, logLevel = "info"): TestCluster | unde
   return existsSync(path) ? attach(JSON.parse(readFileSync(path, "utf8")), logLevel) : undefined;
 };
 
-/** The clusters of this owner, and of all owners below it. */
-export const clustersOf = (owner: string): TestCluster[] =>
+const allSaved = (): Saved[] =>
   (unlessMissing(() => readdirSync(CLUSTERS_FOLDER)) ?? []).flatMap((name) => {
     // Other processes create and remove clusters meanwhile.
     const text = unlessMissing(() => readFileSync(statePath(join(CLUSTERS_FOLDER, name)), "utf8"), DEAD_END);
-    if (!text) return [];
-    const saved: Saved = JSON.parse(text);
-    return `${saved.owner}/`.startsWith(`${owner}/`) ? attach(saved, "info") : [];
+    return text ? JSON.parse(text) : [];
   });
+
+/** The clusters of this owner, and of all owners below it. */
+export const clustersOf = (owner: string): TestCluster[] =>
+  allSaved()
+    .filter((saved) => `${saved.owner}/`.startsWith(`${owner}/`))
+    .map((saved) => attach(saved, "info"));
+
+/** The first number from `first` on that no cluster on this machine has. */
+export const freeClusterNumber = (first: number): number => {
+  const taken = new Set(allSaved().map(({ number }) => number));
+  let number = first;
+  while (taken.has(number)) number++;
+  return number;
+};
 
 const isPolling = new AsyncLocalStorage<true>();
 

@@ -1,5 +1,5 @@
-// The names and addresses of a test cluster. Several clusters can run side by side: each has a unique name and number,
-// and the number is part of its addresses.
+// The names and addresses of a test cluster. Several clusters can run side by side: each needs a unique name.
+// The number is part of its addresses. They exist only in the cluster's namespaces, so two clusters may have the same.
 import { join } from "node:path";
 
 export type HostLayout = {

@@ -2,12 +2,14 @@
 
 import { spawnSync } from "node:child_process";
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import { parseArgs } from "node:util";
+import { shellWord } from "#base/text/shell-word.ts";
 import { usualArchives } from "#test-cluster/harness/images/images.ts";
 import {
   createCluster,
   findCluster,
+  freeClusterNumber,
   ROOT,
   scaleTimeout,
   type TestCluster,
@@ -17,6 +19,7 @@ import { startDashboard } from "#test-cluster/harness/namespaces/dashboard.ts";
 import { datastoreFromEnvironment } from "#test-cluster/harness/namespaces/datastore.ts";
 import { type ClusterEtcd, findEtcd } from "#test-cluster/harness/namespaces/etcd.ts";
 import { formCluster } from "#test-cluster/harness/namespaces/form.ts";
+import type { NodeLayout } from "#test-cluster/harness/namespaces/layout.ts";
 import { type LoopbackPorts, serveOnLoopback } from "#test-cluster/harness/namespaces/loopback.ts";
 import { run } from "#test-cluster/harness/namespaces/system.ts";
 import { formOptionsOf, placeHosts } from "#test-cluster/release/hosts/homes.ts";
@@ -33,20 +36,37 @@ const { positionals, values } = parseArgs({
 });
 
 const NAME = values.name;
-const NUMBER = 50;
-/** A test's cluster has another name, and must not become the default of tsctl. */
-const CONTEXT = join(ROOT, NAME === DEFAULT_NAME ? "build/cluster" : `build/cluster-${NAME}`, "context.json");
+const IS_DEFAULT = NAME === DEFAULT_NAME;
+/** A name is part of the paths of sockets, which must be short. */
+const VALID_NAME = /^[a-z][a-z0-9]{0,11}$/;
+const DEFAULT_NUMBER = 50;
+/** bin/tsctl finds the context of the default cluster there. Any other cluster gets a tsctl of its own. */
+const FOLDER = IS_DEFAULT ? "build/cluster" : `build/cluster-${NAME}`;
+const TSCTL = IS_DEFAULT ? "./bin/tsctl" : `./${FOLDER}/tsctl`;
+
+const make = (target: string): string => (IS_DEFAULT ? `make ${target}` : `make ${target} NAME=${NAME}`);
 
 const print = (text: string): void => void process.stdout.write(`${text}\n`);
 
 const describeEtcd = ({ members, flags, ctlCommand }: ClusterEtcd): string => `
-The managers keep the state in an etcd of ${members.length} members (see docs/reference/etcd.md). \`cluster init\` got these flags:
+The managers keep the state in an etcd of ${members.length} members (see docs/reference/etcd.md). \`cluster init\` got these flags,
+whose addresses exist only on the nodes:
 
   ${flags.join(" \\\n  ")}
 
 To run etcdctl, as root:
 
   ${ctlCommand.join(" ")} endpoint status -w table`;
+
+const writeContext = ({ socket }: NodeLayout): void => {
+  const host = `unix:${socket}`;
+  mkdirSync(join(ROOT, FOLDER), { recursive: true });
+  if (IS_DEFAULT) writeFileSync(join(ROOT, FOLDER, "context.json"), `${JSON.stringify({ host })}\n`);
+  else {
+    const script = `#!/bin/sh\nexec ${shellWord(join(ROOT, "bin/tsctl"))} --host ${host} "$@"\n`;
+    writeFileSync(join(ROOT, TSCTL), script, { mode: 0o755 });
+  }
+};
 
 const exampleUrl = ({ http }: LoopbackPorts): string => `http://plain.demo.localhost:${http}/`;
 
@@ -69,7 +89,8 @@ const up = async (nodes: number, managers: number, homes: number): Promise<void>
   print("building the images");
   const images = await usualArchives();
   print(`starting ${nodes} nodes, ${managers} of them managers`);
-  const cluster = await createCluster({ name: NAME, number: NUMBER, nodes, images });
+  const number = IS_DEFAULT ? DEFAULT_NUMBER : freeClusterNumber(DEFAULT_NUMBER + 1);
+  const cluster = await createCluster({ name: NAME, number, nodes, images });
   let dashboard = "";
   let ports: LoopbackPorts;
   try {
@@ -86,8 +107,7 @@ const up = async (nodes: number, managers: number, homes: number): Promise<void>
     }
     ports = await serveOnLoopback(cluster, onSwitch);
     const [first] = cluster.layout.nodes;
-    mkdirSync(dirname(CONTEXT), { recursive: true });
-    writeFileSync(CONTEXT, `${JSON.stringify({ host: `unix:${first!.socket}` })}\n`);
+    writeContext(first!);
     print("deploying deploy/stacks/demo.yaml");
     tsctl(first!, "stack", "deploy", "-c", join(ROOT, "deploy/stacks/demo.yaml"), "demo");
     for (const list of [
@@ -101,7 +121,9 @@ const up = async (nodes: number, managers: number, homes: number): Promise<void>
     dashboard = (await startDashboard(cluster, first!.name)).url;
     waitForAnswer(exampleUrl(ports));
   } catch (error) {
-    print(`make up failed. The cluster is kept for inspection in ${cluster.layout.dir}, remove it with \`make down\``);
+    print(
+      `make up failed. The cluster is kept for inspection in ${cluster.layout.dir}, remove it with \`${make("down")}\``,
+    );
     throw error;
   }
   const etcd = findEtcd(cluster);
@@ -112,35 +134,38 @@ The cluster is up. Look at it in a browser on this machine:
   the example     ${exampleUrl(ports)}
   the dashboard   ${dashboard}
 
-./bin/tsctl connects to it by default (see \`./bin/tsctl context show\`). Try:
+${TSCTL} connects to it (see \`${TSCTL} context show\`). Try:
 
-  ./bin/tsctl network create --driver overlay --subnet 10.77.0.0/24 backend
-  ./bin/tsctl service create --name web --network backend --replicas 6 localhost/web:1
-  ./bin/tsctl service create --name client --network backend --replicas 3 localhost/tools:1 sleep infinity
-  ./bin/tsctl service ps web
-  ./bin/tsctl exec client.1 curl -s http://web/
-  ./bin/tsctl service logs -f web
+  ${TSCTL} network create --driver overlay --subnet 10.77.0.0/24 backend
+  ${TSCTL} service create --name web --network backend --replicas 6 localhost/web:1
+  ${TSCTL} service create --name client --network backend --replicas 3 localhost/tools:1 sleep infinity
+  ${TSCTL} service ps web
+  ${TSCTL} exec client.1 curl -s http://web/
+  ${TSCTL} service logs -f web
 
 The example is also served over HTTPS, with a certificate of the cluster's local CA:
 
-  ./bin/tsctl route ca | curl -sS --cacert /dev/stdin https://demo.localhost:${ports.https}/
+  ${TSCTL} route ca | curl -sS --cacert /dev/stdin https://demo.localhost:${ports.https}/
 
 With a token, tsctl needs no root:
 
-  token=$(sudo ./bin/tsctl user create sam --role viewer)
-  TSWARM_HOST=127.0.0.1:${ports.managers} TSWARM_TOKEN=$token ./bin/tsctl service ls
+  token=$(sudo ${TSCTL} user create sam --role viewer)
+  TSWARM_TOKEN=$token ${TSCTL} service ls
+
+Any other tsctl on this machine also needs TSWARM_HOST=127.0.0.1:${ports.managers}. The nodes' own addresses exist only inside
+the cluster: to use them, run \`${make("node-run")} NODE=1 CMD='...'\`.
 
 Docker's clients work too (see docs/reference/docker.md):
 
   export DOCKER_HOST=unix://${join(cluster.layout.nodes[0]!.dir, "run/docker.sock")}
   docker service ls
 
-To see what happens when a node fails, run one of these, then \`./bin/tsctl node ls\` and \`./bin/tsctl service ps web\`:
+To see what happens when a node fails, run one of these, then \`${TSCTL} node ls\` and \`${TSCTL} service ps web\`:
 
-  make node-kill NODE=${nodes}       # simulate a power failure; \`make node-start NODE=${nodes}\` starts the node again
-  make node-cut NODE=${nodes}        # disconnect the node; \`make node-heal NODE=${nodes}\` connects it again
+  ${make("node-kill")} NODE=${nodes}       # simulate a power failure; \`${make("node-start")} NODE=${nodes}\` starts the node again
+  ${make("node-cut")} NODE=${nodes}        # disconnect the node; \`${make("node-heal")} NODE=${nodes}\` connects it again
 
-Remove the cluster with \`make down\`.`);
+Remove the cluster with \`${make("down")}\`.`);
 };
 
 const FAULTS: Readonly<Record<string, (cluster: TestCluster, node: string) => Promise<string> | string>> = {
@@ -148,7 +173,7 @@ const FAULTS: Readonly<Record<string, (cluster: TestCluster, node: string) => Pr
     await cluster.kill(node);
     // Its namespace would go on answering pings.
     cluster.setLink(node, false);
-    return `${node} was killed. The cluster notices within 15 s. To start it again: make node-start NODE=${node.slice(4)}`;
+    return `${node} was killed. The cluster notices within 15 s. To start it again: ${make("node-start")} NODE=${node.slice(4)}`;
   },
   "node-start": async (cluster, node) => {
     if (cluster.agentPid(node) !== 0) return `${node} is already running`;
@@ -158,7 +183,7 @@ const FAULTS: Readonly<Record<string, (cluster: TestCluster, node: string) => Pr
   },
   "node-cut": (cluster, node) => {
     cluster.setLink(node, false);
-    return `${node} was disconnected. The cluster usually notices within 5 s. To connect it again: make node-heal NODE=${node.slice(4)}`;
+    return `${node} was disconnected. The cluster usually notices within 5 s. To connect it again: ${make("node-heal")} NODE=${node.slice(4)}`;
   },
   "node-heal": (cluster, node) => {
     cluster.setLink(node, true);
@@ -169,7 +194,7 @@ const FAULTS: Readonly<Record<string, (cluster: TestCluster, node: string) => Pr
 /** Returns the cluster and the name of one of its nodes. `nodeArgument` is "2" or "node2". */
 const find = (nodeArgument = ""): { readonly cluster: TestCluster; readonly node: string } => {
   const cluster = findCluster(NAME);
-  if (cluster === undefined) throw new Error("there is no cluster: run `make up` first");
+  if (cluster === undefined) throw new Error(`there is no cluster: run \`${make("up")}\` first`);
   const node = `node${nodeArgument.replace(/^node/, "")}`;
   const { nodes } = cluster.layout;
   if (!nodes.some(({ name }) => name === node))
@@ -197,10 +222,12 @@ const runOnNode = (nodeArgument?: string, script = ""): void => {
 
 const down = async (): Promise<void> => {
   await findCluster(NAME)?.down();
-  rmSync(dirname(CONTEXT), { recursive: true, force: true });
+  rmSync(join(ROOT, FOLDER), { recursive: true, force: true });
 };
 
 try {
+  if (!VALID_NAME.test(NAME))
+    throw new Error(`invalid NAME=${NAME}: must be 1 to 12 lowercase letters and digits, and begin with a letter`);
   if (positionals[0] === "up") await up(Number(values.nodes), Number(values.managers), Number(values.homes));
   else if (positionals[0] === "down") await down();
   else if (positionals[0] === "node-run") runOnNode(positionals[1], positionals[2]);

@@ -2,6 +2,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { publishNamespace } from "#base/node/manager-address.ts";
 import { imageStore } from "#test-cluster/harness/images/image-store.ts";
 import type { Hosts } from "#test-cluster/harness/namespaces/hosts.ts";
 import type { ClusterLayout, HostLayout, NodeLayout } from "#test-cluster/harness/namespaces/layout.ts";
@@ -108,7 +109,10 @@ export const namespaceHosts: Hosts = {
       run("cp", ["--archive", ...link, store, join(node.dir, "data/images")]);
     }
   },
-  start: startHost,
+  async start(cluster, node) {
+    await startHost(cluster, node);
+    publishNamespace(node.socket, node.netns);
+  },
   boot: async () => {},
   command,
   agentPid,

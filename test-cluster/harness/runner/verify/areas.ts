@@ -19,6 +19,7 @@ const STORED_DATA = [
      base/node/{stored-format,identity-files,sealed-box,last-record,pki,x509}.ts proto/v1/{store,types}.proto`,
     "upgrade:latest upgrade:*",
   ),
+  area("node-agent/migrations/**", "vm/node-agent/migrations"),
   area(
     `proto/versions.* control-plane/state/* control-plane/store/member-keys.ts net/policy/{layout,maps,kernel}.ts
      node-agent/*.ts node-agent/{cluster,containers}/** node-agent/storage/{images,volumes}/**
