@@ -18,7 +18,7 @@ describe("containers after a power failure", function () {
     );
 
   before(async () => {
-    cluster = await startCluster("tswrecords", 220, 1, 1);
+    cluster = await startCluster("tswvmrecords", 220, 1, 1);
   });
   after(() => cluster?.down());
 
