@@ -1,7 +1,7 @@
 // Two hosts with an encrypted overlay, each in its own namespace, joined by a bridge in a third one. Everything on the
 // bridge is captured, and no packet of the containers may be readable there.
 //
-// A kernel without ESP can encrypt nothing. There the test checks that nothing is sent unencrypted either. `make verify-vm`
+// A kernel without ESP can encrypt nothing. There the test checks that nothing is sent unencrypted either. `make verify-release`
 // runs it with Debian's kernel.
 
 import { type ChildProcess, spawn } from "node:child_process";

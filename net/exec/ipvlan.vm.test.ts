@@ -1,5 +1,5 @@
 // ipvlan and VLANs on two hosts that share a network segment with a router. Many kernels of build machines lack these
-// modules, so `make verify-vm` runs this file in a virtual machine.
+// modules, so `make verify-release` runs this file in a virtual machine.
 import { expect } from "chai";
 import type { ApplyReport, Reconciler } from "#net/exec/reconciler.ts";
 import { PatientReconciler } from "#net/exec/testing/patient-reconciler.ts";

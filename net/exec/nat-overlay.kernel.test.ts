@@ -1,5 +1,5 @@
 // Two hosts with an overlay. The second one is behind a gateway that translates its address and lets only UDP pass. For
-// the encrypted network, `make verify-vm` runs this with Debian's kernel.
+// the encrypted network, `make verify-release` runs this with Debian's kernel.
 
 import { expect } from "chai";
 import {

@@ -1,5 +1,5 @@
 // Published ports with SCTP, and over a bad network: a client on the segment of two hosts connects to the first, and the
-// backend runs on the second. `make verify-vm` runs this file, because many kernels of build machines lack netem and SCTP.
+// backend runs on the second. `make verify-release` runs this file, because many kernels of build machines lack netem and SCTP.
 import { type ChildProcess, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-// Checks states and policies with `ip xfrm`. States need a kernel with ESP (`make verify-vm`).
+// Checks states and policies with `ip xfrm`. States need a kernel with ESP (`make verify-release`).
 import { expect } from "chai";
 import type { NewState, Policy } from "#net/codec/xfrm.ts";
 import { probeCapabilities } from "./capabilities.ts";

@@ -1,5 +1,5 @@
 // Tests how the kernel enforces a container's limits. They run with the host's version of cgroups, and with v2 in `make
-// verify-vm`.
+// verify-release`.
 
 import { execFileSync } from "node:child_process";
 import {

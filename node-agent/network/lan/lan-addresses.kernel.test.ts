@@ -136,7 +136,7 @@ describe("addresses from the LAN", () => {
     expect((await host.doctor.examine({ repair: false })).findings).to.deep.equal([]);
   });
 
-  // Debian's kernel has ipvlan, see `make verify-vm`. All containers there have the MAC of their parent.
+  // Debian's kernel has ipvlan, see `make verify-release`. All containers there have the MAC of their parent.
   if (probeCapabilities().ipvlan === "")
     it("are leased to several containers on an ipvlan", async () => {
       await stopAgent();

@@ -1,5 +1,5 @@
 // The networking components of two agents with a task each on an encrypted network. They get node views as from a
-// manager. Without ESP in the kernel (see `make verify-vm`), the agents must refuse the tasks.
+// manager. Without ESP in the kernel (see `make verify-release`), the agents must refuse the tasks.
 import { setTimeout as delay } from "node:timers/promises";
 import { expect } from "chai";
 import { silentLogger } from "#base/log.ts";

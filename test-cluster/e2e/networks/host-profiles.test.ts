@@ -1,4 +1,4 @@
-// One cluster whose nodes have different host profiles. `make verify-hosts` tests each profile alone, and further ones.
+// One cluster whose nodes have different host profiles. `make verify-release` tests each profile alone, and further ones.
 import { describeHosts } from "#test-cluster/release/hosts/describe-hosts.ts";
 import {
   docker,

@@ -1,4 +1,4 @@
-// Containers with user namespaces on a real node. Much depends on the kernel, so `make verify-vm` runs this too.
+// Containers with user namespaces on a real node. Much depends on the kernel, so `make verify-release` runs this too.
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

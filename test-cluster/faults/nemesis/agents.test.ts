@@ -1,4 +1,4 @@
-// Runs `make nemesis-agents` for half a minute, always with the same faults. `make verify` draws others each time.
+// Runs `make nemesis-agents` for half a minute, always with the same faults. `make verify-release` draws others each time.
 import { expect } from "chai";
 import { agentNemesisCluster, runAgentNemesis } from "#test-cluster/faults/nemesis/agents.ts";
 import { findCluster, type TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";

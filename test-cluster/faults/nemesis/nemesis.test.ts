@@ -1,4 +1,4 @@
-// Runs `make nemesis` for most of a minute, always with the same faults. `make verify` draws others each time.
+// Runs `make nemesis` for most of a minute, always with the same faults. `make verify-release` draws others each time.
 import { expect } from "chai";
 import { nemesisCluster, runNemesis } from "#test-cluster/faults/nemesis/nemesis.ts";
 import { findCluster, type TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
