@@ -28,12 +28,10 @@ export const certificateDigest = (certificatePem: string): string =>
 
 /** In the year 2109. A serial number with a later time is a random one. */
 const LATEST_ISSUE = 2 ** 42;
-/** The certificates of format 1 were valid from this long before their issue. */
-const FORMAT_1_BACKDATE_MS = 3_600_000;
 
 /**
- * Returns when a certificate was issued (ms), from its serial number in hex. Format 1 had 128 random bits instead. Its
- * certificates get 0, which makes them older than all others, and void after any change of their node's role.
+ * Returns when a certificate was issued (ms), from its serial number in hex. A certificate with a random serial number gets 0.
+ * So it is older than all others, void after any change of its node's role, and due for renewal.
  */
 export const issuedAt = (serialNumber: string): number => {
   const time = Number.parseInt(serialNumber.slice(0, -RANDOM_DIGITS), 16);
@@ -83,8 +81,7 @@ export const readCertificate = (certificatePem: string): CertificateDetails => {
     clusterId: fields.get("O") ?? "",
     role: fields.get("OU") === serverName("manager") ? "manager" : "worker",
     issuer: nameFields(certificate.issuer).get("CN") ?? "",
-    // With 0, a node would renew a certificate of format 1 again and again while its leader issues such ones.
-    issuedAt: issuedAt(certificate.serialNumber) || Date.parse(certificate.validFrom) + FORMAT_1_BACKDATE_MS,
+    issuedAt: issuedAt(certificate.serialNumber),
     notAfter: Date.parse(certificate.validTo),
   };
 };

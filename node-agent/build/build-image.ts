@@ -198,8 +198,7 @@ export const createBuilder = (options: BuilderOptions): Builder => {
     const bases = new Map<string, BaseImage>();
     for (const image of dockerfileOf(start, context, text).images)
       bases.set(image, await store.addBase(await findBase(options, image, start, client, signal)));
-    // An older tsctl names only the stack.
-    const { noCache, service = start.stack ? names[0] : undefined } = start;
+    const { noCache, service } = start;
     const generation = generationOf({ repositories, bases: digestsOf(bases), dockerfile: text, noCache, service });
     const dockerfile = dockerfileOf(start, context, text, { generation, ...settingsOf(bases) });
     const [file, ignoreFile] = [join(work, "Dockerfile"), join(work, "dockerignore")];

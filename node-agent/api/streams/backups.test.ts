@@ -14,7 +14,7 @@ it("a command `before` that ends with its task is an interruption, and names the
       volumes: { save: ({ prepare }) => prepare() },
     };
     const request = AgentBackupRequest.fromPartial({ taskId: "t", before: ["dump"] });
-    const stream = { signal: new AbortController().signal };
+    const stream = { out: [], signal: new AbortController().signal };
     return serveBackup(request, context, stream).catch(({ code, message }) => `${code}: ${message}`);
   };
   expect(await errorIf(TaskState.TASK_SHUTDOWN)).to.match(/^unavailable: db.1 was stopped/);

@@ -30,10 +30,9 @@ const send = ({ out }: Stream, frame: BackupFrame["frame"]): void =>
   out.push({ frame: { $case: "backup", value: { frame } } });
 
 const stepReporter =
-  ({ out }: Stream, isWanted: boolean) =>
-  (value: VolumeStep): void => {
-    if (isWanted) out.push({ frame: { $case: "volumeStep", value } });
-  };
+  ({ out }: Stream) =>
+  (value: VolumeStep): void =>
+    out.push({ frame: { $case: "volumeStep", value } });
 
 const untilAllowed = async (stream: Stream): Promise<void> => {
   const { value } = await stream.input[Symbol.asyncIterator]().next();
@@ -78,13 +77,13 @@ const runBefore = async (
 export const serveBackup = async (request: AgentBackupRequest, context: StreamContext, stream: Stream) => {
   const { repository, snapshot, consistent } = request;
   const { signal } = stream;
-  const onStep = stepReporter(stream, request.reportsSteps);
+  const onStep = stepReporter(stream);
   const prepare = async (): Promise<void> => {
     if (request.taskId === "") return;
     onStep(VolumeStep.VOLUME_COMMAND);
     await runBefore(request, context, signal);
     onStep(VolumeStep.VOLUME_TURN);
-    if (request.reportsSteps) await untilAllowed(stream);
+    await untilAllowed(stream);
   };
   let rest: Rest | undefined;
   const writers = {
@@ -114,7 +113,7 @@ export const serveBackup = async (request: AgentBackupRequest, context: StreamCo
 export const serveRestore = async (request: AgentRestoreRequest, context: StreamContext, stream: Stream) => {
   await context.volumes.restore(request, {
     signal: stream.signal,
-    onStep: stepReporter(stream, request.reportsSteps),
+    onStep: stepReporter(stream),
     untilAllowed: () => untilTasksAreStopped(stream),
   });
   await context.volumeReports.confirmed();

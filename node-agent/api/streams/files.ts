@@ -193,7 +193,6 @@ export const serveFiles = async (
         const warning = await tags.named([{ digest, names: [request.value.image] }], {});
         await describe();
         send({ $case: "image", value: digest });
-        // Earlier clients take the first answer for the image.
         if (warning !== undefined) send({ $case: "warning", value: warning });
         return;
       }

@@ -2,7 +2,7 @@ import { TswarmError } from "#base/errors.ts";
 import type { StreamContext } from "#node-agent/api/streams/stream-context.ts";
 import type { AgentFrame, PrefetchRequest } from "#proto/gen/dispatcher.ts";
 
-/** Gets an image before a task needs it. Never rejects with `unsupported`, which means an older agent. */
+/** Gets an image before a task needs it. Never rejects with `unsupported`, which a leader of 0.4.0 takes for success. */
 export const prefetchImage = async (
   { auth, ...used }: PrefetchRequest,
   { images, supplyImage }: Pick<StreamContext, "images" | "supplyImage">,

@@ -60,15 +60,6 @@ describe("heartbeats of agents", () => {
     expect(silences).to.deep.equal([5_000, 5_000, 25_000, 50_000]);
   });
 
-  it("keep their period if a leader of format 1 answers without one", () => {
-    const clock = createManualClock();
-    const heartbeat = createHeartbeat({ clock, random: seededRandom(1), send: () => {}, onSilence: () => {} });
-    heartbeat.start(5_000);
-    heartbeat.setPeriod(0);
-    heartbeat.stop();
-    expect(heartbeat.period()).to.equal(5_000);
-  });
-
   it("give a manager 5 s to accept a session, or half of a long period", async () => {
     for (const [formerPeriodMs, limitMs] of [
       [0, 5_000],

@@ -37,7 +37,7 @@ export type Heartbeat = {
   waitAtLeast(ms: number): void;
   /** Must be called when the manager accepts the session. Then a heartbeat is sent in every period. */
   start(periodMs: number): void;
-  /** Must be called with the period that the manager answers to each heartbeat. Format 1 answers 0: no change. */
+  /** Must be called with the period that the manager answers to each heartbeat. */
   setPeriod(periodMs: number): void;
   /** The last period that a manager has named. 0 if there is none. */
   period(): number;
@@ -83,7 +83,7 @@ export const createHeartbeat = ({
     beatIn(periodMs * (0.9 + 0.2 * random.float()));
   };
   const setPeriod = (ms: number): void => {
-    if (ms === 0 || ms === periodMs) return;
+    if (ms === periodMs) return;
     periodMs = ms;
     cancelBeat();
     beatIn(periodMs * random.float());

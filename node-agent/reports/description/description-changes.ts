@@ -17,7 +17,7 @@ const PERIOD_MS = 60_000;
  * hundred milliseconds, in which the agent does nothing else, and each of them may create a volume.
  */
 const PAUSE = 4;
-/** Managers of older versions don't confirm descriptions. */
+/** Commands wait for the confirmation of a description. A leader that has lost its quorum can't give one. */
 const CONFIRMATION_MS = 10_000;
 
 export type DescriptionChanges = {
