@@ -2,7 +2,8 @@
 // their files, in the file `format`. tsctl's configuration has it in a field. Data without a version is format 1 or 2.
 //
 // Raise the version with every change that an earlier build would misread or take for damage, and record a sample of it
-// (test-cluster/release/upgrade). A build reads all earlier formats, and refuses later ones before it touches anything.
+// (test-cluster/release/upgrade). A build refuses later formats before it touches anything. The agent migrates the files of earlier
+// ones (node-agent/migrations).
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fieldError } from "#base/errors.ts";
@@ -42,7 +43,7 @@ export const claimFolders = (folders: readonly string[]): void => {
     try {
       writeFileDurably(join(folder, "format"), `${STORED_FORMAT}\n`);
     } catch (error) {
-      // The agent must start on such a disk, so that users can remove containers. Format 2 can read what it writes.
+      // The agent must start on such a disk, so that users can remove containers.
       if (!["ENOSPC", "EDQUOT", "EROFS"].includes((error as NodeJS.ErrnoException).code ?? "")) throw error;
     }
 };

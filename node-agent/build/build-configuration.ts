@@ -34,17 +34,8 @@ const BASES = "localhost/tswarm-base";
 /** An image in buildah's store. `layer` is its last one. */
 export type ListedImage = { readonly id: string; readonly names?: readonly string[]; readonly layer?: string };
 
-/**
- * The name of a base in buildah's store. Release 0.3.0 named its copies by the digest, and gave them no digest of their settings.
- * Such a copy keeps its cache, unless another base has the same layers.
- */
-export const baseName = (hex: string, key: string, listed: readonly ListedImage[]): string => {
-  const former = `${BASES}:${hex}`;
-  const copy = key === "" ? listed.find(({ names }) => names?.includes(former)) : undefined;
-  const isDistinct =
-    copy && !listed.some((other) => other !== copy && other.names?.length && other.layer === copy.layer);
-  return isDistinct ? former : `${BASES}:${hash("sha256", `${hex} ${key}`)}`;
-};
+/** The name of a base in buildah's store. */
+export const baseName = (hex: string, key: string): string => `${BASES}:${hash("sha256", `${hex} ${key}`)}`;
 
 /**
  * buildah needs a history with one step for each layer, and a time in each step. Its cache tells bases apart only by history and

@@ -193,7 +193,7 @@ export const openBuildStore = (dir: string, runDir: string, tmp: string, images:
       images.withLayout(digest, async (folders) => {
         const manifest = readJson<Manifest>(blobFile(folders, digest));
         const configuration = readJson<Configuration>(blobFile(folders, manifest.config.digest));
-        const name = baseName(hexOf(digest), key, listImages());
+        const name = baseName(hexOf(digest), key);
         const archives = (manifest.layers ?? []).map((layer) => describeLayer(folders, layer));
         const layers = new Map(configuration.rootfs.diff_ids?.map((id, i) => [id, archives[i]!]));
         const env = configuration.config?.Env ?? [];

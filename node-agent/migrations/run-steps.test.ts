@@ -1,4 +1,4 @@
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
@@ -21,6 +21,7 @@ describe("the agent's migrations", () => {
     migrate(item) {
       if (item === "damaged") JSON.parse("{");
       if (item === "no space") writeFileSync("/dev/full", "x");
+      if (item === "unreadable") readFileSync(dataDir);
       migrated.push(item);
     },
   });
@@ -42,6 +43,11 @@ describe("the agent's migrations", () => {
     const required = step("001", ["a", "damaged", "b"], false);
     expect(await start(required)).to.deep.equal(["a", "b"]);
     expect(await start(required)).to.deep.equal([]);
+  });
+
+  it("try an unreadable item again, and let the agent start meanwhile", async () => {
+    const required = step("001", ["unreadable", "a"], false);
+    for (const _ of ["first", "second"]) expect(await start(required)).to.deep.equal(["a"]);
   });
 
   it("repeat only the step that the disk has refused", async () => {

@@ -10,42 +10,47 @@ import type { Step, StepContext } from "./step.ts";
 /** Unlike damage, such an error may be gone at the next start. The errors of Node.js and `SyscallError` both name the call. */
 const isSystemError = (error: unknown): error is Error => error instanceof Error && "syscall" in error;
 
-/** Migrates all items that it can. Returns the first error that leaves the step unfinished. */
-const runStep = async (step: Step, context: StepContext): Promise<Error | undefined> => {
+/** The disk takes no writes at all, so this is not the fault of one item. */
+const isDiskError = (error: Error): boolean =>
+  ["ENOSPC", "EDQUOT", "EROFS"].includes((error as NodeJS.ErrnoException).code ?? "");
+
+/** Migrates all items that it can. Returns the errors that leave the step unfinished. */
+const runStep = async (step: Step, context: StepContext): Promise<Error[]> => {
   let items: readonly string[];
   try {
     items = step.items(context);
   } catch (error) {
-    return error as Error;
+    return [error as Error];
   }
-  let failure: Error | undefined;
+  const errors: Error[] = [];
   for (const item of items)
     try {
       await step.migrate(item, context);
     } catch (error) {
-      if (isSystemError(error)) failure ??= error;
+      if (isSystemError(error)) errors.push(error);
       else context.logger.warn("skipped migration of a damaged item", { step: step.name, item, error });
     }
-  return failure;
+  return errors;
 };
 
-/** Throws `unavailable` if a step that can't wait is unfinished. The folders must be locked. */
+/** Throws `unavailable` if the disk refuses a step that can't wait. The folders must be locked. */
 export const runSteps = async (steps: readonly Step[], context: StepContext): Promise<void> => {
   const { dataDir, logger } = context;
   const path = join(dataDir, "migrations");
   // A lost or damaged record only repeats steps.
-  const finished = attempt(() => readFileSync(path, "utf8").match(/.+/g)) ?? [];
+  const finished: readonly string[] = attempt(() => readFileSync(path, "utf8").match(/.+/g)) ?? [];
   const pending = steps.filter(({ name }) => !finished.includes(name));
   const done: string[] = [];
   for (const step of pending) {
-    const error = await runStep(step, context);
-    if (error === undefined) done.push(step.name);
-    else if (step.canWait) logger.warn("migration is unfinished until the next start", { step: step.name, error });
-    else {
-      const reason = `failed to migrate the files of an earlier version (${step.name}): ${error.message}`;
+    const errors = await runStep(step, context);
+    const refusal = step.canWait ? undefined : errors.find(isDiskError);
+    if (refusal !== undefined) {
+      const reason = `failed to migrate the files of an earlier version (${step.name}): ${refusal.message}`;
       const remedy = "Free some space on this disk, or make it writable. Containers keep running meanwhile";
-      throw fieldError("unavailable", dataDir, reason, remedy, error);
+      throw fieldError("unavailable", dataDir, reason, remedy, refusal);
     }
+    if (errors.length === 0) done.push(step.name);
+    else logger.warn("migration is unfinished until the next start", { step: step.name, error: errors[0] });
   }
   if (done.length === 0) return;
   try {

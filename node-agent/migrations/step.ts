@@ -10,7 +10,7 @@ export type StepContext = { readonly dataDir: string; readonly runDir: string; r
 export type Step = {
   /** A number and a subject, such as "001-view-checksum". It is stored, so it never changes. */
   readonly name: string;
-  /** Whether the agent can run safely with items that it could not rewrite, such as on a full disk. Otherwise it doesn't start. */
+  /** Whether the agent can run safely without this step, while the disk is full or read-only. Otherwise it doesn't start. */
   readonly canWait: boolean;
   /** The paths or ids of what may have to be migrated. */
   items(context: StepContext): readonly string[];

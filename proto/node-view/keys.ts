@@ -26,8 +26,6 @@ export const ENCRYPTION_KEY = "encryption" as ViewKey<"encryption">;
 export const FLOATING_KEY = "floating" as ViewKey<"floating">;
 export const TRUSTED_KEY = "trusted" as ViewKey<"trusted">;
 export const TUNNELS_KEY = "tunnels" as ViewKey<"tunnels">;
-/** The key under which a leader of format 1 sends the ports of a service. @param id of the service */
-export const format1PublishKey = idKey("publish");
 
 const shortKey =
   <Kind extends ItemKind>(kind: Kind) =>

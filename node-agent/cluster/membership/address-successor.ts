@@ -37,7 +37,7 @@ export const neighboursOf = (own: LinkAddress, all: readonly LinkAddress[]): str
 
 /**
  * Returns the only new address on the link of the lost one.
- * @param place undefined if the agent has never seen the address, because an earlier version ran. Then the subnet shows the link
+ * @param place undefined if the agent has never seen the address on this host. Then the subnet shows the link
  */
 export const successorOf = (
   lost: string,

@@ -102,7 +102,7 @@ describe("following the node's address", () => {
     expect(after.saved()).to.include({ advertise: "203.0.113.7:2377", listen: "203.0.113.7:2400" });
   });
 
-  it("uses the subnet if an earlier version has not saved the link", async () => {
+  it("uses the subnet if the link was never saved", async () => {
     const host = await start([]);
     await host.has(SETTLE_MS, "eth0 203.0.113.7/24", "eth1 192.0.2.20/24");
     expect(host.saved().advertise).to.equal(NEW);

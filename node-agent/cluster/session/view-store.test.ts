@@ -146,7 +146,7 @@ describe("kept view", () => {
       expect(loadView(path).workloads).to.have.keys("old", "new");
     });
 
-    it("prefers what an earlier version has saved since", () => {
+    it("ignores a spare file that is older than the saved view", () => {
       saveView(path, applyAssignments(emptyView, message(0, { put: policyOf("old") })));
       utimesSync(join(dir, "spare.bin"), 1, 1);
       expect(open().current().workloads).to.have.keys("old");
@@ -168,11 +168,6 @@ describe("kept view", () => {
       writeFileSync(path, damaged);
       expect(openViewStore(path, clock).current()).to.equal(unknownView);
     }
-  });
-
-  it("is read from a file of format 1, which has no checksum", () => {
-    writeFileSync(path, Assignments.encode(message(0, { kind: Assignments_Kind.COMPLETE, put: [task("a")] })).finish());
-    expect([...loadView(path).tasks.keys()]).to.deep.equal(["a"]);
   });
 
   it("is deleted when the node leaves, also if a write was pending", () => {

@@ -28,7 +28,7 @@ export const spareViewPath = (runDir: string): string => join(runDir, "unsaved-v
 
 const writtenAt = (path: string): number | undefined => attempt(() => statSync(path).mtimeMs);
 
-/** The file to load. A spare one can be outdated, because earlier versions don't remove it. */
+/** The file to load. A spare one is outdated if the agent has ended before it could remove it. */
 export const newestViewPath = (path: string, sparePath: string): string => {
   const spareAt = writtenAt(sparePath);
   return spareAt !== undefined && spareAt >= (writtenAt(path) ?? 0) ? sparePath : path;

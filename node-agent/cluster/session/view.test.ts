@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { applyAssignments, emptyView, type View } from "#node-agent/cluster/session/view.ts";
-import { type Assignment, Assignments, Assignments_Kind } from "#proto/gen/dispatcher.ts";
+import { Assignments, Assignments_Kind } from "#proto/gen/dispatcher.ts";
 
 const { COMPLETE, INCREMENTAL } = Assignments_Kind;
 const task = (id: string) => ({ key: `task/${id}`, item: { $case: "task", value: { id } } }) as const;
@@ -35,17 +35,6 @@ describe("the view after a message", () => {
     expect(next.services).to.equal(first.services);
     expect(next.networks).to.equal(first.networks);
     expect([...first.tasks.keys()]).to.deep.equal(["a", "b"]);
-  });
-
-  it("keeps the backends that a leader of format 1 sends inside of services", () => {
-    const value = { serviceId: "web", backends: [{ taskId: "w1", ipv4: "10.0.0.5" }] };
-    const put = [
-      { key: "service/n/web", item: { $case: "service", value: { ...value, networkId: "n" } } },
-      { key: "publish/web", item: { $case: "publish", value } },
-    ] satisfies Parameters<typeof Assignment.fromPartial>[0][];
-    const { services, published } = applyAssignments(emptyView, message({ kind: COMPLETE, sequence: 1, put }));
-    const addresses = [...services.values(), ...published.values()].map(({ backends }) => backends[0]?.ipv4);
-    expect(addresses).to.deep.equal(["10.0.0.5", "10.0.0.5"]);
   });
 
   it("has the new backends in their services, and the same objects for all other services", () => {

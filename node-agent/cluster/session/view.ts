@@ -191,8 +191,6 @@ const withBackends = (view: View, changed: ReadonlySet<string>, put: ReadonlySet
     for (const [key, service] of services) {
       const serviceKey = backendsKey(service.networkId, service.serviceId);
       if (!changed.has(serviceKey) && !put.has(key)) continue;
-      // A leader of format 1 sends the backends inside of the service, and endpoints without a service.
-      if (put.has(key) && service.backends.length > 0) continue;
       const backends = [...(view.backends.get(serviceKey)?.values() ?? [])].sort(bySlot);
       next ??= new Map(services);
       next.set(key, { ...service, backends });
@@ -276,14 +274,10 @@ export const withChecksum = (message: Uint8Array): Buffer => {
  */
 export const unknownView: View = { ...emptyView };
 
-/** A file of format 1 has no checksum. It begins with the kind COMPLETE and the tag of the sequence number. */
-const FORMAT_1_START = Buffer.from([0x08, 0x01, 0x18]);
-
 /** Undefined if the file is damaged. Many such files could still be decoded, to a view without some of the tasks. */
-const messageIn = (file: Buffer): Buffer | undefined => {
+export const messageIn = (file: Buffer): Buffer | undefined => {
   const message = file.subarray(CHECKSUM_BYTES);
-  if (withChecksum(message).equals(file)) return message;
-  return file.subarray(0, FORMAT_1_START.length).equals(FORMAT_1_START) ? file : undefined;
+  return withChecksum(message).equals(file) ? message : undefined;
 };
 
 /** Returns the saved view. */

@@ -31,10 +31,8 @@ export const configOf = (
 };
 
 /** The configuration for further processes in a container. */
-export const readConfig = (bundle: string, { hasDefaultTerm }: ContainerRecord, host: HostFacts): OciConfig => {
+export const readConfig = (bundle: string, { hasDefaultTerm }: ContainerRecord): OciConfig => {
   const config = parseConfig(readFileSync(join(bundle, "config.json"), "utf8"));
-  // Format 1 has no score.
-  const oomScoreAdj = config.process.oomScoreAdj ?? Math.max(0, host.minOomScoreAdj);
   const env = config.process.env.filter((variable) => !(hasDefaultTerm && isTerm(variable)));
-  return { ...config, process: { ...config.process, env, oomScoreAdj } };
+  return { ...config, process: { ...config.process, env } };
 };

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { attempt } from "#base/attempt.ts";
 import type { ProcessId } from "#base/linux/pidfd.ts";
 import { readTextIfExists } from "#base/node/files.ts";
-import { DEFAULT_LIMITS, type LogLimits } from "#specs/container/logging.ts";
+import type { LogLimits } from "#specs/container/logging.ts";
 
 export const BOOT_ID = readFileSync("/proc/sys/kernel/random/boot_id", "latin1").trim();
 
@@ -13,19 +13,19 @@ export type ContainerRecord = {
   readonly bootId: string;
   readonly container: ProcessId;
   readonly conmon: ProcessId;
-  /** Missing in format 1. */
-  readonly stopSignal?: string;
+  readonly stopSignal: string;
   readonly logPath: string;
   readonly logLimits?: LogLimits | undefined;
   readonly labels: { readonly [name: string]: string };
-  /** Missing in records of earlier versions. */
-  readonly hasStartHooks?: boolean;
-  readonly hasStopHooks?: boolean;
-  readonly hasOwnSeccomp?: boolean;
+  readonly hasStartHooks: boolean;
+  readonly hasStopHooks: boolean;
+  readonly hasOwnSeccomp: boolean;
   /** TERM is only set because the first process has a terminal. */
-  readonly hasDefaultTerm?: boolean;
-  /** The folder of the node that is the container's /dev/shm. Empty or missing if there is none. */
-  readonly memoryPath?: string;
+  readonly hasDefaultTerm: boolean;
+  /** The folder of the node that is the container's /dev/shm. Empty if there is none. */
+  readonly memoryPath: string;
+  /** Its conmon writes the exit code to the file `exit` in the bundle, instead of the folder for exit codes. */
+  readonly hasExitInBundle?: true;
 };
 
 export const writeRecord = (bundle: string, record: ContainerRecord): void =>
@@ -37,8 +37,6 @@ export const readRecord = (bundle: string): ContainerRecord | undefined => {
   if (text === undefined) return undefined;
   return attempt(() => {
     const record: ContainerRecord = JSON.parse(text);
-    if (!Number.isInteger(record.container.pid) || !Number.isInteger(record.conmon.pid)) return undefined;
-    // In format 1, every container had a log with the default limits.
-    return record.stopSignal === undefined ? { logLimits: DEFAULT_LIMITS, ...record } : record;
+    return Number.isInteger(record.container.pid) && Number.isInteger(record.conmon.pid) ? record : undefined;
   });
 };

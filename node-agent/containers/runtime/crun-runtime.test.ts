@@ -24,6 +24,7 @@ import { readLogs } from "#node-agent/containers/logs/read-logs.ts";
 import { Mount } from "#proto/gen/types.ts";
 import { taskError } from "#proto/model/task-error.ts";
 import { detectCgroups } from "./cgroup.ts";
+import { readRecord, writeRecord } from "./container-record.ts";
 import { type CrunOptions, CrunRuntime, openRuntime } from "./crun-runtime.ts";
 import { hostFacts } from "./host-facts.ts";
 import { capabilitiesOfMask } from "./oci/capabilities.ts";
@@ -887,31 +888,17 @@ exec crun $(echo "$*" | sed "s/--pid-file=[^ ]*/&.early/")
       next.close();
     });
 
-    it("runs commands in a container of format 1, stops it with its signal, and finds its exit code", async () => {
-      const old = spec(sh("trap 'exit 7' QUIT; touch /tmp/trapped; while :; do sleep 0.05; done"));
-      await withDeadAgent([old]);
-      const bundle = join(options.stateDir, old.id);
-      const edit = (name: string, ...missing: string[]): void => {
-        const stored = JSON.parse(readFileSync(join(bundle, name), "utf8"));
-        writeFileSync(
-          join(bundle, name),
-          JSON.stringify(stored, (key, value) => (missing.includes(key) ? undefined : value)),
-        );
-      };
-      edit("config.json", "oomScoreAdj");
-      edit("record.json", "stopSignal", "logLimits", "hasStartHooks", "hasOwnSeccomp", "memoryPath");
-      const next = await openRuntime(options);
-      const trapped = await next.exec(old.id, { args: sh("until [ -e /tmp/trapped ]; do sleep 0.05; done") });
-      expect(await trapped.exit).to.equal(0);
-      expect(await next.stop(old.id, 60_000, "", "SIGQUIT")).to.include({ code: 7 });
-      next.close();
-
-      rmSync(join(options.exitDir, old.id));
+    it("finds the exit code of a container whose conmon writes it to the bundle", async () => {
+      const running = spec(sh("sleep 60"));
+      const { id } = running;
+      await withDeadAgent([running]);
+      const bundle = join(options.stateDir, id);
+      writeRecord(bundle, { ...readRecord(bundle)!, hasExitInBundle: true });
       writeFileSync(join(bundle, "exit"), "8");
-      const last = await openRuntime(options);
-      expect(await last.wait(old.id)).to.include({ code: 8 });
-      await last.remove(old.id);
-      last.close();
+      const next = await openRuntime(options);
+      expect(await next.stop(id, 0)).to.include({ code: 8 });
+      await next.remove(id);
+      next.close();
     });
 
     it("removes a container whose record was damaged by a power loss", async () => {

@@ -202,10 +202,10 @@ export class CrunRuntime implements Runtime {
     sendSignal(this.#entry(id).container, signalNumber(signal));
   }
 
-  async stop(id: string, graceMs: number, signal = "", unrecordedSignal = ""): Promise<ExitStatus> {
+  async stop(id: string, graceMs: number, signal = ""): Promise<ExitStatus> {
     const entry = this.#entry(id);
     freeze(this.#cgroups, this.#cgroup(id), false);
-    const name = signal || (entry.stopSignal ?? unrecordedSignal);
+    const name = signal || entry.stopSignal;
     // The user's process can't handle a signal before it runs.
     const number = this.#crun.isStarted(id) ? (parseSignal(name) ?? SIGTERM) : SIGKILL;
     sendSignal(entry.container, number);
@@ -283,7 +283,7 @@ export class CrunRuntime implements Runtime {
 
   #execTarget(id: string): ExecTarget {
     const entry = this.#running(id);
-    const config = readConfig(entry.bundle, entry, this.#host);
+    const config = readConfig(entry.bundle, entry);
     // crun sets oom_score_adj only for a container's first process. Without choom, an exec would inherit the
     // agent's.
     const choom = ["choom", "-n", `${config.process.oomScoreAdj}`, "--"];
@@ -309,7 +309,7 @@ export class CrunRuntime implements Runtime {
     const entrance = () => {
       const entry = this.#running(id);
       const cgroupFiles = joinFiles(this.#cgroups, this.#cgroup(id));
-      const { process, linux } = readConfig(entry.bundle, entry, this.#host);
+      const { process, linux } = readConfig(entry.bundle, entry);
       const filterPath = linux.seccomp && this.#crun.filterPath(id);
       return entranceOf(entry.container, process, cgroupFiles, filterPath);
     };
@@ -333,16 +333,16 @@ export class CrunRuntime implements Runtime {
   hasUnfilteredSockets(id: string): boolean {
     const entry = this.#entries.get(id);
     if (entry === undefined || !isAlive(entry.container)) return false;
-    const { process, linux } = readConfig(entry.bundle, entry, this.#host);
+    const { process, linux } = readConfig(entry.bundle, entry);
     if (!process.capabilities.bounding.includes("CAP_NET_RAW")) return false;
-    return entry.hasOwnSeccomp === true || linux.seccomp === undefined || !deniesUnfilteredSockets(linux.seccomp);
+    return entry.hasOwnSeccomp || linux.seccomp === undefined || !deniesUnfilteredSockets(linux.seccomp);
   }
 
   /** Gives containers the current sockets of `folder`, if they have mounted former ones. Logs failures. */
   async remountSockets(folder: string): Promise<void> {
     for (const entry of [...this.#entries.values()].filter(({ container }) => isAlive(container)))
       try {
-        await remountSockets(entry.container, readConfig(entry.bundle, entry, this.#host).mounts, folder);
+        await remountSockets(entry.container, readConfig(entry.bundle, entry).mounts, folder);
       } catch (error) {
         this.#options.logger.warn("failed to give container the new socket", { container: entry.id, error });
       }

@@ -69,7 +69,7 @@ export class Crun {
    * same, which takes a fifth of the time that it takes to start another program.
    */
   async start(id: string, { hasStartHooks }: ContainerRecord): Promise<void> {
-    if (hasStartHooks === false && continueContainer(join(this.root, id, START_FIFO))) return;
+    if (!hasStartHooks && continueContainer(join(this.root, id, START_FIFO))) return;
     await runProgram(`failed to start container ${id}`, this.command(["start", id]), this.#options.limitMs);
   }
 

@@ -1,6 +1,6 @@
 // The directory in which conmon writes the exit codes of containers. It has a filesystem of its own. Otherwise exit codes
 // would be lost while other programs have filled /run, and jobs that have succeeded would run again.
-import { mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { mkdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { TswarmError } from "#base/errors.ts";
 import { MNT_DETACH, MS_NODEV, MS_NOEXEC, MS_NOSUID, mount, UMOUNT_NOFOLLOW, umount } from "#base/linux/mount.ts";
@@ -15,9 +15,7 @@ export const openExitDir = (path: string): void => {
   const trial = join(path, ".trial");
   try {
     mkdirSync(path, { recursive: true, mode: 0o700 });
-    // Exit codes of an earlier version of the agent must stay visible.
-    if (!isMountPoint(path) && readdirSync(path).length === 0)
-      mount("tswarm", path, "tmpfs", MS_NOSUID | MS_NODEV | MS_NOEXEC, `mode=700,size=${SIZE}`);
+    if (!isMountPoint(path)) mount("tswarm", path, "tmpfs", MS_NOSUID | MS_NODEV | MS_NOEXEC, `mode=700,size=${SIZE}`);
     writeFileSync(trial, "0");
   } catch (cause) {
     throw new TswarmError("unavailable", `failed to write to ${path}: ${TswarmError.from(cause).message}`, { cause });

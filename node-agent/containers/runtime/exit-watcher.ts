@@ -39,8 +39,7 @@ export class ExitWatcher {
         wereBothGone ??= !isAlive(record.conmon) && !isAlive(record.container);
         const killed = await this.#waitForContainer(id, record);
         await this.orKill(this.#waitForEnd(record.conmon), OUTPUT_DRAIN_MS, id, record.conmon);
-        // The conmon of format 1 writes to the bundle.
-        const exit = readExit(join(this.#exitDir, id)) ?? readExit(join(memory.bundle, "exit"));
+        const exit = readExit(record.hasExitInBundle ? join(memory.bundle, "exit") : join(this.#exitDir, id));
         const exitCode = exit?.code ?? UNKNOWN_EXIT_CODE;
         const why = killed || (exit === undefined ? this.#lostExitReason(record, wereBothGone) : "");
         let reason = why === "" ? undefined : taskError("interrupted", { reason: why, exitCode });

@@ -238,9 +238,8 @@ export type Runtime = {
   /**
    * Sends `signal`, or else the container's stop signal, and SIGKILL after the grace period. Resolves when the container
    * has exited. Rejects with `unavailable` if it survives SIGKILL for 10 s. Call it again then.
-   * @param unrecordedSignal the stop signal of a container of format 1, whose record has none
    */
-  stop(id: string, graceMs: number, signal?: string, unrecordedSignal?: string): Promise<ExitStatus>;
+  stop(id: string, graceMs: number, signal?: string): Promise<ExitStatus>;
   /** Freezes all processes of a running container, or continues them. */
   pause(id: string, isPaused: boolean): Promise<void>;
   /** Like `pause`, but resolves when the processes are frozen. They continue after `limitMs`, or when this process ends. */

@@ -14,7 +14,7 @@ export type IndexedImage = {
   /** The keys of its layers (unpack-missing.ts), lowest layer first. */
   readonly layers: readonly string[];
   readonly createdAt: number;
-  /** Digests of the blobs that `layers` were unpacked from, in the same order. */
+  /** Digests of the blobs that `layers` were unpacked from, in the same order. Empty if they are unknown. */
   readonly blobs: readonly string[];
   /** Digests of the indexes that list the image among those for other platforms. */
   readonly indexes: readonly string[];
@@ -65,9 +65,7 @@ export const readIndex = (path: string): ImageIndex | undefined => {
       `${path} has version ${index.version}, this agent knows version 1. Use a newer agent.`,
     );
   }
-  // Earlier versions kept no blobs of layers.
-  const images = index.images.map((image) => ({ ...{ blobs: [], indexes: [], pulled: [] }, ...image }));
-  return { ...index, images };
+  return index;
 };
 
 /** Replaces the index. When this returns, the new one is on disk. */

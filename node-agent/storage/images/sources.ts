@@ -16,7 +16,7 @@ export const sourcesOf = ({
   origin,
 }: IndexedImage): ImageSource[] => {
   if (names.some((name) => !pulled.includes(name) && !pushed.includes(name))) return [];
-  // Earlier versions recorded no origin.
+  // The origin is only that of the last pull.
   const ofNames = pulled.map((name) => `${repositoryOf(name)}@${indexes.at(-1) ?? digest}`);
   return [...new Set([...(origin ? [origin] : []), ...repoDigests, ...ofNames])];
 };

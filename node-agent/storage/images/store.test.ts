@@ -606,11 +606,11 @@ describe("image store", () => {
     }
   });
 
-  it("does not save an image whose layers an earlier version has not kept", async () => {
+  it("does not save an image without the blobs of its layers", async () => {
     await load(await dockerArchive(["a:1"], [await tar([file("v", "1")])]));
     const path = join(dir, "index.json");
     const index = JSON.parse(readFileSync(path, "utf8"));
-    for (const key of ["blobs", "indexes", "pulled"]) delete index.images[0][key];
+    index.images[0].blobs = [];
     writeFileSync(path, JSON.stringify(index));
     store = await open();
     expect(store.resolve("a:1")!.names).to.deep.equal(["a:1"]);

@@ -37,7 +37,7 @@ export type VolumeSpec = {
   readonly labels: Readonly<Record<string, string>>;
   /** Unix time in ms. */
   readonly createdAt: number;
-  /** Missing until a replica uses the volume with a version that records it. */
+  /** Missing until a replica writes to the volume. */
   readonly owners?: readonly Owner[];
 };
 

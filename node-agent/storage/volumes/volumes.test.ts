@@ -257,7 +257,7 @@ describe("volumes", () => {
     }
   });
 
-  it("know the replicas that have written to them, also one that an earlier version has started", async () => {
+  it("know the replicas that have written to them, also one that is first seen when it stops", async () => {
     const replica = (slot: number, mount: Partial<Mount>): Task => ({
       ...taskWith(mount),
       serviceId: "s",
@@ -274,7 +274,7 @@ describe("volumes", () => {
     expect(volumes.inventory.records.get("old").owners).to.deep.equal([{ volume: "old", service: "db", slot: 4 }]);
   });
 
-  it("are only accessible to root, also those of an older version", async () => {
+  it("are only accessible to root, also if their folder was open to others", async () => {
     chmodSync(join(dir, "volumes"), 0o711);
     open();
     expect(statSync(join(dir, "volumes")).mode & 0o777).to.equal(0o700);

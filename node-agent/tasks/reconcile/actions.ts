@@ -54,8 +54,7 @@ export const createActions = (options: ActionsOptions): Actions => {
     const { task } = entry;
     const graceMs = task.stop?.graceMs ?? task.spec!.container!.stopGraceMs ?? DEFAULT_GRACE_MS;
     const leftMs = await hooks.beforeStop(entry, graceMs);
-    const stopSignal = task.spec!.container!.stopSignal || imageOf(task)?.config.stopSignal;
-    return runtime.stop(task.id, leftMs, task.stop?.signal ?? "", stopSignal);
+    return runtime.stop(task.id, leftMs, task.stop?.signal);
   };
 
   /** The record of the task still exists, so an agent that ends meanwhile does it again. */

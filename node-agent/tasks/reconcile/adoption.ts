@@ -54,7 +54,7 @@ const entryFor = (task: Task, found: ContainerInfo | undefined, { networking, cl
     entry.exit = found.exit;
     if (found.state === "running" && entry.status.startedAt === 0)
       entry.status = { ...entry.status, startedAt: entry.status.at };
-    // Earlier agents did not report the files, and without a report no rotation waits for this container.
+    // A status from the managers may not have the files yet. Without them, no rotation waits for this container.
     const files = entry.status.files ?? writtenFiles(task);
     if (files !== undefined) entry.status = { ...entry.status, files };
     if (!isEnded(entry.status.state) && task.networkOwner === "") networking.adopt(task);

@@ -76,7 +76,7 @@ export const createHooks = ({ runtime, clock, logger, statuses }: StatusContext)
     close: (): void => running.clear(),
     /** Begins to run the hooks after the start of a container. Those that have ended already don't run again. */
     afterStart(entry: Entry): void {
-      // An agent of an earlier version may have started the container without hooks.
+      // An adopted container that already counts as running is past its start, whether or not its hooks have run.
       if (entry.status.state < TaskState.TASK_RUNNING) void begin(entry, "postStart");
     },
     /**

@@ -85,7 +85,8 @@ export const loadTasks = (tasksDir: string): { readonly tasks: Task[]; readonly 
   return { tasks, incomplete };
 };
 
-const readTask = (path: string): Task | undefined =>
+/** Returns undefined if the file is missing or damaged. */
+export const readTask = (path: string): Task | undefined =>
   attempt(() => {
     const bytes = readLastRecord(path);
     return bytes && Task.decode(bytes);

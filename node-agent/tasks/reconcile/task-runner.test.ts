@@ -78,7 +78,7 @@ describe("task runner", () => {
     expect(seen()).to.deep.equal([{ specVersion: 2, error: "" }, 1]);
   });
 
-  it("reports the files of a container whose earlier agent did not", async () => {
+  it("reports the files of an adopted container whose status lacks them", async () => {
     const sharedFiles = { write: () => [], has: () => true, remove() {} };
     const save = (dir, task) => saveTask(dir, { ...task, status: { ...task.status, files: undefined } });
     const container = { image: "app:1", secrets: [{ id: "v1", signal: "HUP" }] };

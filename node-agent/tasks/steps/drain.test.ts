@@ -31,11 +31,6 @@ describe("tasks that may have clients", () => {
     expect([drains(true), drains(false)]).to.deep.equal([true, false]);
   });
 
-  it("are the same under a leader of format 1", () => {
-    const put = [{ key: "publish/s", item: { $case: "publish", value: { serviceId: "s" } } }];
-    expect(hasClients(task, viewOf({ put }))).to.equal(true);
-  });
-
   it("are those of a service with only a port in mode host, unless it was removed", () => {
     expect(hasClients(withHostPort, drained)).to.equal(true);
     expect(hasClients(withHostPort, emptyView)).to.equal(false);

@@ -5,15 +5,7 @@ import type { Drained, PublishedService, ServiceEndpoint } from "#proto/gen/disp
 import type { RoutedService } from "#proto/gen/route_view.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { isStandalone } from "#proto/model/task.ts";
-import {
-  backendsKey,
-  format1PublishKey,
-  fullKey,
-  publishKey,
-  routesKey,
-  serviceKey,
-  type ViewKey,
-} from "#proto/node-view/keys.ts";
+import { backendsKey, fullKey, publishKey, routesKey, serviceKey, type ViewKey } from "#proto/node-view/keys.ts";
 import { acceptsWhileStarting } from "#proto/node-view/starting-backends.ts";
 
 export const DEFAULT_DRAIN_MS = 10_000;
@@ -33,10 +25,8 @@ type Services = {
 export const publishedOf = (
   { serviceId, attachments }: Task,
   published: Services["published"],
-): PublishedService | undefined => {
-  const keys = attachments.map(({ networkId }) => fullKey(networkId, publishKey(serviceId)));
-  return published.get(keys.find((key) => published.has(key)) ?? format1PublishKey(serviceId));
-};
+): PublishedService | undefined =>
+  attachments.map(({ networkId }) => published.get(fullKey(networkId, publishKey(serviceId)))).find(Boolean);
 
 /** The routes that lead to the task's service. */
 export const routedOf = ({ serviceId, attachments }: Task, routes: Services["routes"]): RoutedService | undefined =>

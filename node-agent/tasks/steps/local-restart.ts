@@ -20,7 +20,7 @@ export type Circumstances = {
   readonly isOnlyManager: boolean;
 };
 
-/** Tasks of earlier managers don't say whether they belong to a job. Jobs can't have the condition `any`. */
+/** A task that has run since before 0.4.0 may have no traits. Jobs can't have the condition `any`. */
 const mayBeJob = ({ serviceTraits, spec }: Task): boolean =>
   serviceTraits?.isJob ?? spec?.restart?.condition === RestartCondition.RESTART_ON_FAILURE;
 

@@ -141,7 +141,7 @@ const UNFILTERED_FAMILIES: readonly unknown[] = [17, 44];
 const isForUnfiltered = ({ names, args }: Seccomp["syscalls"][number]): boolean =>
   names[0] === "socket" && UNFILTERED_FAMILIES.includes(args?.[0]?.value);
 
-/** Whether a default filter is a result of `withoutUnfilteredSockets`. That of format 1 has other rules for sockets. */
+/** Whether a default filter is a result of `withoutUnfilteredSockets`. A running container's may have other rules for sockets. */
 export const deniesUnfilteredSockets = ({ syscalls }: Seccomp): boolean =>
   !syscalls.some(isForUnfiltered) &&
   syscalls.some(({ names, args }) => names[0] === "socket" && args?.[0]?.value === FAMILIES_BELOW);

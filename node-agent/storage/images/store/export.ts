@@ -38,8 +38,7 @@ async function* keepingBlobs(disk: StoreDisk, archive: AsyncIterable<Uint8Array>
 export const imageExport = (disk: StoreDisk) => ({
   /**
    * Yields images as an OCI layout (tar), without the blobs with the digests `omitted`. If that is undefined, Docker can load the
-   * archive too. Throws `not_found` when there is
-   * no such image, or when it was loaded by an earlier version, which did not keep the archives of layers.
+   * archive too. Throws `not_found` when there is no such image, or when blobs of it are missing.
    */
   async save(refs: readonly string[], omitted?: readonly string[]): Promise<AsyncIterable<Uint8Array>> {
     const entries: LayoutEntry[] = [];

@@ -1,0 +1,67 @@
+// The view of format 1 has no checksum. Its leader has sent the backends inside of the services, endpoints without their service,
+// and published ports without their network. Later agents have saved such items too, while they had that leader.
+import { readReplacedFile, replaceFile } from "#base/node/replaced-file.ts";
+import { messageIn, withChecksum } from "#node-agent/cluster/session/view.ts";
+import { viewPath } from "#node-agent/cluster/session/view-store.ts";
+import { type Assignment, Assignments, type Backend, Endpoint } from "#proto/gen/dispatcher.ts";
+import { endpointKey, fullKey, publishKey } from "#proto/node-view/keys.ts";
+import type { Step } from "./step.ts";
+
+/** The kind COMPLETE, and the tag of the sequence number. */
+const FORMAT_1_START = Buffer.from([0x08, 0x01, 0x18]);
+
+const withoutChecksum = (file: Buffer): Buffer | undefined =>
+  file.subarray(0, FORMAT_1_START.length).equals(FORMAT_1_START) ? file : undefined;
+
+const isOld = ({ item }: Assignment): boolean =>
+  (item?.$case === "service" && item.value.backends.length > 0) ||
+  (item?.$case === "publish" && item.value.networkId === "");
+
+const ingressIdIn = (put: readonly Assignment[]): string | undefined => {
+  const networks = put.flatMap(({ item }) => (item?.$case === "network" ? [item.value] : []));
+  return networks.find(({ spec }) => spec?.ingress)?.id;
+};
+
+const withBackendsAsEndpoints = (put: readonly Assignment[]): Assignment[] => {
+  const items = new Map(put.map(({ key, item }) => [key, item]));
+  const ingressId = ingressIdIn(put);
+  const addBackend = (networkId: string, serviceId: string, { taskId, slot, taskName, ipv4, ipv6 }: Backend): void => {
+    const key = fullKey(networkId, endpointKey(taskId));
+    const known = items.get(key);
+    // Only networks that span nodes had endpoints.
+    const endpoint =
+      known?.$case === "endpoint" ? known.value : Endpoint.fromPartial({ networkId, taskId, ipv4, ipv6 });
+    items.set(key, { $case: "endpoint", value: { ...endpoint, serviceId, slot, taskName } });
+  };
+  for (const { key, item } of put.filter(isOld)) {
+    if (item?.$case === "service") {
+      const { networkId, serviceId, backends } = item.value;
+      for (const backend of backends) addBackend(networkId, serviceId, backend);
+      items.set(key, { $case: "service", value: { ...item.value, backends: [] } });
+    } else if (item?.$case === "publish" && ingressId !== undefined) {
+      const { serviceId, backends } = item.value;
+      for (const backend of backends) addBackend(ingressId, serviceId, backend);
+      items.delete(key);
+      const value = { ...item.value, networkId: ingressId, backends: [] };
+      items.set(fullKey(ingressId, publishKey(serviceId)), { $case: "publish", value });
+    }
+  }
+  return [...items].map(([key, item]) => ({ key, item }));
+};
+
+export const savedView: Step = {
+  name: "004-saved-view",
+  // Without a usable view, containers keep running until the managers send one.
+  canWait: true,
+  items: ({ dataDir }) => [viewPath(dataDir)],
+  migrate(path) {
+    const file = readReplacedFile(path);
+    const bytes = file && (messageIn(file) ?? withoutChecksum(file));
+    if (bytes === undefined) return;
+    const message = Assignments.decode(bytes);
+    const hasChecksum = bytes !== file;
+    if (hasChecksum && !message.put.some(isOld)) return;
+    const migrated = { ...message, put: withBackendsAsEndpoints(message.put) };
+    replaceFile(path, withChecksum(Assignments.encode(migrated).finish()));
+  },
+};
