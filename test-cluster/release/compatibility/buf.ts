@@ -19,6 +19,10 @@ export const PROTO_FOLDER = resolve(import.meta.dirname, "../../../proto/v1");
 const buf = async (...args: string[]): Promise<Buffer> =>
   (await promisify(execFile)(process.execPath, [BUF, ...args], { encoding: "buffer" })).stdout;
 
+/** The files as an encoded FileDescriptorSet. Comments and layout have no effect on it. */
+export const descriptorsOf = (folder: string): Promise<Buffer> =>
+  buf("build", folder, "--as-file-descriptor-set", "--exclude-source-info", "--output", "-");
+
 /** Writes the descriptors of these messages, and of all that they contain, to the file `path`. */
 const extract = async (folder: string, messages: readonly string[], path: string): Promise<string> => {
   await buf("build", folder, ...messages.map((name) => `--type=tswarm.v1.${name}`), "--output", path);

@@ -40,7 +40,7 @@ export const readBackup = async (path: string, unlockKey: string): Promise<State
 
 /** Runs the migrations as a new leader does. Returns how many objects they have written. */
 export const migrateState = async (state: State): Promise<number> => {
-  const now = Math.max(...state.all("node").map(({ meta }) => meta!.updatedAt));
+  const now = Math.max(...Array.from(state.all("node"), ({ meta }) => meta!.updatedAt));
   let created = 0;
   let written = 0;
   const commit: Commit = async (operation) => {
