@@ -4,6 +4,7 @@ import { randomBytes } from "node:crypto";
 import { existsSync, readdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
+import { combinations } from "#base/testing/repetitions.ts";
 import { killBackground, startTsctl } from "#test-cluster/e2e/background-tsctl.ts";
 import { folderStorage, type Storage } from "#test-cluster/e2e/backup-storage.ts";
 import { eventually, exec, list, refused, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
@@ -118,33 +119,32 @@ describe("the backup of a volume", function () {
     ],
     "restic uploads": [{}, (node) => existsSync(join(volumesDir(node), ".view-data/volume.json"))],
   };
-  for (const [step, [backup, hasBegun]] of Object.entries(STEPS))
-    for (const victim of ["client", "agent", "leader"])
-      it(`ends well if the ${victim} is killed while ${step}`, async () => {
-        const { ID, Node } = task();
-        deploy(backup);
-        const [written, manager, known] = [lines(), cluster.managerPid(leader()), snapshots().length];
-        const command = start("backup now data");
-        await untilStep(() => hasBegun(Node));
-        if (victim === "client") command.child.kill("SIGKILL");
-        else if (victim === "leader") process.kill(manager, "SIGKILL");
-        else {
-          await killAgent(Node);
-          const file = join(volumesDir(Node), "data/_data/z");
-          const size = (): string => cluster.onHost(Node, "stat", "-c", "%s", file);
-          const before = size();
-          if (!("consistent" in backup))
-            await eventually("the task writes without its agent", 5_000, () => size() !== before);
-          await cluster.startAgent(Node);
-        }
-        if (victim !== "client") expect(await command.exit, command.text()).to.equal(0);
-        const saved = await eventually("there is a snapshot", 60_000, () => snapshots().slice(known).at(-1));
-        expectConsistent(saved.ID, written);
-        await expectWriting();
-        // A new agent treats a stopped task as after a reboot, so the managers may replace it.
-        if (victim !== "agent" || !("consistent" in backup)) expect(task().ID).to.equal(ID);
-        await eventually("no copy is left", 20_000, () => readdirSync(volumesDir(Node)).join() === "data");
-      });
+  for (const [[step, [backup, hasBegun]], victim] of combinations(Object.entries(STEPS), ["client", "leader", "agent"]))
+    it(`ends well if the ${victim} is killed while ${step}`, async () => {
+      const { ID, Node } = task();
+      deploy(backup);
+      const [written, manager, known] = [lines(), cluster.managerPid(leader()), snapshots().length];
+      const command = start("backup now data");
+      await untilStep(() => hasBegun(Node));
+      if (victim === "client") command.child.kill("SIGKILL");
+      else if (victim === "leader") process.kill(manager, "SIGKILL");
+      else {
+        await killAgent(Node);
+        const file = join(volumesDir(Node), "data/_data/z");
+        const size = (): string => cluster.onHost(Node, "stat", "-c", "%s", file);
+        const before = size();
+        if (!("consistent" in backup))
+          await eventually("the task writes without its agent", 5_000, () => size() !== before);
+        await cluster.startAgent(Node);
+      }
+      if (victim !== "client") expect(await command.exit, command.text()).to.equal(0);
+      const saved = await eventually("there is a snapshot", 60_000, () => snapshots().slice(known).at(-1));
+      expectConsistent(saved.ID, written);
+      await expectWriting();
+      // A new agent treats a stopped task as after a reboot, so the managers may replace it.
+      if (victim !== "agent" || !("consistent" in backup)) expect(task().ID).to.equal(ID);
+      await eventually("no copy is left", 20_000, () => readdirSync(volumesDir(Node)).join() === "data");
+    });
 
   it("follows the schedule, reports failures, and removes old snapshots", async () => {
     deploy({});
@@ -186,26 +186,26 @@ describe("the backup of a volume", function () {
     deploy({ consistent: "none" });
   });
 
-  for (const victim of ["agent", "leader"])
-    for (const [step, line] of Object.entries({ fetching: /fetching/, switching: /switching/ }))
-      it(`restores it if the ${victim} is killed while ${step}`, async () => {
-        at("backup now data");
-        exec(cluster, "s_db.1", "touch", "/data/later");
-        const [{ Node }, manager] = [task(), cluster.managerPid(leader())];
-        const command = start("volume restore --snapshot latest data");
-        await command.printed(line);
-        if (victim === "leader") process.kill(manager, "SIGKILL");
-        else {
-          await killAgent(Node);
-          await cluster.startAgent(Node);
-        }
-        expect(await command.exit, command.text()).to.equal(0);
-        await expectWriting();
-        const [kept] = /replaced-\S+/.exec(command.text())!;
-        const has = (volume: string): boolean => existsSync(join(volumesDir(Node), volume, "_data/later"));
-        expect([has("data"), has(kept)]).to.deep.equal([false, true]);
-        at(`volume rm ${kept}`);
-      });
+  const RESTORE_STEPS = { fetching: /fetching/, switching: /switching/ };
+  for (const [victim, [step, line]] of combinations(["leader", "agent"], Object.entries(RESTORE_STEPS)))
+    it(`restores it if the ${victim} is killed while ${step}`, async () => {
+      at("backup now data");
+      exec(cluster, "s_db.1", "touch", "/data/later");
+      const [{ Node }, manager] = [task(), cluster.managerPid(leader())];
+      const command = start("volume restore --snapshot latest data");
+      await command.printed(line);
+      if (victim === "leader") process.kill(manager, "SIGKILL");
+      else {
+        await killAgent(Node);
+        await cluster.startAgent(Node);
+      }
+      expect(await command.exit, command.text()).to.equal(0);
+      await expectWriting();
+      const [kept] = /replaced-\S+/.exec(command.text())!;
+      const has = (volume: string): boolean => existsSync(join(volumesDir(Node), volume, "_data/later"));
+      expect([has("data"), has(kept)]).to.deep.equal([false, true]);
+      at(`volume rm ${kept}`);
+    });
 
   it("restores it when its node is lost, and the old copy does not count when that node returns", async () => {
     const lost = task().Node;

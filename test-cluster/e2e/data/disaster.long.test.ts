@@ -33,7 +33,9 @@ const APP_STACK = {
   },
 };
 
-const KINDS = { folder: folderStorage, SFTP: sftpStorage, S3: s3Storage };
+const REMOTE_KINDS = { SFTP: sftpStorage, S3: s3Storage };
+/** host-restore.long.test.ts restores from a folder too. */
+const KINDS = process.env.THOROUGH === "1" ? { folder: folderStorage, ...REMOTE_KINDS } : REMOTE_KINDS;
 
 for (const [kind, createStorage] of Object.entries(KINDS))
   describe(`the loss of all machines, with backups in ${kind}`, function () {

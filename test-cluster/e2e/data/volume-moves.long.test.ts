@@ -4,6 +4,7 @@ import { randomBytes } from "node:crypto";
 import { readdirSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
+import { combinations } from "#base/testing/repetitions.ts";
 import { killBackground, startTsctl } from "#test-cluster/e2e/background-tsctl.ts";
 import { eventually, exec, list, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
 import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
@@ -64,20 +65,24 @@ describe("the move of a volume", function () {
     await cluster?.down();
   });
 
-  for (const [phase, line] of Object.entries(PHASES))
-    for (const victim of ["client", "source", "destination", "leader"])
-      it(`ends well if the ${victim} is killed while ${phase}`, async () => {
-        const { from, to } = route();
-        const manager = cluster.managerPid(leader());
-        const move = start(`volume move data --to ${to}`);
-        await move.printed(line);
-        if (victim === "client") move.child.kill("SIGKILL");
-        else if (victim === "leader") process.kill(manager, "SIGKILL");
-        else await restartAgent(victim === "source" ? from : to);
-        const last = victim === "client" ? start(`volume move data --to ${to}`) : move;
-        expect(await last.exit, last.text()).to.equal(0);
-        await expectOneCompleteCopy(to);
-      });
+  for (const [[phase, line], victim] of combinations(Object.entries(PHASES), [
+    "client",
+    "source",
+    "destination",
+    "leader",
+  ]))
+    it(`ends well if the ${victim} is killed while ${phase}`, async () => {
+      const { from, to } = route();
+      const manager = cluster.managerPid(leader());
+      const move = start(`volume move data --to ${to}`);
+      await move.printed(line);
+      if (victim === "client") move.child.kill("SIGKILL");
+      else if (victim === "leader") process.kill(manager, "SIGKILL");
+      else await restartAgent(victim === "source" ? from : to);
+      const last = victim === "client" ? start(`volume move data --to ${to}`) : move;
+      expect(await last.exit, last.text()).to.equal(0);
+      await expectOneCompleteCopy(to);
+    });
 
   it("goes through the leader if a firewall is between the nodes", async () => {
     const { from, to } = route();

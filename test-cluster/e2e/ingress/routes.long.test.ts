@@ -4,6 +4,7 @@ import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
 import { chromium } from "playwright-core";
+import { repetitions } from "#base/testing/repetitions.ts";
 import { eventually, ROOT, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
 import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
 import { run } from "#test-cluster/harness/namespaces/system.ts";
@@ -132,9 +133,10 @@ describe("routes", () => {
     });
   });
 
-  it("lose no request and no kept connection in 20 rolling updates", async () => {
+  const UPDATES = repetitions(20);
+  it(`lose no request and no kept connection in ${UPDATES} rolling updates`, async () => {
     const { keptConnections } = await withoutLoss(visitor, LOAD, () => {
-      for (let i = 0; i < 20; i++) at("service", "update", "--force", "shop");
+      for (let i = 0; i < UPDATES; i++) at("service", "update", "--force", "shop");
     });
     expect(keptConnections).to.equal(2 * ADDRESSES.length);
   }).timeout(900_000);

@@ -44,8 +44,8 @@ const sharePackages = (root: string, tree: string): void => {
   const installed = "node_modules/.package-lock.json";
   if (read(root, installed) === undefined || read(root, "package-lock.json") !== read(tree, "package-lock.json"))
     return;
-  if (read(root, installed) === read(tree, installed)) return;
-  linkFolder(join(root, "node_modules"), join(tree, "node_modules"));
+  if (read(root, installed) !== read(tree, installed))
+    linkFolder(join(root, "node_modules"), join(tree, "node_modules"));
   // A new file, because the link shares its time with the working tree.
   rmSync(join(tree, "node_modules/.installed"), { force: true });
   writeFileSync(join(tree, "node_modules/.installed"), "");
