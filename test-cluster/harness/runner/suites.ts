@@ -67,7 +67,7 @@ const RULES: readonly (readonly [pattern: string, home: Home])[] = [
     "node-agent/{network/flows,containers/{logs,runtime/oci},cluster/{membership/state,session},tasks/steps}/**",
     "unit",
   ],
-  ["{net,node-agent,test-cluster/harness/images}/**", "components"],
+  ["{net,node-agent,test-cluster/{harness/images,release/upgrade}}/**", "components"],
 ];
 
 /** @throws if no suite would run the file */

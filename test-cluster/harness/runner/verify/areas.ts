@@ -79,7 +79,7 @@ const CONTROL_PLANE = [
      node-agent/tasks/reconcile/hold-writers.ts tsctl/backup/** tsctl/volume/restore-snapshot.ts
      tsctl/cluster/restore-{volumes,repository}.ts tsctl/host/{restore,await-recovery,steps}.ts
      node-agent/storage/images/restore-images.ts node-agent/api/restore-calls.ts`,
-    `e2e/data/{backups,changed-state,disaster,host-restore,saved-images,stored-repositories}.long
+    `e2e/data/{backups,changed-state,disaster,host-restore,saved-images}.long
      e2e/workloads/held-tasks.long`,
   ),
   area(
@@ -436,7 +436,7 @@ const SCENARIOS = [
 const INSTALLATION = [
   area(
     "tsctl/{deb,host}/** scripts/deb.ts scripts/deb/** deploy/install.sh deploy/{debian,systemd}/** bin/tswarm-{agent,compile-helpers,private-mounts}",
-    "release/install/{install,make-host,cluster-upgrade,host-restore,tunnels,machine,shutdown,https,arm64,tutorial}",
+    "release/install/{install,make-host,cluster-upgrade,old-release,host-restore,tunnels,machine,shutdown,https,arm64,tutorial}",
   ),
   area(
     "base/host-packages.ts package*.json bin/{tsctl,*.cjs} scripts/{build,bundle-node,helpers,lazy-imports,version}.ts scripts/prepare.mjs",
