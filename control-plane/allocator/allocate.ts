@@ -22,7 +22,6 @@ import { isReady } from "#proto/model/node.ts";
 import { nodeName, objectName, specName } from "#proto/model/object-names.ts";
 import { isWanted } from "#proto/model/task.ts";
 import { errorFields, taskError } from "#proto/model/task-error.ts";
-import { versionOfField } from "#proto/versions.ts";
 import { type Lookups, newLookups, type Pair, pinnedOn, waitText } from "./addresses.ts";
 import { attach, leavingClient, nameInterfaces } from "./attach.ts";
 import { heirOf } from "./heirs.ts";
@@ -174,9 +173,6 @@ const completeService = (tx: Tx, service: Service): void => {
   if (lacksPorts(spec, service.ports))
     ignoreRefusal(() => {
       const allocated = allocateServicePorts(tx, spec, service.ports, service.id);
-      // Only requests of users check the versions of the nodes and raise that of the cluster.
-      const version = tx.cluster()?.requiredVersion ?? 1;
-      if (allocated.portsByAddress && version < versionOfField("Service.portsByAddress")) return;
       tx.put("service", { ...tx.get("service", service.id)!, ...allocated });
     });
 };

@@ -47,7 +47,10 @@ const setup = (subnetsOfB: readonly Partial<Subnet>[] = [{ subnet: "10.2.0.0/29"
     expect(state.apply(state.index + 1, { id: newId(), time: clock.now(), changes: tx.changes() }).ok).to.equal(true);
   };
   const report = (task: Task, to: TaskState): void =>
-    write((tx) => tx.put("task", { ...task, status: { ...task.status!, state: to, pid: 7, at: clock.now() } }));
+    write((tx) => {
+      const status = { ...task.status!, state: to, pid: 7, at: clock.now() };
+      tx.put("task", { ...task, status, runningSince: to === TaskState.TASK_RUNNING ? clock.now() : undefined });
+    });
   /** @param stops whether agents end the tasks that should stop */
   const run = async (seconds: number, stops = true): Promise<void> => {
     for (let i = 0; i < seconds; i++) {

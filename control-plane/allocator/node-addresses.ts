@@ -2,18 +2,7 @@
 // it forwards connections to published ports to the task's node. While the cluster has routes, its proxy has addresses too.
 import type { Tx } from "#control-plane/state/types.ts";
 import type { Network } from "#proto/gen/types.ts";
-import { hasAddressList, listedAddress, withoutAddressList } from "#proto/model/listed-addresses.ts";
 import { addressPair, type Lookups, newLookups } from "./addresses.ts";
-
-/** Gives the nodes the addresses that a network of format 1 lists for them. Other ones would break connections. */
-const moveListedAddresses = (tx: Tx, network: Network): void => {
-  const isFree = (address: string): boolean => address === "" || tx.addressHolder(network.id, address) === undefined;
-  for (const node of [...tx.all("node")]) {
-    const ingress = node.ingress === undefined ? listedAddress(network, node.id) : undefined;
-    if (ingress !== undefined && isFree(ingress.ipv4) && isFree(ingress.ipv6)) tx.put("node", { ...node, ingress });
-  }
-  tx.put("network", withoutAddressList(network));
-};
 
 /** Gives all nodes addresses on `network` in this field. Without a network, it releases them. */
 const assign = (tx: Tx, field: "ingress" | "proxy", network: Network | undefined, lookups: Lookups): void => {
@@ -35,7 +24,6 @@ const assign = (tx: Tx, field: "ingress" | "proxy", network: Network | undefined
 export const completeNodes = (tx: Tx, last?: Map<string, string>): void => {
   const ingress = tx.ingressNetwork();
   const network = ingress === undefined || ingress.subnets.length === 0 ? undefined : ingress;
-  if (network !== undefined && hasAddressList(network)) moveListedAddresses(tx, network);
   const lookups = newLookups(last);
   assign(tx, "ingress", network, lookups);
   assign(tx, "proxy", tx.hasRoutes() ? network : undefined, lookups);

@@ -4,12 +4,11 @@ import { fieldError, TswarmError } from "#base/errors.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { firstAddress } from "#net/ipam/addresses.ts";
 import { freeSubnet, uniqueLocalPool } from "#net/ipam/pools.ts";
-import { blockOf, canonicalPrefix, readBlock } from "#net/ipam/prefix.ts";
+import { blockOf, canonicalPrefix } from "#net/ipam/prefix.ts";
 import { canonicalAddress, type Family } from "#net/model/cidr.ts";
 import { isRoutedByParent, overlayOptions } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { LAST_VNI } from "#net/model/option-values.ts";
-import { TRANSIT_PAIRS } from "#net/model/own-prefixes.ts";
 import type { IpamConfig, NetworkSpec, Subnet } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { coded } from "#proto/model/reasons.ts";
@@ -98,12 +97,10 @@ const requestedSubnet = (
   );
 };
 
-/** Leaves out malformed pools, which earlier versions have accepted. */
 const clusterPools = (tx: ReadTx, family: Family): Pools => {
   const cluster = tx.cluster();
   const { pools, length } = poolsOf(cluster?.spec, family);
-  const valid = pools.filter((pool) => readBlock(pool)?.family === family);
-  if (valid.length > 0) return { pools: valid, length };
+  if (pools.length > 0) return { pools, length };
   return { pools: family === 4 ? DEFAULT_POOLS.v4 : [uniqueLocalPool(cluster?.id ?? "")], length };
 };
 
@@ -130,7 +127,7 @@ function* searchesFor(tx: ReadTx, spec: NetworkSpec, family: Family): Generator<
   const choices = poolsFor(spec, family, { pools, length });
   yield { choices, avoided: all };
   yield { choices, avoided: decisive };
-  // The route may be newer than the cluster, or an earlier version has created the cluster without looking at routes.
+  // The route may be newer than the cluster.
   if (pools.every(isDefaultPool)) {
     const spare = [{ pools: SPARE_POOLS, length }];
     yield { choices: spare, avoided: all };
@@ -203,14 +200,10 @@ export const addSubnets = (tx: ReadTx, spec: NetworkSpec, from: number): Subnet[
 export const needsVni = ({ driver, configOnly }: NetworkSpec): boolean =>
   !configOnly && driverProperties(driver).spansNodes;
 
-/**
- * The VNIs in use, by VNI modulo TRANSIT_PAIRS. A node derives the transit addresses of an overlay from this remainder,
- * so two VNIs with the same remainder conflict.
- */
-const usedVnis = (tx: ReadTx): Map<number, { readonly vni: number; readonly name: string }> => {
-  const used = new Map<number, { vni: number; name: string }>();
-  for (const { vni, spec, id } of tx.all("network"))
-    if (vni !== 0) used.set(vni % TRANSIT_PAIRS, { vni, name: specName(spec) || id });
+/** The names of the networks, by their VNIs. */
+const usedVnis = (tx: ReadTx): Map<number, string> => {
+  const used = new Map<number, string>();
+  for (const { vni, spec, id } of tx.all("network")) if (vni !== 0) used.set(vni, specName(spec) || id);
   return used;
 };
 
@@ -224,15 +217,14 @@ export const allocateVni = (tx: ReadTx, spec: NetworkSpec): number => {
   const used = usedVnis(tx);
   const { vni: wanted } = overlayOptions(spec.options);
   if (wanted !== 0) {
-    const other = used.get(wanted % TRANSIT_PAIRS);
+    const other = used.get(wanted);
     if (other === undefined) return wanted;
-    const why = other.vni === wanted ? "" : `, which needs the same addresses on the nodes as ${wanted}`;
-    const reason = `network ${other.name} has the VNI ${other.vni}${why}`;
+    const reason = `network ${other} has the VNI ${wanted}`;
     throw fieldError("conflict", "options.vxlanid", reason, "Choose another one, or leave it out to get a free one");
   }
-  const isFree = (vni: number): boolean => !used.has(vni % TRANSIT_PAIRS);
-  const highest = Math.max(FIRST_VNI - 1, ...[...used.values()].map((u) => u.vni));
+  const isFree = (vni: number): boolean => !used.has(vni);
+  const highest = Math.max(FIRST_VNI - 1, ...used.keys());
   for (let vni = highest + 1; vni <= LAST_VNI; vni++) if (isFree(vni)) return vni;
-  for (let vni = FIRST_VNI; vni < FIRST_VNI + TRANSIT_PAIRS; vni++) if (isFree(vni)) return vni;
+  for (let vni = FIRST_VNI; vni <= LAST_VNI; vni++) if (isFree(vni)) return vni;
   throw new TswarmError("exhausted", "no VNI is free for another overlay network: remove unused ones");
 };

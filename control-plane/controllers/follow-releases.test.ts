@@ -18,7 +18,7 @@ describe("the leader's care for releases", () => {
     follower.start();
     expect(await stored()).to.eql(["1 deploying"]);
     const [task] = state.tasksOfService(state.serviceByName("shop_web").id);
-    await write((tx) => tx.put("task", { ...task, status: { ...task.status, pid: 1 } }));
+    await write((tx) => tx.put("task", { ...task, status: { ...task.status, pid: 1 }, runningSince: clock.now() }));
     expect(await stored()).to.eql(["1 succeeded"]);
     await call("root", "deployStack", stackOf("shop", [webOf("shop", {}, { update: { parallelism: 2 } })]));
     expect(await stored()).to.eql(["2 succeeded", "1 succeeded"]);

@@ -95,8 +95,7 @@ export const createImageGate = (
     byService.set(task.serviceId, transfers.set(key, transfer));
     const onEnd = (error: TswarmError | undefined): void => {
       if (controller.signal.aborted) return;
-      // An older agent gets the image with its task.
-      transfer.isDone = error === undefined || error.code === "unsupported";
+      transfer.isDone = error === undefined;
       if (transfer.isDone) release(transfer);
       else if (!error!.retryable) transfer.error = `${nodeName(node)} can't get the image: ${error!.message}`;
       transfer.cancel = clock.after(error?.retryable ? RETRY_MS : ANSWER_MS, () => {

@@ -1,5 +1,3 @@
-// The command-line arguments of the manager process, which the agent starts.
-import { dirname, join } from "node:path";
 import { parseArgs } from "node:util";
 
 export type ManagerConfig = {
@@ -41,7 +39,7 @@ export const parseManagerConfig = (argv: readonly string[]): ManagerConfig => {
       "log-level": { type: "string", default: "info" },
     },
   });
-  const need = (name: "data-dir" | "identity-dir" | "socket" | "listen" | "advertise"): string => {
+  const need = (name: "data-dir" | "identity-dir" | "agent-socket" | "socket" | "listen" | "advertise"): string => {
     const value = values[name];
     if (value === undefined) throw new Error(`--${name} is missing`);
     return value;
@@ -50,8 +48,7 @@ export const parseManagerConfig = (argv: readonly string[]): ManagerConfig => {
     dataDir: need("data-dir"),
     identityDir: need("identity-dir"),
     socket: need("socket"),
-    // An agent of an earlier version starts this manager if the package was upgraded without a restart.
-    agentSocket: values["agent-socket"] ?? join(dirname(need("socket")), "tswarm.sock"),
+    agentSocket: need("agent-socket"),
     listen: need("listen"),
     advertise: need("advertise"),
     join: values.join.split(",").filter((a) => a !== ""),

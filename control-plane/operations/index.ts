@@ -17,7 +17,6 @@ export {
   updateCluster,
 } from "./cluster/cluster.ts";
 export { checkNodeVersion } from "./cluster/cluster-version.ts";
-export { createViewer, removeViewer } from "./cluster/viewers.ts";
 export { selectFiles, selectNetworks, selectNodes, selectServices, selectTasks } from "./filters.ts";
 export { withRegistryAuth } from "./images/registry-auth.ts";
 export { beginRekey } from "./networks/encryption.ts";

@@ -36,12 +36,12 @@ export type Absence = {
 type Moment = Pick<View, "tx" | "service" | "ctx">;
 
 export const provenAt = (service: Service, task: Task): number =>
-  (task.runningSince ?? changedAt(task)) + Math.min(updateConfigOf(service).monitorMs, LONGEST_PROBATION_MS);
+  task.runningSince! + Math.min(updateConfigOf(service).monitorMs, LONGEST_PROBATION_MS);
 
 const patienceFor = ({ spec, status }: Task): number =>
   BROKEN_AFTER_MS + (spec?.container?.health?.startPeriodMs || status?.health?.startPeriodMs || 0);
 
-/** The task for which a planned change has stopped the replica, until it runs. Earlier releases only set `replacesRunning`. */
+/** The task for which a planned change has stopped the replica, until it runs. */
 export const plannedReplacement = ({ starting }: ClassifiedSlot): Task | undefined =>
   starting.find(
     (task) => isStoppedForBackup(task.status) || ((task.holdsBudget || task.replacesRunning) && !hasRun(task)),

@@ -451,16 +451,6 @@ describe("tasks of nodes that do not report", () => {
         expect(backends()).to.deep.equal(isOutdated ? [replacement!.id] : first);
       });
 
-    it("displace no replacement if their agent is too old to say that they have exited", () => {
-      clusterVersion = 11;
-      start(2, 4);
-      fail(["n2"]);
-      cluster.settle();
-      bringBack("n2");
-      cluster.settle();
-      expect(counts()).to.deep.equal([4, 0, 0, 0]);
-    });
-
     it("stop if their replacements are spread as well", () => {
       const node = start(3, 2);
       fail([node]);

@@ -14,7 +14,7 @@ import {
 } from "#proto/gen/types.ts";
 import { isLost } from "#proto/model/node.ts";
 import { isGlobal } from "#proto/model/service.ts";
-import { avoidedBy, changedAt, hasEnded, isLive, isWanted, isWorking, observed } from "#proto/model/task.ts";
+import { avoidedBy, hasEnded, isLive, isWanted, isWorking, observed } from "#proto/model/task.ts";
 import { withPlainName } from "#proto/model/used-images.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { hostPorts, ingressPorts, samePort } from "#specs/network/ports.ts";
@@ -212,7 +212,7 @@ export const isOutdated = (slot: Slot): boolean =>
 export const settledSince = (slot: Slot): number | undefined => {
   const task = slot.current.find(isLive);
   if (task === undefined) return slot.finished && !isOutdated(slot) ? 0 : undefined;
-  return isWorking(task) ? (task.runningSince ?? changedAt(task)) : undefined;
+  return isWorking(task) ? task.runningSince : undefined;
 };
 
 /**

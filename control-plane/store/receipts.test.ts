@@ -6,7 +6,7 @@ import type { Tx } from "#control-plane/state/types.ts";
 import { MAX_PROPOSAL_BYTES } from "#control-plane/store/log/limits.ts";
 import { createMemoryLog } from "#control-plane/store/log/testing/memory-log.ts";
 import { createReplicatedState } from "#control-plane/store/replicated-state.ts";
-import { Node, Service, SharedFile } from "#proto/gen/types.ts";
+import { Service, SharedFile } from "#proto/gen/types.ts";
 
 const startManager = (seed: number) => {
   const clock = createManualClock();
@@ -66,19 +66,5 @@ describe("a repeated write", () => {
       return "x".repeat(2_000);
     };
     expect((await replicated.write(operation, REQUEST)).index).to.equal(1);
-  });
-
-  it("is only safe if it began after the last upgrade", async () => {
-    const { replicated, clock } = startManager(1);
-    const report = (clusterVersion: number) =>
-      replicated.write((tx) =>
-        tx.put("node", Node.fromPartial({ ...tx.get("node", "n"), id: "n", description: { clusterVersion } })),
-      );
-    await report(11);
-    await clock.pass(5_000);
-    expect(replicated.repeatWindowMs()).to.equal(0);
-    await report(12);
-    await clock.pass(3_000);
-    expect(replicated.repeatWindowMs()).to.equal(3_000);
   });
 });

@@ -4,15 +4,13 @@
 import { deserialize, serialize } from "node:v8";
 import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
-import { nodesBehind, versionOfMember } from "#control-plane/state/node-versions.ts";
-import type { State, StateEvent } from "#control-plane/state/types.ts";
+import type { State } from "#control-plane/state/types.ts";
 import type { Command, Receipt } from "#proto/gen/store.ts";
 import { coded } from "#proto/model/reasons.ts";
 import { CLUSTER_VERSION } from "#proto/versions.ts";
 
-/** Earlier agents and managers drop the id of a request. */
-const FIRST_VERSION = 12;
-const KEPT_MS = 120_000;
+/** Requests that began at most this long ago can be repeated. */
+export const REPEAT_WINDOW_MS = 120_000;
 const MAX_RESULT_BYTES = 512 << 10;
 const MAX_KEPT_BYTES = 16 << 20;
 
@@ -23,8 +21,6 @@ export type Receipts = {
   add(index: number, command: Command): void;
   /** The result of an applied request. Throws `unknown_outcome` if it was applied, but its result is not known. */
   find<T>(requestId: string): Written<T> | undefined;
-  /** Requests that began at most this long ago can be repeated, in ms. */
-  windowMs(): number;
 };
 
 /** @param value plain data */
@@ -33,18 +29,10 @@ export const receiptOf = (value: unknown): Receipt | undefined => {
   return result.length > MAX_RESULT_BYTES ? undefined : { result, version: CLUSTER_VERSION };
 };
 
-const wasBehind = (event: StateEvent): boolean =>
-  event.table === "node" && versionOfMember(event.previous ?? event.object) < FIRST_VERSION;
-
 export const createReceipts = (state: State, clock: Pick<Clock, "monotonic">): Receipts => {
   /** Oldest first. */
   const kept = new Map<string, Receipt & { readonly index: number; readonly at: number }>();
   let keptBytes = 0;
-  /** When a node was last known to have an earlier version. */
-  let behindAt = Number.NEGATIVE_INFINITY;
-  state.watch(({ events }) => {
-    if (events.some(wasBehind)) behindAt = clock.monotonic();
-  });
 
   return {
     add(index, { id, receipt }) {
@@ -55,7 +43,7 @@ export const createReceipts = (state: State, clock: Pick<Clock, "monotonic">): R
         keptBytes += receipt.result.length;
       }
       for (const [oldId, old] of kept) {
-        if (at - old.at <= KEPT_MS && keptBytes <= MAX_KEPT_BYTES) break;
+        if (at - old.at <= REPEAT_WINDOW_MS && keptBytes <= MAX_KEPT_BYTES) break;
         kept.delete(oldId);
         keptBytes -= old.result.length;
       }
@@ -67,7 +55,5 @@ export const createReceipts = (state: State, clock: Pick<Clock, "monotonic">): R
       if (receipt === undefined && !state.hasApplied(requestId)) return undefined;
       throw new TswarmError("unknown_outcome", coded("result_lost", {}));
     },
-    windowMs: () =>
-      nodesBehind(state, FIRST_VERSION).length > 0 ? 0 : Math.floor(Math.min(clock.monotonic() - behindAt, KEPT_MS)),
   };
 };

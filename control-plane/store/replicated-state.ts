@@ -17,7 +17,7 @@ import { bundlesOf } from "#control-plane/store/bundles.ts";
 import { createEventLog, type EventLog } from "#control-plane/store/events/event-log.ts";
 import { MAX_PROPOSAL_BYTES } from "#control-plane/store/log/limits.ts";
 import type { Committed, ReplicatedLog, StateMachine } from "#control-plane/store/log/log.ts";
-import { createReceipts, type Receipts, receiptOf } from "#control-plane/store/receipts.ts";
+import { createReceipts, receiptOf } from "#control-plane/store/receipts.ts";
 import { MOST_CHANGES, splitChanges } from "#control-plane/store/split-changes.ts";
 import type { Event } from "#proto/gen/control.ts";
 import type { Change, Command } from "#proto/gen/store.ts";
@@ -59,8 +59,6 @@ export type ReplicatedState = {
   /** What happened recently, for users. */
   readonly events: EventLog;
   readonly machine: StateMachine;
-  /** See `Receipts.windowMs`. */
-  readonly repeatWindowMs: Receipts["windowMs"];
   /**
    * Connects the log, which must have been opened with `machine`. Until then, writes and barriers reject with
    * `unavailable`.
@@ -285,7 +283,6 @@ export const createReplicatedState = (
 
   return {
     state,
-    repeatWindowMs: receipts.windowMs,
     events,
     machine,
     context,

@@ -54,7 +54,6 @@ import {
   TaskSpec,
   TaskState,
   User,
-  Viewer,
   VolumeLoss,
   VolumeMove,
   VolumeRestore,
@@ -73,7 +72,7 @@ export const protobufFileName = "control.proto";
  * server name "tswarm-user", or it gets the small limits of joining nodes.
  *
  * An update replaces the whole spec, so a client must send back the fields that it does not know. One that can't should send
- * its cluster version in the header "tswarm-client-version". Its updates are then refused if they would remove newer settings.
+ * its cluster version in the header "tswarm-client-version". Its changes of specs are refused if the cluster requires a later one.
  */
 
 /** Progress of the rollout of a service's current spec. Computed by the same functions that the orchestrator uses. */
@@ -1414,30 +1413,15 @@ export interface GetUnlockKeyResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** Only name, credential and kind of the viewer are used. GetCluster returns all viewers. */
-export interface CreateViewerRequest {
-  viewer: Viewer | undefined;
-  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
-}
-
-export interface CreateViewerResponse {
-  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
-}
-
-export interface RemoveViewerRequest {
-  name: string;
-  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
-}
-
-export interface RemoveViewerResponse {
-  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
-}
-
-/** `lifetime_ms`: after this time the token expires; 0: never. */
+/**
+ * `lifetime_ms`: after this time the token expires; 0: never.
+ * `has_certificate`: for a viewer. `token.credential` is the SHA-256 of its certificate in DER, and `token.ca_digest` is empty.
+ */
 export interface CreateUserRequest {
   spec: UserSpec | undefined;
   token: TokenDigest | undefined;
   lifetimeMs: number;
+  hasCertificate?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1477,7 +1461,7 @@ export interface ListUsersRequest {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** With the viewers of CreateViewer. `ca_digests`: tokens with another one no longer work. The last one is for new tokens. */
+/** `ca_digests`: tokens with another one no longer work. The last one is for new tokens. */
 export interface ListUsersResponse {
   users: User[];
   caDigests: string[];
@@ -17290,284 +17274,6 @@ export const GetUnlockKeyResponse: MessageFns<GetUnlockKeyResponse> = {
   },
 };
 
-function createBaseCreateViewerRequest(): CreateViewerRequest {
-  return { viewer: undefined };
-}
-
-export const CreateViewerRequest: MessageFns<CreateViewerRequest> = {
-  encode(message: CreateViewerRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.viewer !== undefined) {
-      Viewer.encode(message.viewer, writer.uint32(10).fork()).join();
-    }
-    if (message._unknownFields !== undefined) {
-      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
-        const tag = parseInt(key, 10);
-        for (const value of values) {
-          writer.uint32(tag).raw(value);
-        }
-      }
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): CreateViewerRequest {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseCreateViewerRequest();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 1: {
-            if (tag !== 10) {
-              break;
-            }
-
-            message.viewer = Viewer.decode(reader, reader.uint32());
-            continue;
-          }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        const buf = reader.skip(tag & 7);
-
-        if (message._unknownFields === undefined) {
-          message._unknownFields = {};
-        }
-
-        const list = message._unknownFields[tag];
-
-        if (list === undefined) {
-          message._unknownFields[tag] = [buf];
-        } else {
-          list.push(buf);
-        }
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  create(base?: DeepPartial<CreateViewerRequest>): CreateViewerRequest {
-    return CreateViewerRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<CreateViewerRequest>): CreateViewerRequest {
-    const message = createBaseCreateViewerRequest();
-    message.viewer = (object.viewer !== undefined && object.viewer !== null)
-      ? Viewer.fromPartial(object.viewer)
-      : undefined;
-    return message;
-  },
-};
-
-function createBaseCreateViewerResponse(): CreateViewerResponse {
-  return {};
-}
-
-export const CreateViewerResponse: MessageFns<CreateViewerResponse> = {
-  encode(message: CreateViewerResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message._unknownFields !== undefined) {
-      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
-        const tag = parseInt(key, 10);
-        for (const value of values) {
-          writer.uint32(tag).raw(value);
-        }
-      }
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): CreateViewerResponse {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseCreateViewerResponse();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        const buf = reader.skip(tag & 7);
-
-        if (message._unknownFields === undefined) {
-          message._unknownFields = {};
-        }
-
-        const list = message._unknownFields[tag];
-
-        if (list === undefined) {
-          message._unknownFields[tag] = [buf];
-        } else {
-          list.push(buf);
-        }
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  create(base?: DeepPartial<CreateViewerResponse>): CreateViewerResponse {
-    return CreateViewerResponse.fromPartial(base ?? {});
-  },
-  fromPartial(_: DeepPartial<CreateViewerResponse>): CreateViewerResponse {
-    const message = createBaseCreateViewerResponse();
-    return message;
-  },
-};
-
-function createBaseRemoveViewerRequest(): RemoveViewerRequest {
-  return { name: "" };
-}
-
-export const RemoveViewerRequest: MessageFns<RemoveViewerRequest> = {
-  encode(message: RemoveViewerRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.name !== "") {
-      writer.uint32(10).string(message.name);
-    }
-    if (message._unknownFields !== undefined) {
-      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
-        const tag = parseInt(key, 10);
-        for (const value of values) {
-          writer.uint32(tag).raw(value);
-        }
-      }
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): RemoveViewerRequest {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseRemoveViewerRequest();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 1: {
-            if (tag !== 10) {
-              break;
-            }
-
-            message.name = reader.string();
-            continue;
-          }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        const buf = reader.skip(tag & 7);
-
-        if (message._unknownFields === undefined) {
-          message._unknownFields = {};
-        }
-
-        const list = message._unknownFields[tag];
-
-        if (list === undefined) {
-          message._unknownFields[tag] = [buf];
-        } else {
-          list.push(buf);
-        }
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  create(base?: DeepPartial<RemoveViewerRequest>): RemoveViewerRequest {
-    return RemoveViewerRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RemoveViewerRequest>): RemoveViewerRequest {
-    const message = createBaseRemoveViewerRequest();
-    message.name = object.name ?? "";
-    return message;
-  },
-};
-
-function createBaseRemoveViewerResponse(): RemoveViewerResponse {
-  return {};
-}
-
-export const RemoveViewerResponse: MessageFns<RemoveViewerResponse> = {
-  encode(message: RemoveViewerResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message._unknownFields !== undefined) {
-      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
-        const tag = parseInt(key, 10);
-        for (const value of values) {
-          writer.uint32(tag).raw(value);
-        }
-      }
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): RemoveViewerResponse {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseRemoveViewerResponse();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        const buf = reader.skip(tag & 7);
-
-        if (message._unknownFields === undefined) {
-          message._unknownFields = {};
-        }
-
-        const list = message._unknownFields[tag];
-
-        if (list === undefined) {
-          message._unknownFields[tag] = [buf];
-        } else {
-          list.push(buf);
-        }
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  create(base?: DeepPartial<RemoveViewerResponse>): RemoveViewerResponse {
-    return RemoveViewerResponse.fromPartial(base ?? {});
-  },
-  fromPartial(_: DeepPartial<RemoveViewerResponse>): RemoveViewerResponse {
-    const message = createBaseRemoveViewerResponse();
-    return message;
-  },
-};
-
 function createBaseCreateUserRequest(): CreateUserRequest {
   return { spec: undefined, token: undefined, lifetimeMs: 0 };
 }
@@ -17582,6 +17288,9 @@ export const CreateUserRequest: MessageFns<CreateUserRequest> = {
     }
     if (message.lifetimeMs !== 0) {
       writer.uint32(24).uint64(message.lifetimeMs);
+    }
+    if (message.hasCertificate !== undefined) {
+      writer.uint32(32).bool(message.hasCertificate);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -17631,6 +17340,14 @@ export const CreateUserRequest: MessageFns<CreateUserRequest> = {
             message.lifetimeMs = longToNumber(reader.uint64());
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.hasCertificate = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -17665,6 +17382,7 @@ export const CreateUserRequest: MessageFns<CreateUserRequest> = {
       ? TokenDigest.fromPartial(object.token)
       : undefined;
     message.lifetimeMs = object.lifetimeMs ?? 0;
+    message.hasCertificate = object.hasCertificate ?? undefined;
     return message;
   },
 };
@@ -28475,23 +28193,6 @@ export const ControlDefinition = {
       requestType: GetUnlockKeyRequest as typeof GetUnlockKeyRequest,
       requestStream: false,
       responseType: GetUnlockKeyResponse as typeof GetUnlockKeyResponse,
-      responseStream: false,
-      options: {},
-    },
-    createViewer: {
-      name: "CreateViewer",
-      requestType: CreateViewerRequest as typeof CreateViewerRequest,
-      requestStream: false,
-      responseType: CreateViewerResponse as typeof CreateViewerResponse,
-      responseStream: false,
-      options: {},
-    },
-    /** Ends the viewer's calls immediately. */
-    removeViewer: {
-      name: "RemoveViewer",
-      requestType: RemoveViewerRequest as typeof RemoveViewerRequest,
-      requestStream: false,
-      responseType: RemoveViewerResponse as typeof RemoveViewerResponse,
       responseStream: false,
       options: {},
     },

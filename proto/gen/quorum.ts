@@ -156,7 +156,7 @@ export interface QuorumStatusResponse {
   warnings: string[];
   /** the current period, which is longer than the setting in large clusters */
   heartbeatMs: number;
-  /** the lowest one of all nodes (proto/versions.ts); absent before version 3 */
+  /** the lowest one of all nodes (proto/versions.ts) */
   clusterVersion?:
     | number
     | undefined;

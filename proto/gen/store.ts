@@ -61,7 +61,7 @@ export interface Command {
   author?:
     | Author
     | undefined;
-  /** what has happened without a change, such as a refusal. Earlier versions ignore them */
+  /** what has happened without a change, such as a refusal */
   reported?: ReportedEvents | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }

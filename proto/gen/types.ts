@@ -395,7 +395,7 @@ export interface NodeDescription {
   cgroupFeatures?:
     | CgroupFeatures
     | undefined;
-  /** of the node's build (proto/versions.ts); absent before version 3 */
+  /** of the node's build (proto/versions.ts) */
   clusterVersion?:
     | number
     | undefined;
@@ -409,7 +409,7 @@ export interface NodeDescription {
     | undefined;
   /**
    * prefixes on which the host can publish ports: its addresses as /32 or /128, and ranges such as 127.0.0.0/8.
-   * Empty: unknown, as with earlier versions
+   * Empty: unknown
    */
   addresses: string[];
   volumeOwners: VolumeOwner[];
@@ -418,7 +418,7 @@ export interface NodeDescription {
   floating?:
     | FloatingStatus
     | undefined;
-  /** of the link with the node's address; empty if it has none, absent before version 12. A host with a copy of the disk has another */
+  /** of the link with the node's address; empty if it has none. A host with a copy of the disk has another */
   linkMac?:
     | string
     | undefined;
@@ -1432,7 +1432,7 @@ export interface Release {
   rollbackTo: number;
   /** a rollback has left it, so no other one returns to it by default */
   isAbandoned: boolean;
-  /** what it has made more open, for people. Earlier managers may drop it */
+  /** what it has made more open, for people */
   openings: string[];
   /** Clients don't get the following. */
   services: ReleasedService[];
@@ -1559,7 +1559,7 @@ export interface Service {
     | undefined;
   /**
    * It has a port in mode ingress whose number is published on another address too. Its ports with `host_ip` then claim
-   * only that address. Otherwise they claim the number, as in earlier versions.
+   * only that address. Otherwise they claim the number.
    */
   portsByAddress?:
     | boolean
@@ -1821,7 +1821,7 @@ export interface TaskStatus {
   vpnKey?:
     | string
     | undefined;
-  /** only if a secret or config has a signal. Earlier agents don't report it */
+  /** only if a secret or config has a signal */
   files?: FilesStatus | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -1981,7 +1981,7 @@ export interface Task {
   denials?:
     | RecordedDenials
     | undefined;
-  /** ms, clock of the leader: when the task was reported as running. Absent in other states, and in tasks of earlier versions */
+  /** ms, clock of the leader: when the task was reported as running. Absent in other states */
   runningSince?:
     | number
     | undefined;
@@ -2008,11 +2008,11 @@ export interface Task {
   isCanary?:
     | boolean
     | undefined;
-  /** absent in standalone containers, and in tasks of earlier versions */
+  /** absent in standalone containers */
   serviceTraits:
     | ServiceTraits
     | undefined;
-  /** absent in standalone containers, and in tasks of earlier versions */
+  /** absent in standalone containers, and if it is unknown */
   createReason?:
     | TaskReason
     | undefined;
@@ -2183,11 +2183,11 @@ export interface Cluster {
   encryption:
     | Encryption
     | undefined;
-  /** by name */
+  /** only migrations read it */
   viewers: Viewer[];
   /** The cluster of one node that Docker's clients see as a host outside of a swarm. Other nodes can't join it. */
   private: boolean;
-  /** The newest cluster version whose tables or settings were used. Nodes of an older one get no session. */
+  /** Nodes of an older cluster version get no session. The leader raises it when it has migrated all objects, and no node is behind. */
   requiredVersion?:
     | number
     | undefined;
@@ -2209,7 +2209,7 @@ export interface CaptureRecord {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** Somebody who may look at the cluster with `tsctl dashboard --listen`, but change nothing. */
+/** Only migrations read it, and turn it into a User. */
 export interface Viewer {
   name: string;
   /** SHA-256 of the viewer's token, or of the certificate in DER, in hex. Clients don't get it. */
@@ -2231,7 +2231,7 @@ export interface User {
   token:
     | TokenDigest
     | undefined;
-  /** a Viewer whose credential is that of a certificate */
+  /** a viewer whose credential is that of a certificate */
   hasCertificate: boolean;
   /** ms; of the token */
   issuedAt: number;

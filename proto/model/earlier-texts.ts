@@ -1,8 +1,7 @@
-// Earlier versions have stored and sent statuses and events with only a text. This migration gives them the codes that clients
-// ask for. The patterns are the formats of those versions, so they stay as they are when a message is reworded.
+// Only for the migrations of the control plane and of the agent. 0.1.0 has stored statuses with only a text, and this finds
+// their codes. The patterns are the formats of that release, so they stay as they are when a message is reworded.
 
 import type { ErrorInfo } from "#base/coded-text.ts";
-import type { Event } from "#proto/gen/control.ts";
 
 /** The named groups are the arguments. */
 const STATUS_FORMATS: Readonly<Record<string, RegExp>> = {
@@ -20,18 +19,4 @@ export const infoOfEarlierStatus = (error = ""): ErrorInfo | undefined => {
     if (found !== null) return { code, args: { ...found.groups } };
   }
   return undefined;
-};
-
-const CHANGE_FORMAT = /\b(image|replicas|role|availability): (\S+) -> ([^\s,]+)/g;
-
-export const infoOfEarlierEvent = ({ type, action, reason }: Event): ErrorInfo | undefined => {
-  const args: Record<string, string> = {};
-  if (action === "die" && reason === "exit code 0") return { code: "completed", args };
-  if (action === "health_status") return { code: reason === "healthy" ? "healthy" : "unhealthy", args };
-  if (action !== "update" || (type !== "service" && type !== "node")) return undefined;
-  for (const [, field, before, after] of reason.matchAll(CHANGE_FORMAT)) {
-    const name = field === "role" ? "desiredrole" : field;
-    Object.assign(args, { [`${name}.old`]: before, [`${name}.new`]: after });
-  }
-  return { code: "changed", args };
 };

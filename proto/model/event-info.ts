@@ -1,8 +1,6 @@
 // The codes of the reasons of events. An event about the error of a task has the code of that error instead.
 
-import { declareCodes, type ErrorInfo } from "#base/coded-text.ts";
-import type { Event } from "#proto/gen/control.ts";
-import { infoOfEarlierEvent } from "./earlier-texts.ts";
+import { declareCodes } from "#base/coded-text.ts";
 
 export const EVENT_REASONS = {
   completed: "exit code 0",
@@ -18,6 +16,3 @@ export const EVENT_REASONS = {
 } as const;
 
 export const { coded: eventReason } = declareCodes(EVENT_REASONS);
-
-/** What `event.reason` says. */
-export const eventInfoOf = (event: Event): ErrorInfo | undefined => event.info ?? infoOfEarlierEvent(event);

@@ -6,7 +6,6 @@ import { RESTIC_REASONS } from "#base/restic-messages.ts";
 export const REASONS = {
   ...HEADINGS,
   ...RESTIC_REASONS,
-  // Earlier versions recognise a lost connection by these words.
   connection_lost: "the connection was lost",
   rights_changed: "the rights of user {user} have changed. Try again",
   result_lost: "the change was committed before the leader changed, but its result is no longer known. Don't repeat it",

@@ -1,6 +1,6 @@
 // A service has a stable revision, and at most one candidate (docs/design/releases.md). While there is a candidate, it is `spec`.
 
-import { type Service, type ServiceSpec, StableRevision, UpdateState } from "#proto/gen/types.ts";
+import { type Service, type ServiceSpec, type StableRevision, UpdateState } from "#proto/gen/types.ts";
 import { isGlobal } from "./service.ts";
 
 /** An update is in progress or paused. Rollbacks don't count. */
@@ -11,9 +11,7 @@ export const hasUnfinishedUpdate = ({ updateStatus }: Service): boolean =>
 export const stableRevisionOf = (service: Service): StableRevision | undefined => {
   if (!hasUnfinishedUpdate(service)) return undefined;
   const { stable } = service.updateStatus!;
-  if (stable !== undefined) return stable.specVersion === service.specVersion ? undefined : stable;
-  // A leader before cluster version 19 has written the status.
-  return service.rotated ? undefined : StableRevision.fromPartial({ specVersion: service.specVersion - 1 });
+  return stable?.specVersion === service.specVersion ? undefined : stable;
 };
 
 export const hasCandidate = (service: Service): boolean => stableRevisionOf(service) !== undefined;

@@ -1,15 +1,8 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import { Task, type TaskStatus } from "#proto/gen/types.ts";
-import {
-  errorFields,
-  errorInfoOf,
-  failedStep,
-  isOomKilled,
-  restartInfoOf,
-  taskError,
-  withoutTaskPrefix,
-} from "./task-error.ts";
+import { infoOfEarlierStatus } from "./earlier-texts.ts";
+import { errorFields, failedStep, isOomKilled, taskError, withoutTaskPrefix } from "./task-error.ts";
 
 const taskWith = (status: Partial<TaskStatus>): Task => Task.decode(Task.encode(Task.fromPartial({ status })).finish());
 
@@ -55,8 +48,7 @@ describe("errors of tasks", () => {
     "": undefined,
   };
   for (const [text, info] of Object.entries(EARLIER))
-    it(`of earlier versions get ${info?.code ?? "no code"} for "${text}"`, () => {
-      expect(errorInfoOf(taskWith({ error: text }).status)).to.deep.equal(info);
-      expect(restartInfoOf(taskWith({ restartReason: text }).status)).to.deep.equal(info);
+    it(`with only a text get ${info?.code ?? "no code"} for "${text}"`, () => {
+      expect(infoOfEarlierStatus(text)).to.deep.equal(info);
     });
 });

@@ -3,7 +3,6 @@
 import { type CodedText, declareCodes, type ErrorInfo } from "#base/coded-text.ts";
 import type { TswarmError } from "#base/errors.ts";
 import type { Task, TaskStatus } from "#proto/gen/types.ts";
-import { infoOfEarlierStatus } from "./earlier-texts.ts";
 
 /** As in Docker, the errors of a container that has run begin with this. */
 const PREFIX = "task: ";
@@ -36,7 +35,7 @@ export const failedStep = ({ message, code, info }: TswarmError): CodedText => (
   info: info ?? { code, args: {} },
 });
 
-/** These fields of a status are always written together. Only earlier versions have written a text without a code. */
+/** These fields of a status are always written together. */
 export const errorFields = (error?: CodedText): Pick<TaskStatus, "error" | "errorInfo"> => ({
   error: error?.text ?? "",
   errorInfo: error?.info,
@@ -46,19 +45,14 @@ export const errorFields = (error?: CodedText): Pick<TaskStatus, "error" | "erro
 export const withoutTaskPrefix = (error = ""): string =>
   error.startsWith(PREFIX) ? error.slice(PREFIX.length) : error;
 
-/** What `status.error` says. */
-export const errorInfoOf = (status: Partial<TaskStatus> | undefined): ErrorInfo | undefined =>
-  status?.errorInfo ?? infoOfEarlierStatus(status?.error);
-
-/** What `status.restartReason` says. */
-export const restartInfoOf = (status: TaskStatus | undefined): ErrorInfo | undefined =>
-  status?.restartInfo ?? infoOfEarlierStatus(status?.restartReason);
+export const errorInfoOf = (status: TaskStatus | undefined): ErrorInfo | undefined => status?.errorInfo;
+export const restartInfoOf = (status: TaskStatus | undefined): ErrorInfo | undefined => status?.restartInfo;
 
 export const isOutOfMemory = (info: ErrorInfo | undefined): boolean =>
   taskErrorArgs(info, "out_of_memory") !== undefined;
 
 /** Whether the kernel has killed a process of the container for lack of memory. */
-export const isOomKilled = ({ status }: Pick<Task, "status">): boolean => isOutOfMemory(errorInfoOf(status));
+export const isOomKilled = ({ status }: Pick<Task, "status">): boolean => isOutOfMemory(status?.errorInfo);
 
 /** Why a service has replaced a task that ended without an error. */
 export const PROGRAM_ENDED = "the program has ended with exit code 0. If it should end, use the mode replicated-job";

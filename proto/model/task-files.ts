@@ -2,7 +2,7 @@
 import type { Task } from "#proto/gen/types.ts";
 import { isLive, isRunning } from "./task.ts";
 
-/** Its agent has yet to answer. Those of earlier versions never do, and are not waited for. */
+/** Its agent has yet to answer. */
 export const awaitsFiles = (task: Task): boolean =>
   task.status?.files !== undefined && task.status.files.specVersion !== task.specVersion && isRunning(task);
 

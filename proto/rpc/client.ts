@@ -51,7 +51,7 @@ type ClientMethod<M extends MethodDefinition> = M["requestStream"] extends true
 
 export type RpcClient<D extends RpcDefinition> = { readonly [K in keyof D["methods"]]: ClientMethod<D["methods"][K]> };
 
-/** Earlier versions send a whole list as one message. See pieces.ts. */
+/** A client that asks for no pieces gets a whole list as one message. See pieces.ts. */
 export const MAX_RESPONSE_BYTES = 64 << 20;
 
 /**

@@ -3,7 +3,7 @@ import { expect } from "chai";
 import { fieldError, issueOf, renameFields, TswarmError, validationError } from "#base/errors.ts";
 import { ErrorDetail } from "#proto/gen/control.ts";
 import { isNot } from "#proto/model/reasons.ts";
-import { fromErrorDetail, fromStatus, toErrorDetail } from "#proto/rpc/error-detail.ts";
+import { fromErrorDetail, toErrorDetail } from "#proto/rpc/error-detail.ts";
 import { isLostConnection, LOST } from "#proto/rpc/lost-connection.ts";
 import { forwardedError, fromServiceError } from "#proto/rpc/status.ts";
 
@@ -36,9 +36,8 @@ describe("errors that cross gRPC", () => {
     expect(isLostConnection(received(new TswarmError("unavailable", "no quorum")))).to.equal(false);
   });
 
-  it("report a connection that a forwarding manager has lost, also one of an earlier version", () => {
+  it("report a connection that a forwarding manager has lost", () => {
     const sent = forwardedError({ code: 1, details: "Call cancelled", metadata: new Metadata() } as ServiceError);
     expect(isLostConnection(fromServiceError({ ...sent, details: "other words" } as ServiceError))).to.equal(true);
-    expect(isLostConnection(fromStatus(14, "the connection was lost"))).to.equal(true);
   });
 });

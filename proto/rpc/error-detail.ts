@@ -1,7 +1,6 @@
 // Errors as they cross gRPC. Apart from status.ts, because tsctl does not load grpc-js.
 import { ERROR_CODES, type ErrorCode, type ErrorInfo, MAX_SHOWN_ISSUES, TswarmError } from "#base/errors.ts";
 import { ErrorDetail } from "#proto/gen/control.ts";
-import { LOST } from "#proto/rpc/lost-connection.ts";
 
 export const TRAILER = "tswarm-error-bin";
 
@@ -58,19 +57,15 @@ export const toErrorDetail = (thrown: unknown, length = 1_024): ErrorDetail => {
   return length > 32 ? toErrorDetail(error, length / 2) : { ...detail, issues: [], info: undefined };
 };
 
-/** Earlier versions report a lost connection only with these words. Without its code, clients would repeat a change. */
-const infoOfEarlier = (text: string): ErrorInfo | undefined =>
-  text.includes("the connection was lost") ? LOST.info : undefined;
-
 /** The reverse of `toErrorDetail`. Codes that this version doesn't know become `internal`. */
 export const fromErrorDetail = (detail: ErrorDetail): TswarmError =>
   new TswarmError(Object.hasOwn(ERROR_CODES, detail.code) ? (detail.code as ErrorCode) : "internal", detail.message, {
     issues: detail.issues,
-    info: detail.info ?? infoOfEarlier(detail.message),
+    info: detail.info,
     retryable: detail.retryable,
     ...(detail.leaderAddr === "" ? {} : { leaderAddr: detail.leaderAddr }),
   });
 
 /** Converts a gRPC status that came without our trailer. */
 export const fromStatus = (status: number, message: string, cause?: unknown): TswarmError =>
-  new TswarmError(CODE_OF_STATUS[status] ?? "internal", message, { info: infoOfEarlier(message), cause });
+  new TswarmError(CODE_OF_STATUS[status] ?? "internal", message, { cause });

@@ -1,5 +1,5 @@
 // A list can be larger than any message, and encoding it at once would block the leader. So a client may ask with a header for
-// the response in several messages. All are from one version of the state. Earlier servers ignore the header and send one.
+// the response in several messages. All are from one version of the state.
 import { TswarmError } from "#base/errors.ts";
 import { messageBytes } from "#base/message-bytes.ts";
 import type { MethodDefinition } from "#proto/rpc/definition.ts";

@@ -6,7 +6,6 @@ import { credentialOf } from "#base/node/credential.ts";
 import { sameData } from "#base/same-data.ts";
 import { sleepWith } from "#base/sleep.ts";
 import { trustedDigests } from "#control-plane/nodes/identity/issuing-ca.ts";
-import { userWith } from "#control-plane/operations/cluster/users.ts";
 import { callerAddress, networkOf } from "#control-plane/state/reports/node-report.ts";
 import type { ReadTx, State } from "#control-plane/state/types.ts";
 import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";
@@ -25,7 +24,7 @@ const unknownToken = (): TswarmError =>
 
 /** Throws `unauthenticated`. */
 export const presentUser = (state: ReadTx, credential: string, now: number): User => {
-  const user = userWith(state, credential);
+  const user = state.userByCredential(credential);
   if (user === undefined) throw unknownToken();
   const { caDigest } = user.token!;
   const isOfFormerCa = caDigest !== "" && !trustedDigests(state.cluster()!).includes(caDigest);
@@ -71,7 +70,7 @@ export const createAuthenticator = (
   const sleep = sleepWith(clock);
   return async (token, connection) => {
     const guesser = guesserOf(connection);
-    const known = userWith(state, credentialOf(token));
+    const known = state.userByCredential(credentialOf(token));
     const isWrong = known === undefined;
     const waitMs = budgets.waitMs(guesser);
     // Otherwise a viewer could guess without a limit.

@@ -230,24 +230,15 @@ describe("users", () => {
       expect(await codeOf("viewer", "listVolumes", { size: true })).to.equal("forbidden");
     });
 
-    it("include those of `cluster viewer`, which keep their tokens when they are changed", async () => {
-      const create = (name, hasCertificate) =>
-        codeOf("root", "createViewer", { viewer: { name, credential: credentialOf(name), hasCertificate } });
-      expect([await create("old"), await create("card", true), await create("ci")]).to.deep.equal([
-        "accepted",
-        "accepted",
-        "name_conflict",
-      ]);
-      expect((await cluster.call("old", "getCaller")).user.spec).to.include({ name: "old", role: "viewer" });
+    it("may have a certificate, which never counts as a token", async () => {
+      const token = { credential: credentialOf("card"), caDigest: "" };
+      const create = (name, role) =>
+        codeOf("root", "createUser", { spec: { name, role }, token, hasCertificate: true });
+      expect(await create("card", "admin")).to.equal("invalid");
+      expect(await create("card", "viewer")).to.equal("accepted");
+      expect(await create("copy", "viewer")).to.equal("name_conflict");
       expect(await codeOf("card", "getCaller")).to.equal("unauthenticated");
       expect(await codeOf({ viewer: credentialOf("card") }, "getCaller")).to.equal("accepted");
-      await cluster.call("root", "updateUser", { name: "old", addStacks: ["shop"] });
-      expect((await cluster.call("old", "listServices")).services).to.have.length(1);
-      const names = async () => (await cluster.call("root", "getCluster")).view.cluster.viewers.map(({ name }) => name);
-      expect(await names()).to.deep.equal(["card", "old", "reader", "viewer"]);
-      for (const name of ["old", "card"]) await cluster.call("root", "removeViewer", { name });
-      expect(await names()).to.deep.equal(["reader", "viewer"]);
-      expect(await codeOf("root", "removeViewer", { name: "ci" })).to.equal("not_found");
     });
 
     it("include everybody who signs in to a team's dashboard", async () => {
@@ -257,16 +248,5 @@ describe("users", () => {
       expect(await codeOf({ token: "ci", viewer: credentialOf("viewer") }, "listServices")).to.equal("forbidden");
       expect(await codeOf({ token: "admin", viewer: credentialOf("viewer") }, "listServices")).to.equal("accepted");
     });
-  });
-
-  it("need their cluster version on all nodes", async () => {
-    await cluster.write((tx) => {
-      const node = tx.get("node", "m1");
-      tx.put("node", { ...node, description: { ...node.description, clusterVersion: 16 } });
-      tx.put("cluster", { ...tx.cluster(), requiredVersion: 16 });
-    });
-    expect((await errorOf(cluster.addUser("new", { role: "viewer" }))).message).to.include(
-      "cluster version 17 is needed",
-    );
   });
 });

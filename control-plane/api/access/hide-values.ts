@@ -1,7 +1,6 @@
 // Takes those values out of specs that may be passwords. The dashboard does not show them to viewers either.
 
 import type { ContainerSpec, Hook, Mount, Service, ServiceSpec, Task, TaskSpec } from "#proto/gen/types.ts";
-import { withoutArguments } from "#proto/model/hide-arguments.ts";
 import type { Scope } from "./scope.ts";
 
 const HIDDEN = "(hidden)";
@@ -75,9 +74,7 @@ export const hideValues = (scope: Scope): Hiding => {
     task(task) {
       const { spec, expanded: plain } = task;
       const expanded = plain && { ...plain, env: hidePairs(plain.env), mounts: plain.mounts.map(hideMount) };
-      // Agents of earlier versions have reported the arguments.
-      const status = task.status && withoutArguments(task.status, spec);
-      return { ...task, status, spec: taskSpec(spec), expanded, templateObjects: undefined };
+      return { ...task, spec: taskSpec(spec), expanded, templateObjects: undefined };
     },
   };
 };

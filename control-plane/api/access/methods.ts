@@ -106,8 +106,6 @@ export const CONTROL_METHODS: Rows<ControlDefinition> = {
   closeCluster: "admin",
   getUnlockKey: "admin",
   getCa: "admin",
-  createViewer: "admin",
-  removeViewer: "admin",
   createUser: "admin",
   updateUser: "admin",
   removeUser: "admin",

@@ -85,7 +85,7 @@ export class View {
   /** @param cluster without its secrets */
   readonly cluster = (cluster: Cluster): Cluster => {
     const faults = cluster.injected?.faults.filter(this.hasFault) ?? [];
-    const common = { ...cluster, viewers: [], lastCapture: undefined };
+    const common = { ...cluster, lastCapture: undefined };
     return { ...common, injected: faults.length > 0 ? { faults } : undefined };
   };
 

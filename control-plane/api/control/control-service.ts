@@ -24,6 +24,7 @@ import { watchState } from "#control-plane/api/control/watch.ts";
 import type { Dispatcher } from "#control-plane/nodes/dispatcher/dispatcher.ts";
 import { streamProbes } from "#control-plane/nodes/dispatcher/probe.ts";
 import type { ReplicatedLog } from "#control-plane/store/log/log.ts";
+import { REPEAT_WINDOW_MS } from "#control-plane/store/receipts.ts";
 import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";
 import { moveVolume } from "#control-plane/volumes/move/begin.ts";
 import type { ControlDefinition } from "#proto/gen/control.ts";
@@ -96,7 +97,7 @@ export const createControlService = (options: ControlOptions): Handlers<ControlD
       return access.read((tx) => findImage(tx, dispatcher.prefetch, request, context));
     },
     removeStackData: (request, call) => removeStackData({ access, broker, clock }, request, call),
-    getRepeatWindow: async () => access.read(() => ({ windowMs: replicated.repeatWindowMs() })),
+    getRepeatWindow: async () => access.read(() => ({ windowMs: REPEAT_WINDOW_MS })),
     listVolumes: (request) => listVolumes(state, broker, request),
     acceptVolumeLoss: (request, call) => acceptVolumeLoss(access, broker, request, call),
     createVolume: (request) => createVolume(state, broker, request),

@@ -49,7 +49,6 @@ export const refreshListeners = async (
     for await (const _frame of stream.frames);
   };
   const ready = [...state.all("node")].filter(({ status }) => status?.state === NodeState.NODE_READY);
-  // Agents of earlier versions refuse the request.
   await Promise.race([Promise.allSettled(ready.map(({ id }) => ask(id))), timeout]);
   cancel();
   giveUp();

@@ -330,16 +330,6 @@ describe("the releases of a stack", () => {
     expect([seen(), history()[0].rollbackTo]).to.eql(["a", 2]);
   });
 
-  it("begin when all nodes are upgraded, with the stack as it was", async () => {
-    describeNode({ clusterVersion: 18 });
-    await deploy("a");
-    expect(history()).to.eql([]);
-    describeNode({ clusterVersion: 19 });
-    await deploy("b");
-    rollBack();
-    expect([seen(), history().length]).to.eql(["a", 3]);
-  });
-
   it("are bounded, keep the last good one, and end with the stack", async () => {
     const counts = () => ["release", "revision", "file"].map((table) => c.state.count(table));
     for (let i = 1; i <= 12; i++) await deploy(`v${i}`, withFiles(`c${i}`));

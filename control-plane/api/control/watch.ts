@@ -31,7 +31,7 @@ const selectorOf = ({ table, object }: StateEvent): WatchSelector => {
   return { table, id: object.id, serviceId, nodeId };
 };
 
-/** Clients of earlier versions don't know these tables. */
+/** A client gets these tables only if a selector names them. */
 const ON_REQUEST = ["move", "backup", "restore"];
 
 /** Its time does not depend on the number of selectors, because it runs for every change while the client watches. */
@@ -51,7 +51,7 @@ const matcherOf = (selectors: readonly WatchSelector[]): Matcher => {
   };
 };
 
-/** These have keys, credentials or the managers' own records, and clients of earlier versions don't know them. */
+/** These have keys, credentials or the managers' own records. */
 const INTERNAL: ReadonlySet<string> = new Set([
   "certificate",
   "user",

@@ -4,7 +4,7 @@ const NOTHING = Buffer.alloc(0);
 
 /**
  * The cluster object without its secrets, for clients. CA keys never leave the managers. Join tokens and the unlock key
- * have their own calls. Nobody needs the digests of viewers' credentials.
+ * have their own calls. A follower may be asked before the leader has migrated the viewers.
  */
 export const withoutSecrets = (cluster: Cluster): Cluster => ({
   ...cluster,
@@ -14,5 +14,5 @@ export const withoutSecrets = (cluster: Cluster): Cluster => ({
   joinTokenWorker: "",
   unlockKey: "",
   issuers: undefined,
-  viewers: cluster.viewers.map((viewer) => ({ ...viewer, credential: "" })),
+  viewers: [],
 });

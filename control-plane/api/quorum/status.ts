@@ -121,7 +121,7 @@ export const rotationWarnings = (state: Pick<ReadTx, "cluster" | "all" | "count"
 
 /** During an upgrade: which nodes keep the cluster version below that of this manager. */
 export const versionWarnings = (state: Pick<ReadTx, "all">): string[] => {
-  const behind = nodesBehind(state, CLUSTER_VERSION);
+  const behind = nodesBehind(state);
   if (behind.length === 0) return [];
   return [
     `${listNodes(behind)} ${isOrAre(behind.length)} behind cluster version ${CLUSTER_VERSION}. ` +

@@ -51,7 +51,7 @@ export const failureOf = (thrown: unknown): Failure =>
 
 export const settingsDigest = (authority: Authority | undefined): string => {
   const { directory, email, caPem, dnsProvider, secretIds = [] } = authority ?? {};
-  // Earlier versions have stored digests of the first three.
+  // The digest is stored, so a setting that is absent must not change it.
   const settings = [directory, email, caPem, ...(dnsProvider ? [dnsProvider] : []), ...secretIds];
   return createHash("sha256").update(JSON.stringify(settings)).digest("base64url");
 };

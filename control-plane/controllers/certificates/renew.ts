@@ -1,25 +1,13 @@
 // Marks certificates for renewal at a user's request. The leader then replaces them like those that are due (plan.ts).
 import { fieldError } from "#base/errors.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
-import { listNodes } from "#control-plane/operations/nodes/ca-rotation.ts";
-import { nodesBehind } from "#control-plane/state/node-versions.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { Route } from "#proto/gen/route.ts";
 import type { RenewCertificatesRequest, RenewCertificatesResponse } from "#proto/gen/route_status.ts";
 import type { HostCertificate } from "#proto/gen/types.ts";
 import { isWildcard } from "#proto/model/certificate.ts";
-import { isManager } from "#proto/model/node.ts";
 import { routesOf } from "#proto/model/route.ts";
-import { versionOfField } from "#proto/versions.ts";
 import { coveringWildcard } from "./route-certificate.ts";
-
-/** An earlier leader would ignore the marks, and report the former certificates as if they were new. */
-const refuseEarlierManagers = (tx: ReadTx): void => {
-  const behind = nodesBehind(tx, versionOfField("IssuedCertificate.renewalRequested")).filter(isManager);
-  if (behind.length === 0) return;
-  const reason = `these managers can't renew certificates on request: ${listNodes(behind)}`;
-  throw fieldError("unsupported", "cluster", reason, "Upgrade them with `tsctl cluster upgrade`");
-};
 
 const routeOf = (routes: ReadonlyMap<string, Route>, host: string): Route => {
   const route = routes.get(host);
@@ -62,7 +50,6 @@ export const requestRenewal = function* (
 ): Steps<RenewCertificatesResponse> {
   if (all === hosts.length > 0)
     throw fieldError("invalid", "host", all ? "it contradicts --all" : "it is missing", "Give either hosts or --all");
-  refuseEarlierManagers(tx);
   const secured = tx
     .routedServices()
     .flatMap(routesOf)

@@ -28,7 +28,6 @@ export type Options = {
   readonly logger: Logger;
 };
 
-/** Agents of earlier versions answer with no periods. */
 type Answer = { readonly nodeId: string; readonly hostname: string; readonly periods: readonly Tally[] };
 
 const measure = async (

@@ -21,6 +21,9 @@ import { fetchState } from "#control-plane/manager/recovery/repository.ts";
 import { issueNodeCertificate, trustedRoots } from "#control-plane/nodes/identity/issuing-ca.ts";
 import { registerNode } from "#control-plane/operations/index.ts";
 import { dropFaults } from "#control-plane/operations/networks/faults.ts";
+import { migrate } from "#control-plane/state/migrations/migrate.ts";
+import { STEPS } from "#control-plane/state/migrations/steps.ts";
+import { isUpgrading } from "#control-plane/state/node-versions.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type StateContents, stateContents, stateOf } from "#control-plane/store/backup-file/contents.ts";
 import { decodeBackup, openBackup } from "#control-plane/store/backup-file/format.ts";
@@ -88,8 +91,10 @@ const createLog = async (
 ): Promise<void> => {
   const { dataDir, datastore, nodeId, advertise, keysOf, context, logger } = options;
   const { state, raftIds, former } = source;
+  let index = source.index + INDEX_GAP;
+  // A recovery reads the objects before there is a leader. That one tries again what fails here, and reports it.
+  if (isUpgrading(state)) await migrate(state, async (batch) => applyWithoutLog(state, index++, context, batch), STEPS);
   const cluster = state.cluster()!;
-  const index = source.index + INDEX_GAP;
   applyWithoutLog(state, index, context, (tx) => {
     register?.(tx);
     becomeOnlyManager(tx, nodeId);

@@ -33,18 +33,16 @@ const lists = (description: NodeDescription | undefined, addr: string): boolean 
   description?.addresses.includes(`${addr}/${addr.includes(":") ? 128 : 32}`) ?? false;
 
 /** A copy advertises the original's address until it has moved to its own. */
-const hasNodeAddress = ({ node, start: { addr, description }, source, leadsAt }: Claim): boolean => {
+const hasNodeAddress = ({ node, start: { addr, description }, leadsAt }: Claim): boolean => {
   const known = advertisedAddress(node);
   if (lists(description, known)) return true;
   if (addr !== known && addr !== leadsAt) return false;
-  // Earlier versions can't show that they are the same host behind a NAT gateway.
-  if (source === addr && description?.linkMac === undefined) return true;
   // Behind NAT, the host has never listed the address.
   const hasLostIt = addr === known && lists(node.description, known) && (description?.addresses.length ?? 0) > 0;
   return !hasLostIt && !description?.addressMissing;
 };
 
-/** Undefined if a link has no MAC address, or an agent does not report it. */
+/** Undefined if a link has no MAC address. */
 export const hasSameMac = ({ node, start }: Claim): boolean | undefined => {
   const [known, reported] = [node.description?.linkMac, start.description?.linkMac];
   return known && reported ? known === reported : undefined;

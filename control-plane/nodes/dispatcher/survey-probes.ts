@@ -13,8 +13,6 @@ import { type Party, verdictOf } from "#specs/policy/verdict.ts";
 import { type NetworkOf, workloadIdOf, workloadOfContainer, workloadOfService } from "#specs/policy/workload.ts";
 
 export const TIMEOUT_MS = 600;
-/** Agents of earlier cluster versions can't send probes from the ingress network. */
-const MESH_SINCE_VERSION = 12;
 const MOST_PORTS = 4;
 const MOST_ORIGINS = 8;
 
@@ -115,9 +113,9 @@ export class ProbePlan {
     });
   }
 
-  #meshOrigin({ id, ingress, description, status }: Node, heardAt: number): Origin | undefined {
+  #meshOrigin({ id, ingress, status }: Node, heardAt: number): Origin | undefined {
     const source = ingress?.ipv4 || ingress?.ipv6;
-    if (!source || (description?.clusterVersion ?? 0) < MESH_SINCE_VERSION || status!.since > heardAt) return undefined;
+    if (!source || status!.since > heardAt) return undefined;
     return {
       party: { kind: "node" },
       probe: { nodeId: id, station: { vni: this.#state.ingressNetwork()!.vni, source } },

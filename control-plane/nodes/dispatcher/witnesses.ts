@@ -13,8 +13,6 @@ import { isLost } from "#proto/model/node.ts";
 import { nodeNameOr } from "#proto/model/object-names.ts";
 import { isBehindNat } from "#proto/model/tunnel.ts";
 
-/** Agents of earlier cluster versions don't answer when asked, so their silence proves nothing. */
-const SINCE_VERSION = 9;
 /** In a larger cluster, probes from all nodes would be a load on the leader's host. */
 const MOST_LEADER_WATCHERS = 250;
 
@@ -63,7 +61,7 @@ export class Witnesses {
   nodeChanged(nodeId: string): void {
     const node = this.#options.state.get("node", nodeId);
     const isSteady = !isLost(node) && !isBehindNat(node);
-    const takesPart = this.#isEnabled && isSteady && (node?.description?.clusterVersion ?? 0) >= SINCE_VERSION;
+    const takesPart = this.#isEnabled && isSteady && node?.description !== undefined;
     if (takesPart) this.#ring.add(nodeId);
     const affected = [nodeId, ...this.#ring.witnessesOf(nodeId)];
     if (!takesPart) {

@@ -14,7 +14,6 @@ import {
   type TaskSpec,
 } from "#proto/gen/types.ts";
 import { shareOfTask } from "#proto/model/canary.ts";
-import { listedAddress } from "#proto/model/listed-addresses.ts";
 import { isGone, isReady, isTakenForDead } from "#proto/model/node.ts";
 import { STACK_LABEL, specName } from "#proto/model/object-names.ts";
 import { hasPrivateName } from "#proto/model/service.ts";
@@ -160,8 +159,7 @@ export const memberItem = (state: ReadTx, networkId: string, nodeId: string): As
   const node = state.get("node", nodeId);
   const vtep = dataPathAddress(node);
   const network = state.get("network", networkId);
-  // A new leader sends its first views before the allocator has moved the addresses of format 1.
-  const address = node?.ingress ?? (network && listedAddress(network, nodeId));
+  const address = node?.ingress;
   if (node === undefined || address?.networkId !== networkId || isGone(node) || vtep === "") return undefined;
   if (network !== undefined && isEncrypted(network) && encryptionObstacle(node.description) !== "") return undefined;
   const { ipv4, ipv6 } = address;

@@ -6,7 +6,7 @@ import { deployerStacks, isConfined, isPublishedByDeployer } from "#control-plan
 import { meshPorts } from "#control-plane/state/keys.ts";
 import type { ReadTx, StateEvent } from "#control-plane/state/types.ts";
 import type { Workload } from "#proto/gen/policy.ts";
-import type { Node, Service, Task } from "#proto/gen/types.ts";
+import type { Service, Task } from "#proto/gen/types.ts";
 import { COMPOSE_SERVICE_LABEL } from "#proto/model/object-names.ts";
 import { isAttached, isStandalone } from "#proto/model/task.ts";
 import { peerOf } from "#specs/policy/peer.ts";
@@ -44,12 +44,6 @@ export type PolicyChanges = {
 
 const NO_CHANGES: PolicyChanges = { workloads: [], networks: [] };
 
-/** Nodes of an earlier cluster version would take a workload address for a client outside. */
-const ADDRESSES_VERSION = 9;
-
-const isBehind = ({ description, status }: Node): boolean =>
-  !status?.left && (description?.clusterVersion ?? ADDRESSES_VERSION) < ADDRESSES_VERSION;
-
 const isRestrictedContainer = (task: Task): boolean =>
   isStandalone(task) && restricts(task.spec?.policy) && isAttached(task);
 
@@ -79,7 +73,6 @@ export class PolicyIndex {
   readonly #guarded = new References();
   /** "KEY=VALUE" */
   readonly #namedLabels = new References();
-  readonly #nodesBehind = new Set<string>();
   /** The number of workloads with `allow_from` and published ports. */
   #restrictedServers = 0;
   #deployerStacks: readonly string[];
@@ -91,7 +84,6 @@ export class PolicyIndex {
     for (const service of state.all("service")) if (isRestrictedService(service)) this.#sources.add(service.id);
     for (const network of state.all("network")) if (deniesByDefault(network)) this.#sources.add(network.id);
     for (const task of state.tasksOfService("")) if (isRestrictedContainer(task)) this.#sources.add(task.id);
-    for (const node of state.all("node")) if (isBehind(node)) this.#nodesBehind.add(node.id);
     if (this.isActive) this.#activate();
   }
 
@@ -102,7 +94,7 @@ export class PolicyIndex {
 
   /** Whether all nodes need all workloads and the ingress network, to recognise containers at published ports. */
   get hasAddresses(): boolean {
-    return this.#restrictedServers > 0 && this.#nodesBehind.size === 0;
+    return this.#restrictedServers > 0;
   }
 
   isGuarded(networkId: string): boolean {
@@ -133,8 +125,6 @@ export class PolicyIndex {
 
   update(events: readonly StateEvent[]): PolicyChanges {
     const hadAddresses = this.hasAddresses;
-    for (const { table, action, object } of events)
-      if (table === "node") this.#nodesBehind[action !== "remove" && isBehind(object) ? "add" : "delete"](object.id);
     const changes = this.#follow(events);
     if (hadAddresses === this.hasAddresses) return changes;
     return { ...changes, workloads: new Set([...changes.workloads, ...this.#entries.keys()]) };

@@ -87,16 +87,12 @@ describe("policies in node views", () => {
     expect(items("workload").find(({ id }) => id === "web").labels).to.eql({ role: "front" });
   });
 
-  it("have all workloads while a published port is restricted, unless a node is too old", () => {
+  it("have all workloads while a published port is restricted", () => {
     const { set, change, items, compare } = setup();
     const addressed = () => items("workload").flatMap(({ id, hasAddress }) => (hasAddress ? id : []));
-    const setVersion = (version) => change("node", "n2", ({ description }) => (description.clusterVersion = version));
     const port = PortConfig.fromPartial({ mode: PortMode.INGRESS, published: 80, target: 80 });
     change("service", "db", (service) => (service.ports = [port]));
-    setVersion(8);
     set("db", { policy: from("web") });
-    expect(addressed()).to.eql([]);
-    setVersion(9);
     expect(addressed()).to.have.members(["web", "db", "blog"]);
     compare();
     set("db", { policy: undefined });

@@ -1,14 +1,13 @@
-// Creates, changes and removes users. The viewers of `tsctl cluster viewer` are users too. They are stored in the cluster's
-// object, which earlier versions can read, until one of them is changed.
+// Creates, changes and removes users.
 
 import { fieldError, throwIfInvalid } from "#base/errors.ts";
 import { isSameName } from "#base/text/same-name.ts";
 import { matchesWildcard } from "#base/text/wildcard.ts";
-import { existingCluster, store } from "#control-plane/operations/references.ts";
+import { store } from "#control-plane/operations/references.ts";
 import { revoke } from "#control-plane/orchestrator/standalone-containers.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { CreateUserRequest, UpdateUserRequest } from "#proto/gen/control.ts";
-import { type Task, User, type Viewer } from "#proto/gen/types.ts";
+import { type Task, User } from "#proto/gen/types.ts";
 import { type Grant, type TokenDigest, UserSpec } from "#proto/gen/user.ts";
 import { isNot, noSuch } from "#proto/model/reasons.ts";
 import { ROLES, ROOT, type Role, userName } from "#proto/model/user.ts";
@@ -24,27 +23,10 @@ export const USER_LIMITS = {
 } as const;
 
 export const USER_NAME = /^[a-zA-Z0-9][\w.@-]{0,62}$/;
-export const DIGEST = /^[0-9a-f]{64}$/;
+const DIGEST = /^[0-9a-f]{64}$/;
 export const STACK_PATTERN = /^[a-zA-Z0-9*][\w*-]{0,39}$/;
 
-const asUser = ({ name, credential, hasCertificate, createdAt }: Viewer): User =>
-  User.fromPartial({
-    id: `viewer/${name}`,
-    meta: { createdAt, updatedAt: createdAt },
-    spec: { name, role: "viewer" },
-    token: { credential },
-    hasCertificate,
-    issuedAt: createdAt,
-  });
-
-const viewersOf = (state: ReadTx): readonly Viewer[] => state.cluster()?.viewers ?? [];
-
-export const allUsers = (state: ReadTx): User[] => [...state.all("user"), ...viewersOf(state).map(asUser)];
-
-export const userWith = (state: ReadTx, credential: string): User | undefined => {
-  const viewer = viewersOf(state).find((each) => each.credential === credential);
-  return viewer ? asUser(viewer) : state.userByCredential(credential);
-};
+export const allUsers = (state: ReadTx): User[] => [...state.all("user")];
 
 /** Throws `not_found`. */
 const resolveUser = (state: ReadTx, name: string): User => {
@@ -97,10 +79,13 @@ const checkedSpec = ({ name, role, ...given }: UserSpec, lifetimeMs: number): Us
   return { name, role, stacks, grants };
 };
 
-const checkToken = (tx: ReadTx, token: TokenDigest | undefined): TokenDigest => {
-  if (token === undefined || !DIGEST.test(token.credential) || !DIGEST.test(token.caDigest))
+/** A certificate does not depend on the cluster's CA. */
+const checkToken = (tx: ReadTx, token: TokenDigest | undefined, isCertificate = false): TokenDigest => {
+  const hasValidCa = isCertificate ? token?.caDigest === "" : DIGEST.test(token?.caDigest ?? "");
+  if (token === undefined || !DIGEST.test(token.credential) || !hasValidCa)
     throw fieldError("invalid", "token", "its digests are no SHA-256 in hex", "Create tokens with tsctl");
-  if (userWith(tx, token.credential) === undefined) return token;
+  if (tx.userByCredential(token.credential) === undefined) return token;
+  if (isCertificate) throw fieldError("name_conflict", "--certificate", "a user has it already", "Use another one");
   throw fieldError("name_conflict", "token", "a user has it already", "Create a new one");
 };
 
@@ -110,8 +95,12 @@ const expiry = (now: number, lifetimeMs: number): Pick<User, "lifetimeMs" | "exp
 });
 
 /** Must run alone. Throws TswarmError: invalid, name_conflict, exhausted. */
-export const createUser = (tx: Tx, ctx: WriteContext, { spec: given, token, lifetimeMs }: CreateUserRequest): User => {
+export const createUser = (tx: Tx, ctx: WriteContext, request: CreateUserRequest): User => {
+  const { spec: given, token, lifetimeMs, hasCertificate = false } = request;
   const spec = checkedSpec(given ?? UserSpec.create(), lifetimeMs);
+  // A certificate is no secret.
+  if (hasCertificate && spec.role !== "viewer")
+    throw fieldError("invalid", "--role", "only viewers can sign in with a certificate", "Use viewer, or a token");
   const others = allUsers(tx).map(userName);
   const same = others.find((name) => isSameName(name, spec.name));
   if (same !== undefined) {
@@ -120,7 +109,13 @@ export const createUser = (tx: Tx, ctx: WriteContext, { spec: given, token, life
   }
   if (others.length >= USER_LIMITS.users)
     throw fieldError("exhausted", "user", `there are ${others.length} already`, "Remove those that are not needed");
-  const user = { id: ctx.newId(), spec, token: checkToken(tx, token), issuedAt: ctx.now };
+  const user = {
+    id: ctx.newId(),
+    spec,
+    token: checkToken(tx, token, hasCertificate),
+    hasCertificate,
+    issuedAt: ctx.now,
+  };
   return store(tx, "user", User.fromPartial({ ...user, ...expiry(ctx.now, lifetimeMs) }));
 };
 
@@ -157,10 +152,8 @@ const keepsAccess = (before: User, { spec, token }: User, { stack }: Task): bool
 /** Must run alone. Throws `not_found`. */
 export const removeUser = (tx: Tx, name: string): void => {
   const { id } = resolveUser(tx, name);
-  const cluster = existingCluster(tx);
   for (const task of containersOf(tx, id)) revoke(tx, task);
-  if (tx.get("user", id) !== undefined) tx.delete("user", id);
-  else tx.put("cluster", { ...cluster, viewers: cluster.viewers.filter((viewer) => viewer.name !== name) });
+  tx.delete("user", id);
 };
 
 /** Must run alone. Throws TswarmError: not_found, invalid. */
@@ -191,9 +184,7 @@ export const updateUser = (tx: Tx, ctx: WriteContext, request: UpdateUserRequest
     if (!keepsAccess(before, user, task)) revoke(tx, task);
     // The write makes the orchestrator read the new time.
     else if (user.expiresAt !== before.expiresAt) tx.put("task", { ...task });
-  if (tx.get("user", before.id) !== undefined) return store(tx, "user", user);
-  removeUser(tx, former.name);
-  return store(tx, "user", { ...user, id: ctx.newId(), meta: undefined });
+  return store(tx, "user", user);
 };
 
 /** The user as clients may see it. */

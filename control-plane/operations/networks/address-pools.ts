@@ -9,7 +9,7 @@ import type { Family } from "#net/model/cidr.ts";
 import type { ClusterSpec } from "#proto/gen/types.ts";
 import { addressPoolIssues, poolsOf } from "#specs/network/address-pools.ts";
 
-/** Throws TswarmError `invalid`. Pools of a family that stay as they are pass, because earlier versions did not check them. */
+/** Throws TswarmError `invalid`. Pools of a family that stay as they are pass, because a node may have got a route there since. */
 export const checkChangedPools = (tx: ReadTx, before: ClusterSpec, after: ClusterSpec): void => {
   const issuesOf = (family: Family): Issue[] => {
     const [former, next] = [poolsOf(before, family), poolsOf(after, family)];

@@ -155,8 +155,8 @@ describe("refused for networks", () => {
       "the addresses reserved for transit links",
       "conflict",
       "ipam[0].subnet",
-      /100\.64\.0\.0\/10 of tswarm itself/,
-      make(network("n", { ipam: [{ subnet: "100.64.7.0/24" }] })),
+      /249\.116\.0\.0\/16 of tswarm itself/,
+      make(network("n", { ipam: [{ subnet: "249.116.7.0/24" }] })),
     ],
     [
       "a subnet of workload addresses",
@@ -198,13 +198,6 @@ describe("refused for networks", () => {
       "options.vxlanid",
       /network net2 has the VNI 5000/,
       make(network("n", { options: { vxlanid: "5000" } })),
-    ],
-    [
-      "a VNI with the same transit addresses",
-      "conflict",
-      "options.vxlanid",
-      /same addresses on the nodes/,
-      make(network("n", { options: { vxlanid: String(5000 + (1 << 21)) } })),
     ],
     [
       "a duplicate bridge name",

@@ -4,7 +4,6 @@ import { sameData } from "#base/same-data.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
 import { listSome } from "#control-plane/operations/list-some.ts";
 import { updateStateOf } from "#control-plane/orchestrator/rollout/status.ts";
-import { hasTable } from "#control-plane/state/node-versions.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { StackAction } from "#proto/gen/control.ts";
 import { Change } from "#proto/gen/store.ts";
@@ -98,7 +97,6 @@ export const recordRelease = function* (
   const changes = changesOf(deployment);
   const [latest] = before.releasesOf(stack);
   if (changes.length === 0) return { warnings: repeatedOpenings(latest, ctx.now) };
-  if (!hasTable(tx, "release")) return { warnings: [] };
   const final = latest && closed(deployment, latest, ctx.now);
   if (final !== undefined && !sameData(final, latest)) tx.put("release", final);
 

@@ -384,18 +384,6 @@ describe("ports on a bridge with host_binding_ipv4", () => {
   const publish = (...ports: DeepPartial<PortConfig>[]): Service =>
     update(state, () => spec("web", on("bound"), ports));
   const warnings = (): string => ops.serviceWarnings(state, web(state)).join();
-  const setVersion = (clusterVersion: number): void =>
-    commit(state, (tx) => {
-      const node = tx.get("node", "node1")!;
-      tx.put("node", { ...node, description: { ...node.description!, clusterVersion } });
-    });
-
-  beforeEach(() => {
-    state = cluster();
-    const options = { "com.docker.network.bridge.host_binding_ipv4": LOCAL };
-    const bridge = { annotations: { name: "bound" }, driver: "bridge", ipv4: true, options };
-    commit(state, (tx) => tx.put("network", Network.fromPartial({ id: "bound", spec: bridge })));
-  });
 
   it("get its address unless they have one, and keep it at an update", () => {
     const first = publish(port(81), port(0), port(82, "0.0.0.0"), port(83, "192.0.2.1"));
@@ -426,17 +414,5 @@ describe("ports on a bridge with host_binding_ipv4", () => {
   it("stay open with a warning in mode ingress", () => {
     expect(addresses(publish(port(81, "", INGRESS)))).to.eql([""]);
     expect(warnings()).to.include("port 81/tcp is open on all addresses");
-  });
-
-  it("keep their addresses and tasks if they were stored for an earlier version", () => {
-    setVersion(7);
-    const { specVersion, ports } = publish(port(81, "0.0.0.0"), port(82));
-    expect(JSON.stringify(ports)).not.to.match(/allAddresses|defaultHostIp/);
-    setVersion(CLUSTER_VERSION);
-    for (const hostIp of ["", "0.0.0.0"]) {
-      const next = publish(port(81, hostIp), port(82));
-      expect([addresses(next), next.specVersion]).to.eql([["", LOCAL], specVersion]);
-      expect(warnings().includes("port 81/tcp is open")).to.equal(hostIp === "");
-    }
   });
 });

@@ -291,14 +291,6 @@ describe("the stable revision of a service", () => {
     expect([seen(), c.state.fileByName("secret", "key").spec.annotations.labels]).to.eql(["1 b", {}]);
   });
 
-  it("is the previous spec if an earlier version has begun the update", () => {
-    deploy("1", "a");
-    deploy("bad", "a");
-    const service = c.service("web");
-    c.run((tx) => tx.put("service", { ...service, updateStatus: { ...service.updateStatus, stable: undefined } }));
-    expect([scale(0), scale(1)]).to.eql(["", "1 a"]);
-  });
-
   it("is what service run gets, unless it asks for the candidate", () => {
     deploy("1", "a", CANARY);
     deploy("2", "b", CANARY);

@@ -289,7 +289,7 @@ const storedSpec = (
   // Scaling replaces no tasks.
   const isScaled = before !== undefined && spec.replicas !== before.spec?.replicas;
   const resolved = { ...spec, routes, task: isScaled ? named : withPresentSecrets(tx, named) };
-  const stored = withHostBinding(tx, resolved, before?.spec);
+  const stored = withHostBinding(tx, resolved);
   checkOnNetworks(tx, stored);
   checkRoutable(tx, stored);
   checkWildcards(tx, stored.routes, before?.spec?.routes ?? []);

@@ -21,7 +21,7 @@ const keepsRunning = ({ spec, pendingDelete }: Service): boolean =>
 
 /**
  * Finds new services that mount a volume in the same place as a service that is no longer in the file. Throws `conflict` for
- * a volume of shipped files. Earlier releases have accepted other volumes, so these only cause a warning.
+ * a volume of shipped files. Other volumes may be shared on purpose, so they only cause a warning.
  * @param before the state without the deployment
  */
 export const checkRenamedServices = (

@@ -4,7 +4,7 @@
 import { canMove } from "#control-plane/scheduler/replacement.ts";
 import type { Service, Task } from "#proto/gen/types.ts";
 import { isDrained } from "#proto/model/node.ts";
-import { changedAt, isRebalanced, isRunning, isWorking } from "#proto/model/task.ts";
+import { isRebalanced, isRunning, isWorking } from "#proto/model/task.ts";
 import { isRespread, REBALANCE, RESPREAD, SHUTDOWN_CODE } from "../balance/move-reasons.ts";
 import { limitOf, type Terms } from "../budget.ts";
 import { type ClassifiedSlot, findsNoNode } from "../classify.ts";
@@ -29,7 +29,7 @@ const isUnderWay = ({ service, ctx, wake }: View, { starting, working }: Classif
   if (starting.some(hasMoved)) return true;
   const task = working.find(hasMoved);
   if (task === undefined) return false;
-  const settlesAt = (task.runningSince ?? changedAt(task)) + (service.spec?.update?.delayMs ?? 0);
+  const settlesAt = task.runningSince! + (service.spec?.update?.delayMs ?? 0);
   if (settlesAt > ctx.now) wake(settlesAt);
   return settlesAt > ctx.now;
 };

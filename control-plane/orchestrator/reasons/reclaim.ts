@@ -25,9 +25,6 @@ import type { View } from "../pass.ts";
 import { isCurrent, isFinal, type Slot } from "../slot.ts";
 import { amend, nodeReason, type SlotPlan, type Step, stop } from "../steps.ts";
 
-/** Agents of earlier cluster versions report a task as running for a moment after a power failure (`hasExited`). */
-const EXITS_SINCE_VERSION = 12;
-
 /** A node that is not ready may have started the task without saying so. */
 const mayHaveStarted = ({ tx }: View, task: Task): boolean =>
   Boolean(task.status?.startedAt || task.status?.pid) ||
@@ -72,7 +69,6 @@ export function* reclaim(view: View): Iterable<SlotPlan> {
   const winsAgainst = (task: Task, replacement: Task): boolean => {
     const [from, to] = [tx.get("node", replacement.nodeId)!, tx.get("node", task.nodeId)!];
     if (!isRunning(task) || !isCurrent(view, task)) return false;
-    if ((to.description?.clusterVersion ?? 0) < EXITS_SINCE_VERSION) return false;
     if (isDrained(to) || !matchesPlacement(to, service.spec?.task?.placement)) return false;
     if (isSilent(from)) return true;
     spread ??= spreadOf(tx, service, tx.tasksOfService(service.id));

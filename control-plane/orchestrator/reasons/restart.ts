@@ -7,7 +7,7 @@ import { isDrained } from "#proto/model/node.ts";
 import { countedAttempts, mayRestart, withAnotherAttempt } from "#proto/model/restart-attempts.ts";
 import { isJob } from "#proto/model/service.ts";
 import { byAge, createdAt, hasEnded, isRebalanced, observed } from "#proto/model/task.ts";
-import { errorInfoOf, taskErrorArgs } from "#proto/model/task-error.ts";
+import { taskErrorArgs } from "#proto/model/task-error.ts";
 import { isRespread } from "../balance/move-reasons.ts";
 import type { ClassifiedSlot } from "../classify.ts";
 import type { View } from "../pass.ts";
@@ -21,7 +21,7 @@ export const MAX_BACKOFF_MS = 5 * 60_000;
 
 /** The reasons for the end of a task, and for its replacement. */
 const reasonsOf = ({ status }: Task): Record<"ended" | "restarted", TaskReason> => {
-  const what = taskErrorArgs(errorInfoOf(status), "unhealthy") ? "was unhealthy" : "ended by itself";
+  const what = taskErrorArgs(status?.errorInfo, "unhealthy") ? "was unhealthy" : "ended by itself";
   return {
     ended: { code: "ended", text: `it ${what}` },
     restarted: { code: "restart", text: `the former task ${what}` },

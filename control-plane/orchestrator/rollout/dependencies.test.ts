@@ -125,11 +125,11 @@ describe("a service that depends on another one", () => {
       expect(results).to.deep.equal([true, false, false, false]);
     });
 
-    it("not if a replica is healthy, if it waits for health, or if a node is too old", () => {
+    it("not if a replica is healthy, or if it waits for health", () => {
       const healthy = setup({ started: true });
       expect([healthy(0, TASK_RUNNING), healthy(1, TASK_STARTING)]).to.deep.equal([false, false]);
-      for (const report of [setup({}), setup({ started: true }, 10)])
-        expect([report(0, TASK_STARTING), report(1, TASK_STARTING)]).to.deep.equal([false, false]);
+      const report = setup({});
+      expect([report(0, TASK_STARTING), report(1, TASK_STARTING)]).to.deep.equal([false, false]);
     });
   });
 
@@ -180,8 +180,8 @@ describe("a service that depends on another one", () => {
         const restart = { condition: RestartCondition.RESTART_ON_FAILURE, maxAttempts: 1 };
         setSpec(tx, "job", makeSpec("job", 1, { restart, forceUpdate: 1 }));
         setSpec(tx, "web", spec(2, 1));
-        const updateStatus = UpdateStatus.fromPartial({ state: UpdateState.UPDATE_UPDATING, startedAt: cluster.now });
-        tx.put("service", { ...tx.get("service", "web"), updateStatus });
+        const status = { state: UpdateState.UPDATE_UPDATING, startedAt: cluster.now, stable: { specVersion: old } };
+        tx.put("service", { ...tx.get("service", "web"), updateStatus: UpdateStatus.fromPartial(status) });
       });
       cluster.settle(SOON_MS);
       expect([versions(), waitsFor(cluster)]).to.deep.equal([[old, old], "job to complete"]);

@@ -2,18 +2,14 @@
 // dependency without a healthy task begins to accept connections by name (`acceptsWhileStarting`), until it has one.
 
 import type { Pass } from "#control-plane/orchestrator/pass.ts";
-import { clusterVersion } from "#control-plane/state/node-versions.ts";
 import type { Tx } from "#control-plane/state/types.ts";
 import { isLive, isRunning, isStarted } from "#proto/model/task.ts";
-
-/** On earlier agents, a starting container would get the virtual IP for its own name, and could not bind to it. */
-const SINCE_VERSION = 11;
 
 const beginAccepting = (tx: Tx, name: string): void => {
   const service = tx.serviceByName(name);
   if (service === undefined || service.acceptsWhileStarting) return;
   const tasks = tx.tasksOfService(service.id);
-  if (tasks.some(isRunning) || !tasks.some(isLive) || clusterVersion(tx) < SINCE_VERSION) return;
+  if (tasks.some(isRunning) || !tasks.some(isLive)) return;
   tx.put("service", { ...service, acceptsWhileStarting: true });
 };
 

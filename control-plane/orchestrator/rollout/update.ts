@@ -66,8 +66,9 @@ const begin = (pass: Pass): Service => {
   if (state === UpdateState.UPDATE_ROLLBACK_COMPLETED)
     return setStatus(pass, service, UpdateState.UPDATE_ROLLBACK_STARTED, service.updateStatus!.message);
   const begun = setStatus(pass, service, UpdateState.UPDATE_UPDATING, "");
-  const stable = StableRevision.fromPartial({ specVersion: service.specVersion });
-  return state === UpdateState.UPDATE_COMPLETED ? amendStatus(pass.tx, begun, { stable }) : begun;
+  const isProven = state === UpdateState.UPDATE_COMPLETED || service.rotated;
+  const stable = StableRevision.fromPartial({ specVersion: service.specVersion - (isProven ? 0 : 1) });
+  return amendStatus(pass.tx, begun, { stable });
 };
 
 /** The version has not failed, so a pause is marked as one that may end by itself. */

@@ -2,6 +2,7 @@
 // after a change of leader. Unlike the history of the state (state/history.ts), which a large deployment fills within
 // seconds, this log keeps what matters for hours or days.
 import { type Logger, silentLogger } from "#base/log.ts";
+import { migrateEvent } from "#control-plane/state/migrations/recorded-events.ts";
 import type { EventRecord, ReadTx, RecordedEvent, State, StateBatch } from "#control-plane/state/types.ts";
 import type { Event } from "#proto/gen/control.ts";
 import { eventsOf } from "./events-of.ts";
@@ -81,7 +82,7 @@ export const createEventLog = (state: ReadTx & Pick<State, "watch">, logger: Log
 
   state.watch((batch) => {
     if (batch.restored) {
-      recorded = [...(batch.record?.recorded ?? [])];
+      recorded = (batch.record?.recorded ?? []).map((entry) => ({ ...entry, event: migrateEvent(entry.event) }));
       missingUntil = batch.record?.missingUntil ?? { version: batch.index, at: batch.time };
       return;
     }

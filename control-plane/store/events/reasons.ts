@@ -95,7 +95,7 @@ export const stopReason = (state: ReadTx, task: Task): string => {
   if (service === undefined || service.pendingDelete) return "its service was removed";
   const eviction = evictionReason(state, task);
   if (eviction !== undefined) return eviction;
-  // Tasks of earlier versions have no recorded reason.
+  // Without a recorded reason, each one is possible.
   const mayBeFor = (...codes: string[]): boolean => !task.stopReason || codes.includes(task.stopReason.code);
   if (task.desiredState === TaskState.TASK_REMOVE && mayBeFor("scale", "constraint"))
     return "its service has fewer replicas";

@@ -1,4 +1,4 @@
-// The calls of the Control API for the cluster as a whole: its settings, tokens, keys and viewers.
+// The calls of the Control API for the cluster as a whole: its settings, tokens and keys.
 
 import { fieldError } from "#base/errors.ts";
 import { certificateDigest } from "#base/node/pki.ts";
@@ -8,7 +8,6 @@ import { rotateCa, viewCa } from "#control-plane/api/control/ca.ts";
 import { keepSettings } from "#control-plane/api/control/lost-settings.ts";
 import { withoutSecrets } from "#control-plane/api/control/without-secrets.ts";
 import { issuingCa } from "#control-plane/nodes/identity/issuing-ca.ts";
-import { listViewers } from "#control-plane/operations/cluster/viewers.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { variableWarnings } from "#control-plane/operations/services/variable-warnings.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
@@ -38,7 +37,7 @@ export const clusterHandlers = (
         const { term, commit, applied, members } = log.status();
         const cluster = tx.cluster();
         const view: ClusterView = {
-          cluster: cluster && { ...withoutSecrets(cluster), viewers: listViewers(tx) },
+          cluster: cluster && withoutSecrets(cluster),
           members: [...members],
           term,
           commit,
@@ -87,7 +86,7 @@ export const clusterHandlers = (
   }) satisfies ControlHandlers;
 
 export const credentialHandlers = (
-  { state, write, writeAlone }: StateAccess,
+  { state, write }: StateAccess,
   replicated: ReplicatedState,
   log: ReplicatedLog,
   random: Random,
@@ -121,15 +120,6 @@ export const credentialHandlers = (
       if (rotate) await write(call, (tx, ctx) => ops.rotateUnlockKey(tx, ctx, newUnlockKey(random)));
       else await log.readBarrier();
       return { unlockKey: state.cluster()?.unlockKey ?? "" };
-    },
-
-    async createViewer({ viewer }, call) {
-      await writeAlone(call, (tx, ctx) => ops.createViewer(tx, ctx, viewer));
-      return {};
-    },
-    async removeViewer({ name }, call) {
-      await write(call, (tx, ctx) => ops.removeViewer(tx, ctx, name));
-      return {};
     },
 
     async getCa({ rotate }, call) {

@@ -27,13 +27,12 @@ export const sharedFileHandlers = ({ state, read, write, writeAlone, writeInStep
     },
     async removeFile({ secret, ref }, call) {
       const warnings = await writeAlone(call, (tx) => ops.removeFile(tx, { kind: kindOf(secret), ref }));
-      // The receipt of an earlier version has none.
-      return { warnings: warnings ?? [] };
+      return { warnings };
     },
     async rotateFile({ secret, ref, data }, call) {
       await checkBackupRotation(state, { secret, ref, data });
       const request = { kind: kindOf(secret), ref, data };
       const rotated = await writeInSteps(call, (tx, ctx) => ops.rotateFile(tx, ctx, request));
-      return { ...rotated, warnings: rotated.warnings ?? [], file: ops.withoutData(current("file", rotated.file)) };
+      return { ...rotated, file: ops.withoutData(current("file", rotated.file)) };
     },
   }) satisfies ControlHandlers;

@@ -8,7 +8,6 @@ import type { AgentDebug, DebugRequest } from "#proto/gen/tools.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { AUTO_REMOVE_LABEL, DEBUG_LABEL } from "#proto/model/container.ts";
 
-/** An earlier agent refuses this. It would not end the container with its client. */
 const prepareNode = async (broker: Pick<Broker, "open">, task: Task, needsImage: boolean): Promise<AgentDebug> => {
   const stream = await broker.open(task.nodeId, { $case: "debug", value: { taskId: task.id, needsImage } });
   try {

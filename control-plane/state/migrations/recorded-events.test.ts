@@ -1,10 +1,10 @@
 import { expect } from "chai";
 import { Event } from "#proto/gen/control.ts";
-import { eventInfoOf } from "./event-info.ts";
+import { migrateEvent } from "./recorded-events.ts";
 
-describe("eventInfoOf", () => {
+describe("migrateEvent", () => {
   const infoOf = (type: string, action: string, reason: string) =>
-    eventInfoOf(Event.fromPartial({ type, action, reason }));
+    migrateEvent(Event.fromPartial({ type, action, reason })).info;
 
   it("gives events of earlier versions their code", () => {
     expect(infoOf("task", "die", "exit code 0")?.code).to.equal("completed");
@@ -21,6 +21,6 @@ describe("eventInfoOf", () => {
   it("ignores the text of an event that has a code", () => {
     const info = { code: "changed", args: {} };
     const event = Event.fromPartial({ type: "service", action: "update", reason: "image: a -> b", info });
-    expect(eventInfoOf(event)).to.deep.equal(info);
+    expect(migrateEvent(event).info).to.deep.equal(info);
   });
 });
