@@ -1,4 +1,5 @@
 // The cases that the recorded samples lack (test-cluster/release/upgrade/agent-folders.test.ts).
+import { execFileSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
@@ -73,6 +74,27 @@ describe("old files of the agent", () => {
       write("containers/a/config.json", '{"process":{"rlimits":[{"hard":18446744073709551615}]}}');
       await migrate();
       expect(read("containers/a/config.json")).to.match(/"hard":18446744073709551615}\],"oomScoreAdj":\d+/);
+    });
+
+    it("keep the agent from starting on a full disk only while they are old", async () => {
+      const fill = (): void => expect(() => write("fill", "x".repeat(1 << 20))).to.throw("ENOSPC");
+      execFileSync("mount", ["-t", "tmpfs", "-o", "size=64k", "none", dataDir]);
+      try {
+        writeContainer("a");
+        fill();
+        expect(await migrate().catch((error: Error) => error.message)).to.include("Free some space");
+        expect(recordOf("a")).to.deep.equal(processes);
+        rmSync(join(dataDir, "fill"));
+        await migrate();
+        rmSync(join(dataDir, "migrations"));
+        fill();
+        await migrate();
+        execFileSync("mount", ["-o", "remount,ro", dataDir]);
+        await migrate();
+        expect(recordOf("a")?.stopSignal).to.equal("SIGTERM");
+      } finally {
+        execFileSync("umount", [dataDir]);
+      }
     });
 
     it("are migrated beside a damaged one", async () => {
