@@ -6,7 +6,14 @@ import { breakingChanges, PROTO_FOLDER } from "./buf.ts";
 import { RELEASED_PROTOS } from "./stored.ts";
 
 /** Each needs its step in the changelog. */
-const REMOVED_SINCE_RELEASE: readonly string[] = [];
+const REMOVED_SINCE_RELEASE: readonly string[] = [
+  'Previously present message "CreateViewerRequest" was deleted from file.',
+  'Previously present message "CreateViewerResponse" was deleted from file.',
+  'Previously present message "RemoveViewerRequest" was deleted from file.',
+  'Previously present message "RemoveViewerResponse" was deleted from file.',
+  'Previously present RPC "CreateViewer" on service "Control" was deleted.',
+  'Previously present RPC "RemoveViewer" on service "Control" was deleted.',
+];
 
 /**
  * With all that they contain, these are in logs, snapshots, backups or the files of agents. Each release has passed this test

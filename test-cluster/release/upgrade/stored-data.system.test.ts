@@ -123,7 +123,9 @@ for (const name of Object.keys(SAMPLES))
         const { addr } = node.status as { addr: string };
         expect([identity.role, store.state().addresses!.advertise]).to.deep.equal([role, `${addr}:2377`]);
         const joinedAt = Date.parse((node.meta as { createdAt: string }).createdAt);
-        expect(readCertificate(identity.certificatePem).issuedAt).to.be.closeTo(joinedAt, 60_000);
+        // Certificates of format 1 don't tell the time, so they are renewed at once.
+        const issuedAt = name.startsWith("format-1") ? 0 : joinedAt;
+        expect(readCertificate(identity.certificatePem).issuedAt).to.be.closeTo(issuedAt, 60_000);
       }
     });
 
