@@ -87,7 +87,7 @@ export const dashboard: Verb = (program, cli) =>
     .option("--no-open", "only print the link")
     .option(
       "--listen <address>",
-      `serve the page to a team, over TLS: address[:port] (default port: ${DEFAULT_PORT}). See \`tsctl cluster viewer\``,
+      `serve the page to a team, over TLS: address[:port] (default port: ${DEFAULT_PORT}). See \`tsctl user create\``,
     )
     .option("--tls-cert <file>", "certificate of the server for --listen, in PEM format (default: self-signed)")
     .option("--tls-key <file>", "private key of this certificate")

@@ -24,7 +24,6 @@ import { clusterUnlock } from "#tsctl/cluster/unlock.ts";
 import { clusterUnlockKey } from "#tsctl/cluster/unlock-key.ts";
 import { clusterUpdate } from "#tsctl/cluster/update.ts";
 import { clusterUpgrade } from "#tsctl/cluster/upgrade.ts";
-import { clusterViewer } from "#tsctl/cluster/viewer.ts";
 import { completion } from "#tsctl/completion.ts";
 import { containerAttach } from "#tsctl/container/attach.ts";
 import { containerCommit } from "#tsctl/container/commit.ts";
@@ -336,7 +335,6 @@ export const NOUNS: readonly Noun[] = [
       clusterLeave,
       clusterJoinToken,
       clusterUpdate,
-      clusterViewer,
       clusterUnlock,
       clusterUnlockKey,
       clusterCa,

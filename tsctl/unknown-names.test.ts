@@ -5,6 +5,7 @@ describe("tsctl refuses, before it calls the cluster,", () => {
   for (const [line, message] of [
     ["stack deploy -c s.yaml --no-detach shop", "unknown option '--no-detach'"],
     ["context create --address /run/a.sock dev", "unknown option '--address'"],
+    ["cluster viewer create alice", "unknown command 'viewer'"],
     ...["network", "stack", "status", "is-task"].flatMap((key) =>
       ["service", "node", "stack"].map((noun) => [`${noun} ps --filter ${key}=a b`, `there is no filter "${key}"`]),
     ),

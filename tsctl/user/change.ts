@@ -1,13 +1,15 @@
 // The commands that change users. A token is created here, so the managers only ever store its digest.
+import { fieldError } from "#base/errors.ts";
 import { credentialOf } from "#base/node/credential.ts";
 import { systemRandom } from "#base/node/system.ts";
 import { UpdateUserRequest, type UserResponse } from "#proto/gen/control.ts";
-import type { TokenDigest } from "#proto/gen/user.ts";
+import type { TokenDigest, UserSpec } from "#proto/gen/user.ts";
 import { newUserToken } from "#proto/model/user.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 import { changeEach } from "#tsctl/output/each.ts";
 import { collect } from "#tsctl/output/list.ts";
+import { readCertificate } from "#tsctl/user/certificate.ts";
 import { expiresOption, grantOptions, grantsOf, parseLifetime, roleOption } from "#tsctl/user/flags.ts";
 
 const issueToken = async (cli: Cli, store: (token: TokenDigest) => Promise<UserResponse>): Promise<void> => {
@@ -20,6 +22,15 @@ const issueToken = async (cli: Cli, store: (token: TokenDigest) => Promise<UserR
   cli.err.write(
     `This token is not shown again. It ${expiry}. Use it as TSWARM_TOKEN, with a manager in TSWARM_HOST.\n`,
   );
+};
+
+const createWithCertificate = async (cli: Cli, spec: UserSpec, lifetimeMs: number, path: string): Promise<void> => {
+  if (spec.role !== "viewer")
+    throw fieldError("invalid", "--certificate", "only viewers can sign in with one", "Leave it out to get a token");
+  const token = { credential: credentialOf(await readCertificate(cli, path)), caDigest: "" };
+  const { warnings } = await (await cli.control()).createUser({ spec, token, lifetimeMs, hasCertificate: true });
+  warn(cli, ...warnings);
+  cli.out.write(`${spec.name}\n`);
 };
 
 const STACK_TEXT = "a stack of the user, in which * stands for any text (repeatable)";
@@ -45,15 +56,19 @@ export const userCreate: Verb = (noun, cli) =>
       .argument("<name>")
       .addOption(roleOption().makeOptionMandatory())
       .option("--stack <name>", STACK_TEXT, collect)
-      .addOption(expiresOption("never")),
+      .addOption(expiresOption("never"))
+      .option("--certificate <file>", "let a viewer sign in to the dashboard with this certificate instead of a token"),
     false,
   )
     .addHelpText("after", EXAMPLES)
-    .action(async (name: string, options: { role: string; stack?: string[]; expires?: string }) => {
-      const spec = { name, role: options.role, stacks: options.stack ?? [], grants: grantsOf(options) };
-      const lifetimeMs = parseLifetime(options.expires) ?? 0;
-      await issueToken(cli, async (token) => (await cli.control()).createUser({ spec, token, lifetimeMs }));
-    });
+    .action(
+      async (name: string, options: { role: string; stack?: string[]; expires?: string; certificate?: string }) => {
+        const spec = { name, role: options.role, stacks: options.stack ?? [], grants: grantsOf(options) };
+        const lifetimeMs = parseLifetime(options.expires) ?? 0;
+        if (options.certificate !== undefined) return createWithCertificate(cli, spec, lifetimeMs, options.certificate);
+        await issueToken(cli, async (token) => (await cli.control()).createUser({ spec, token, lifetimeMs }));
+      },
+    );
 
 export const userUpdate: Verb = (noun, cli) =>
   grantOptions(

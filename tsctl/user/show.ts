@@ -23,8 +23,8 @@ const stacksText = ({ spec }: User): string => spec!.stacks.join(", ") || "all";
 /** @param caDigests of the CAs that the cluster has, if they are known. The last one is the newest */
 const tokenText = (user: User, now: number, caDigests?: readonly string[]): string => {
   const caDigest = user.token?.caDigest;
-  if (user.hasCertificate) return "none, but a certificate";
   if (isExpired(user, now)) return `expired ${ago(user.expiresAt, now)}`;
+  if (user.hasCertificate) return "none, but a certificate";
   if (caDigest && caDigests && caDigest !== caDigests.at(-1))
     return caDigests.includes(caDigest) ? "ends with the rotation of the CA" : "of a former CA";
   return user.expiresAt === 0 ? "never expires" : `expires in ${durationText(user.expiresAt - now)}`;

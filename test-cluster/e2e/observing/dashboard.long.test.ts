@@ -108,7 +108,7 @@ describe("the dashboard of a cluster with faults", () => {
   it("shows viewers the lists but no passwords, and says why they get no cause", async () => {
     const team = await openDashboard(cluster, "node1", "--listen", "127.0.0.1:0");
     try {
-      await team.page.fill("#token", at("cluster", "viewer", "create", "alice").trim());
+      await team.page.fill("#token", at("user", "create", "alice", "--role", "viewer").trim());
       await team.page.keyboard.press("Enter");
       await go("map?pick=shop_web>shop_db", team);
       await shows("aside", /The cause is unknown.*viewer.*tsctl net why shop_web shop_db:5432/is, team);

@@ -154,7 +154,7 @@ describe("events", () => {
       expect(() => at("dashboard", "--listen", "192.0.2.1")).to.throw(otherHost);
       const team = await openDashboard(cluster, "node1", "--listen", "127.0.0.1:0");
       try {
-        const token = at("cluster", "viewer", "create", "alice").trim();
+        const token = at("user", "create", "alice", "--role", "viewer").trim();
         await team.page.fill("#token", token);
         await team.page.keyboard.press("Enter");
         await team.page.locator(".score .row", { hasText: "loop" }).waitFor({ timeout: LIMIT_MS });
@@ -165,7 +165,7 @@ describe("events", () => {
           .first()
           .getAttribute("d", { timeout: LIMIT_MS });
         expect(curve!.split("L")).to.have.length.above(2);
-        at("cluster", "viewer", "rm", "alice");
+        at("user", "rm", "alice");
         await team.page.locator("#token").waitFor({ timeout: LIMIT_MS });
         expect(team.problems).to.deep.equal([]);
       } finally {

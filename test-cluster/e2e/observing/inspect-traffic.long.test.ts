@@ -37,7 +37,7 @@ describe("inspecting traffic during changes", () => {
     for (const line of ["net capture app", "port-forward app :7000", "debug app true"])
       await start(line, "node4").printed(/only managers can run this command/);
     const connection = await connectAgent({ host: `unix:${cluster.node("node1").socket}` });
-    const token = tsctl(cluster.node("node1"), "cluster", "viewer", "create", "any").trim();
+    const token = tsctl(cluster.node("node1"), "user", "create", "any", "--role", "viewer").trim();
     const viewer = connection.client(ControlDefinition, credentialOf(token));
     const none = async function* () {};
     const calls = [
