@@ -8,6 +8,4 @@
 export const TRANSIT_V4 = "249.116.0.0/16";
 export const TRANSIT_V6 = "fd74:7377:6172:6d::/64";
 
-export const TRANSIT_PAIRS = 1 << 21;
-
 export const RESERVED_FOR_TRANSIT = [TRANSIT_V4, TRANSIT_V6] as const;

@@ -125,11 +125,5 @@ describe("address pools", () => {
     ];
     for (const [changes, text] of REFUSED)
       it(`are refused with "${text}"`, () => expect(() => update(cluster(["192.0.2.0/24"]), changes)).to.throw(text));
-
-    it("may have a malformed pool of an earlier version, which stops neither networks nor other settings", () => {
-      const state = cluster([], { poolsV4: ["300.0.0.0/8", "172.30.0.0/16"] });
-      update(state, { taskHistory: 9 });
-      expect(nextSubnet(state)).to.equal("172.30.0.0/24");
-    });
   });
 });

@@ -266,7 +266,7 @@ const load = (file: string): Kept => {
         return { epoch, worn, privateKey, publicKey: publicKeyOf(privateKey), spiSalt: Buffer.from(spiSalt, "base64") };
       }),
       peers: stored.peers.map((peer) => ({ ...peer, keys: peer.keys.map(keyOf) })),
-      self: { ...NOTHING.self, ...stored.self },
+      self: stored.self,
     };
   } catch {
     return NOTHING;
