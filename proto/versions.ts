@@ -1,97 +1,57 @@
-// Cluster versions: which builds know which tables and settings. versions.json lists what each version has added:
+// The cluster version of this build, and what it has added since the previous release. Each release has the next number.
+// versions.json lists the additions:
 //
 //   table.file                   a table
 //   ServiceSpec.task.drainMs?    a field. With "?", it is optional, so 0 and false are settings too
 //   ServiceSpec.ports.mode=2     a value of a field
 //
-// `node scripts/proto.ts` adds new fields, tables and values of enums as a new version. Add these by hand: values of strings,
-// keys of maps (as optional fields), fields outside of the specs that all managers must understand,
-// and an empty version for a change of the data path or of the protocol.
-import ADDED from "./versions.json" with { type: "json" };
+// `node scripts/proto.ts` adds the fields, tables and values of enums that are not in released-settings.txt. Add values of
+// strings, and keys of maps (as optional fields), by hand. After a release, `node scripts/proto.ts --next` begins the next version.
+import VERSIONS from "./versions.json" with { type: "json" };
 
 /** The messages in which users give settings. */
 export const SPEC_NAMES = ["ClusterSpec", "NodeSpec", "NetworkSpec", "ServiceSpec", "SharedFileSpec"] as const;
 export type SpecName = (typeof SPEC_NAMES)[number];
 
-const SINCE: ReadonlyMap<string, number> = new Map(
-  Object.entries<string[]>(ADDED).flatMap(([version, paths]) => paths.map((path) => [path, Number(version)] as const)),
-);
-
-/** The cluster version of this build. */
-export const CLUSTER_VERSION: number = Math.max(...Object.keys(ADDED).map(Number));
+export const CLUSTER_VERSION: number = VERSIONS.version;
 
 /** That of the previous release, whose nodes may take part during an upgrade. */
 export const PREVIOUS_VERSION: number = CLUSTER_VERSION - 1;
 
-/** The lowest version that knows all tables and settings of this build. */
-export const SETTINGS_VERSION: number = Math.max(...SINCE.values());
+/** For a node of this build in a cluster that is older than the previous release. */
+export const OUTDATED_REMEDY =
+  "Install 0.4.0 on the upgraded hosts and run `tsctl cluster upgrade`, or stop all agents and upgrade all hosts";
 
-/** The version that has added the table. */
-export const versionOfTable = (table: string): number => SINCE.get(`table.${table}`) ?? CLUSTER_VERSION;
+/** The tables and settings that the previous release does not know. */
+export const ADDED: readonly string[] = VERSIONS.added;
 
-/** The version that has added a field outside of the specs, such as "Service.portsByAddress". */
-export const versionOfField = (path: string): number => SINCE.get(path) ?? CLUSTER_VERSION;
+export const versionOfTable = (_table: string): number => PREVIOUS_VERSION;
+export const versionOfField = (_path: string): number => PREVIOUS_VERSION;
 
-/** A setting, such as "task.container.ulimits", and the version that has added it. */
-export type Setting = { readonly path: string; readonly version: number };
+/** The values at a path, which leads through each item of a list. */
+const valuesAt = (value: unknown, keys: readonly string[]): unknown[] => {
+  if (value === undefined) return [];
+  if (Array.isArray(value)) return value.flatMap((item) => valuesAt(item, keys));
+  const [key, ...rest] = keys;
+  return key === undefined ? [value] : valuesAt((value as Record<string, unknown>)[key], rest);
+};
 
-const isMessageOrMap = (value: unknown): value is object =>
-  typeof value === "object" && value !== null && !(value instanceof Uint8Array);
-
-const OPTIONAL = new Set([...SINCE.keys()].flatMap((path) => (path.endsWith("?") ? path.slice(0, -1) : [])));
-
-/** Checks whether a value differs from the default. A message counts if it is optional, or if something in it is set. */
-const isSet = (path: string, value: unknown): boolean => {
-  if (OPTIONAL.has(path)) return value !== undefined;
+/** A message counts if something in it is set. */
+const isSet = (value: unknown): boolean => {
   if (Array.isArray(value) || value instanceof Uint8Array) return value.length > 0;
-  if (!isMessageOrMap(value)) return Boolean(value);
-  return Object.entries(value).some(([key, inner]) => {
-    const isField = SINCE.has(`${path}.${key}`) || SINCE.has(`${path}.${key}?`);
-    return !isField || isSet(`${path}.${key}`, inner);
-  });
+  return typeof value === "object" && value !== null ? Object.values(value).some(isSet) : Boolean(value);
 };
 
-/** A path in a spec. A deployment looks up each field of each service, so their paths are built only once. */
-type Place = Setting & { readonly inner: Map<string, Place> };
-
-const placeOf = (path: string): Place => ({
-  path,
-  version: SINCE.get(path) ?? SINCE.get(`${path}?`) ?? 0,
-  inner: new Map(),
-});
-
-const SPECS = new Map(SPEC_NAMES.map((name) => [name, placeOf(name)]));
-
-const placeIn = ({ path, inner }: Place, key: string): Place => {
-  const known = inner.get(key);
-  if (known !== undefined) return known;
-  const place = placeOf(`${path}.${key}`);
-  // Users choose the keys of maps, so only listed paths are kept.
-  if (place.version > 0) inner.set(key, place);
-  return place;
+const uses = (spec: unknown, setting: string): boolean => {
+  const [path, wanted] = setting.split("=") as [string, string?];
+  const values = valuesAt(spec, path.replace("?", "").split("."));
+  if (wanted !== undefined) return values.some((value) => String(value) === wanted);
+  return path.endsWith("?") ? values.length > 0 : values.some(isSet);
 };
 
-const WITH_VALUES = new Set([...SINCE.keys()].flatMap((path) => (path.includes("=") ? path.split("=", 1) : [])));
-
-const findNewer = (known: number, place: Place, value: unknown, found: Map<string, number>): void => {
-  const { path, version } = place;
-  if (version > known && isSet(path, value)) found.set(path, version);
-  else if (Array.isArray(value)) for (const item of value) findNewer(known, place, item, found);
-  else if (isMessageOrMap(value))
-    for (const [key, inner] of Object.entries(value)) findNewer(known, placeIn(place, key), inner, found);
-  else if (WITH_VALUES.has(path) && (typeof value === "string" || typeof value === "number")) {
-    const versionOfValue = SINCE.get(`${path}=${value}`) ?? 0;
-    if (versionOfValue > known) found.set(`${path}=${value}`, versionOfValue);
-  }
+/** The settings in `spec` that are among `added`, such as "task.container.ulimits". Those inside of one are left out. */
+export const addedSettings = (added: readonly string[], name: SpecName, spec: unknown): string[] => {
+  const settings = added.flatMap((path) => (path.startsWith(`${name}.`) ? path.slice(name.length + 1) : []));
+  const used = settings.filter((setting) => uses(spec, setting)).map((setting) => setting.replace("?", ""));
+  return used.filter((setting) => !used.some((outer) => setting.startsWith(`${outer}.`)));
 };
-
-/** The settings in `spec` that the version `known` does not have, each one once. */
-export const newerSettings = (known: number, name: SpecName, spec: unknown): Setting[] => {
-  const found = new Map<string, number>();
-  findNewer(known, SPECS.get(name)!, spec, found);
-  return [...found].map(([path, version]) => ({ path: path.slice(name.length + 1), version }));
-};
-
-/** Like `newerSettings`, with only the paths. */
-export const settingsNewerThan = (known: number, name: SpecName, spec: unknown): string[] =>
-  newerSettings(known, name, spec).map(({ path }) => path);

@@ -1,11 +1,11 @@
 // Generates proto/gen from the .proto files with buf and ts-proto. With `--check`, only compares the result with the
-// committed files, and fails when they differ. New tables and settings become a new cluster version in proto/versions.json.
+// committed files, and fails when they differ. It lists new tables and settings in proto/versions.json.
+// With `--next`, after a release, it records them as released and begins the next cluster version.
 import { execFileSync } from "node:child_process";
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
-import ADDED from "#proto/versions.json" with { type: "json" };
-import { CLUSTER_VERSION } from "#proto/versions.ts";
+import { ADDED, CLUSTER_VERSION } from "#proto/versions.ts";
 import { listSettings } from "./proto/settings.ts";
 
 const root = resolve(import.meta.dirname, "..");
@@ -37,8 +37,13 @@ const template = JSON.stringify({ version: "v2", plugins: [{ local: plugin, out,
 for (const source of sources)
   execFileSync(join(root, "node_modules/.bin/buf"), ["generate", source, "--template", template], { stdio: "inherit" });
 
-const versioned = new Set<string>(Object.values(ADDED).flat());
-const newSettings = listSettings(root).filter((path) => !versioned.has(path));
+const releasedFile = join(root, "proto/released-settings.txt");
+const settings = listSettings(root);
+const known = new Set([...readFileSync(releasedFile, "utf8").split("\n"), ...ADDED]);
+const newSettings = settings.filter((path) => !known.has(path));
+
+const writeVersions = (version: number, added: readonly string[]): void =>
+  writeFileSync(join(root, "proto/versions.json"), `${JSON.stringify({ version, added }, null, 2)}\n`);
 
 if (check) {
   const names = new Set([...readdirSync(out), ...readdirSync(target)]);
@@ -56,14 +61,16 @@ if (check) {
     process.exit(1);
   }
   if (newSettings.length > 0) {
-    console.error(`no cluster version has ${newSettings.join(", ")}. Run: node scripts/proto.ts`);
+    console.error(`proto/versions.json lacks ${newSettings.join(", ")}. Run: node scripts/proto.ts`);
     process.exit(1);
   }
 } else {
-  if (newSettings.length > 0) {
-    const versions = { ...ADDED, [CLUSTER_VERSION + 1]: newSettings };
-    writeFileSync(join(root, "proto/versions.json"), `${JSON.stringify(versions, null, 2)}\n`);
-    console.log(`added cluster version ${CLUSTER_VERSION + 1}: ${newSettings.join(", ")}`);
+  if (process.argv.includes("--next")) {
+    writeFileSync(releasedFile, `${settings.join("\n")}\n`);
+    writeVersions(CLUSTER_VERSION + 1, []);
+  } else if (newSettings.length > 0) {
+    writeVersions(CLUSTER_VERSION, [...ADDED, ...newSettings]);
+    console.log(`added to cluster version ${CLUSTER_VERSION}: ${newSettings.join(", ")}`);
   }
   rmSync(target, { recursive: true, force: true });
   mkdirSync(target, { recursive: true });

@@ -19,6 +19,8 @@ export type FindLeader = {
   readonly clock: Clock;
   /** Why the datastore can't be used, or "". Absent with the embedded log. */
   readonly problem?: (() => string) | undefined;
+  /** Why this manager does not serve although it was elected, or "". */
+  readonly refusal?: () => string;
 };
 
 /**
@@ -37,6 +39,8 @@ export const findLeader = async (options: FindLeader): Promise<Client | undefine
     const channel = dial(address);
     if (await connected(channel, Math.min(left, CONNECT_WAIT_MS))) return channel;
   }
+  const refusal = options.refusal?.();
+  if (refusal) throw new TswarmError("unavailable", `no manager leads: ${refusal}.`);
   const reason = options.problem
     ? options.problem() || "the leader can't be reached, or an election is in progress"
     : "a majority of the managers can't be reached, or an election is in progress";

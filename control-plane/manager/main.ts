@@ -43,6 +43,7 @@ import { findLeader } from "#control-plane/manager/find-leader.ts";
 import { followLock } from "#control-plane/manager/follow-lock.ts";
 import { managerMembership } from "#control-plane/manager/membership.ts";
 import { openManagerLog } from "#control-plane/manager/open-log.ts";
+import { awaitOutdatedNodes } from "#control-plane/manager/outdated-nodes.ts";
 import { announceAddress } from "#control-plane/manager/own-address.ts";
 import { ownAgentHandlers } from "#control-plane/manager/own-agent.ts";
 import { finishFolderSwap, liveFolder } from "#control-plane/manager/recovery/folder-swap.ts";
@@ -209,10 +210,19 @@ const main = async (): Promise<void> => {
   );
   const alerting = { state: replicated.state, clock: realClock, logger, send };
   const leaderLoop = createLeaderLoop({ replicated, prefetch: dispatcher.prefetch, clock: realClock, logger });
+  const outdatedNodes = awaitOutdatedNodes({
+    state: replicated.state,
+    log,
+    dispatcher,
+    nodeId: identity.nodeId,
+    clock: realClock,
+    logger,
+  });
   leadership = followLeadership(
     log,
     [
       { start: () => bootstrapCluster(config.dataDir, replicated), stop: () => {} },
+      outdatedNodes,
       followUpgrade({ replicated, clock: realClock, logger }),
       ...leaderComponents(dispatcher),
       leaderLoop,
@@ -247,7 +257,16 @@ const main = async (): Promise<void> => {
   );
 
   const problem = datastore && (() => log.health().problem);
-  const toLeader = () => findLeader({ leadership, problem, own: config.advertise, dial, connected, clock: realClock });
+  const toLeader = () =>
+    findLeader({
+      leadership,
+      problem,
+      refusal: outdatedNodes.problem,
+      own: config.advertise,
+      dial,
+      connected,
+      clock: realClock,
+    });
 
   const loopDelay = watchLoopDelay((longestMs) => {
     if (longestMs > LONG_DELAY_MS) logger.warn("event loop was blocked", { longestMs: Math.round(longestMs) });
@@ -296,7 +315,7 @@ const main = async (): Promise<void> => {
     clock: realClock,
     control,
     quorum,
-    dispatcher,
+    dispatcher: outdatedNodes.sessions,
     toLeader,
     refusals,
     floating: createFloatingService(log, replicated.state, realClock, isRestarted),

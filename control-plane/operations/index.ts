@@ -16,7 +16,6 @@ export {
   rotateUnlockKey,
   updateCluster,
 } from "./cluster/cluster.ts";
-export { checkNodeVersion } from "./cluster/cluster-version.ts";
 export { selectFiles, selectNetworks, selectNodes, selectServices, selectTasks } from "./filters.ts";
 export { withRegistryAuth } from "./images/registry-auth.ts";
 export { beginRekey } from "./networks/encryption.ts";

@@ -16,7 +16,6 @@ import {
   UpdateState,
 } from "#proto/gen/types.ts";
 import { hasEnded, isLive, isRunning } from "#proto/model/task.ts";
-import { CLUSTER_VERSION } from "#proto/versions.ts";
 import { ORPHAN_AFTER_MS } from "./reap.ts";
 import { DEFAULT_SILENT_NODE_MS, DOUBT_MS } from "./reasons/silence.ts";
 import { rolloutOf } from "./rollout/progress.ts";
@@ -44,10 +43,6 @@ const EXCLUSIVE = {
 describe("tasks of nodes that do not report", () => {
   let cluster: FakeCluster;
   let first: string[];
-  let clusterVersion: number;
-  beforeEach(() => {
-    clusterVersion = CLUSTER_VERSION;
-  });
 
   const deploy = (replicas: number, task = {}, rest = {}) =>
     cluster.commit((tx) => setSpec(tx, "web", makeSpec("web", replicas, { networks: NETWORKS, ...task }, rest)));
@@ -59,11 +54,7 @@ describe("tasks of nodes that do not report", () => {
     ids(cluster.tasks().filter(({ id }) => endpointItem(cluster.state, "net1", id)?.item.value.serviceId));
   const start = (nodes: number, ...spec: Parameters<typeof deploy>) => {
     cluster = createFakeCluster(1, nodes);
-    cluster.commit((tx) => {
-      tx.put("network", makeNetwork("net1"));
-      for (const node of [...tx.all("node")])
-        tx.put("node", { ...node, description: { ...node.description!, clusterVersion } });
-    });
+    cluster.commit((tx) => tx.put("network", makeNetwork("net1")));
     deploy(...spec);
     cluster.settle(10_000);
     first = ids();

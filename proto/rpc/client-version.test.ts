@@ -44,7 +44,7 @@ for (const hops of [0, 2])
       for (const server of servers) server.forceShutdown();
     });
 
-    /** Calls with no other headers than the necessary ones, as tsctl of the versions 1 and 2 does. */
+    /** Calls with no other headers than the necessary ones. */
     const callWith = async (headers: OutgoingHttpHeaders): Promise<IncomingHttpHeaders> => {
       const session = connect(`http://${address}`);
       const path = methodPath(ControlDefinition, getCluster);
@@ -60,10 +60,9 @@ for (const hops of [0, 2])
       return response;
     };
 
-    it("is derived from the headers of an earlier tsctl", async () => {
+    it("is the lowest without any header", async () => {
       await callWith({});
-      await callWith({ [USER_HEADER]: "eva" });
-      expect(seen).to.deep.equal([1, 2]);
+      expect(seen).to.deep.equal([1]);
     });
 
     it("is that of this build for its tsctl", async () => {

@@ -1,20 +1,17 @@
-// Finds out which settings a client knows, so that managers can refuse changes that would lose the others.
+// Finds out the version of a client, so that managers can refuse its changes of specs if it is too old.
 import type { Metadata } from "@grpc/grpc-js";
 import { fieldError } from "#base/errors.ts";
-import { CLIENT_VERSION_HEADER, USER_HEADER } from "#proto/rpc/definition.ts";
+import { CLIENT_VERSION_HEADER } from "#proto/rpc/definition.ts";
 
 /**
  * The cluster version of the client that has sent these headers. Undefined if it is unknown. Throws `invalid`.
  *
- * tsctl of the versions 1 and 2 does not send its version. Unlike gRPC libraries, it sends no user agent either, and only
- * version 2 names the user. A forwarded call has the user agent of grpc-js, so the first server must add the version.
+ * gRPC libraries send a user agent. A client with neither header is the oldest tsctl. A forwarded call has the user agent of
+ * grpc-js, so the first server must add the version.
  */
 export const clientVersionOf = (headers: Metadata): number | undefined => {
   const [written] = headers.get(CLIENT_VERSION_HEADER);
-  if (written === undefined) {
-    if (headers.get("user-agent").length > 0) return undefined;
-    return headers.get(USER_HEADER).length > 0 ? 2 : 1;
-  }
+  if (written === undefined) return headers.get("user-agent").length > 0 ? undefined : 1;
   if (/^[1-9]\d{0,8}$/.test(String(written))) return Number(written);
   throw fieldError(
     "invalid",

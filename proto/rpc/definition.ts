@@ -41,7 +41,7 @@ export const USER_HEADER = "tswarm-user";
 /** Header with a random id that all attempts of one change share. The managers apply the change only once. */
 export const REQUEST_ID_HEADER = "tswarm-request-id";
 
-/** Header with the cluster version of the client (proto/versions.ts), which says which settings it knows. */
+/** Header with the cluster version of the client (proto/versions.ts). */
 export const CLIENT_VERSION_HEADER = "tswarm-client-version";
 
 /**

@@ -157,7 +157,7 @@ const NETWORK: Rows = {
 
 const FILE: Rows = { ...free("secret data templateDriver"), ...within("annotations", free("name labels")) };
 
-/** By the paths of proto/versions.json. */
+/** By the paths of settings, as in proto/versions.ts. */
 export const SETTING_RULES: Rows = {
   ...within("ServiceSpec", SERVICE),
   ...within("NetworkSpec", NETWORK),

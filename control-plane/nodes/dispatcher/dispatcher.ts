@@ -47,7 +47,7 @@ export type Dispatcher = {
    * Must be awaited before the node of a new session is checked. A deposed leader that has not noticed yet would serve
    * stale state, in which the newest nodes are missing. Throws `not_leader`.
    */
-  ready(): Promise<void>;
+  ready(method?: string): Promise<void>;
   /** Resolves in a turn of the event loop of its own, after the sessions that are being opened have had theirs. */
   ownTurn(): Promise<void>;
   readonly broker: Broker;

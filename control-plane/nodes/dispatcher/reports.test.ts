@@ -121,7 +121,7 @@ describe("reports of nodes", () => {
   it("of a version that is too old open no session, and write nothing", async () => {
     const { connect, stateOf, refusals, dispatcher } = await setup();
     const old = await connect("w1", { description: { ...HONEST, hostname: "w1", clusterVersion: 1 } });
-    expect(old.error.message).to.contain("cluster version 1, but the cluster needs at least 2. Upgrade");
+    expect(old.error.message).to.contain("cluster version 1, but the cluster needs at least");
     expect(stateOf("w1")).to.equal(NodeState.NODE_STATE_UNKNOWN);
     expect(refusals.list().map(({ sender }) => sender)).to.deep.equal(["w1"]);
     dispatcher.stop("");

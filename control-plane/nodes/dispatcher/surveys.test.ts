@@ -23,7 +23,7 @@ describe("surveys of silent nodes", () => {
       tx.put("network", { ...ingress!, spec: { ...ingress!.spec!, ingress: true } });
       for (const [i, node] of [...tx.all("node")].entries()) {
         const address = { networkId: "net2", ipv4: `10.9.0.${i + 1}`, ipv6: "" };
-        tx.put("node", { ...node, ingress: address, description: { ...node.description!, clusterVersion: 12 } });
+        tx.put("node", { ...node, ingress: address });
       }
       setSpec(
         tx,

@@ -13,7 +13,6 @@ import { createMemoryLog } from "#control-plane/store/log/testing/memory-log.ts"
 import { createReplicatedState } from "#control-plane/store/replicated-state.ts";
 import { AddFaultRequest } from "#proto/gen/fault.ts";
 import { Cluster, Network, Node, NodeState, Service, Task, TaskState } from "#proto/gen/types.ts";
-import { CLUSTER_VERSION } from "#proto/versions.ts";
 import { MAX_FAULTS } from "#specs/network/fault.ts";
 import { createFaultExpiry } from "./expiry.ts";
 
@@ -29,14 +28,14 @@ const container = (id, networkId, ipv4 = "") =>
     attachments: [{ networkId, ipv4 }],
   });
 
-const start = async (clusterVersion = CLUSTER_VERSION) => {
+const start = async () => {
   const clock = createManualClock();
   const replicated = createReplicatedState(createState(), clock, seededRandom(1));
   const log = createMemoryLog(replicated.machine);
   replicated.attach(log);
   await replicated.write((tx) => {
-    tx.put("cluster", Cluster.fromPartial({ id: "c", requiredVersion: 6 }));
-    const description = { hostname: "one", clusterVersion, capabilities: { netem: "unknown" } };
+    tx.put("cluster", Cluster.fromPartial({ id: "c" }));
+    const description = { hostname: "one", capabilities: { netem: "unknown" } };
     tx.put(
       "node",
       Node.fromPartial({ id: "n1", description, status: { state: NodeState.NODE_READY, addr: "192.0.2.1" } }),
@@ -147,10 +146,6 @@ describe("injected faults on the managers", () => {
     agent.error = "no ifb";
     await assert.rejects(add(), /taken back, because one reports "no ifb"/);
     assert.deepEqual(await left(), []);
-  });
-
-  it("are refused while a node is too old", async () => {
-    await assert.rejects((await start(6)).add(), /for injected faults, and these nodes are behind: one/);
   });
 
   it("are limited in number, and a removal says what it could not do", async () => {

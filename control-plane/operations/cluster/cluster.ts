@@ -15,6 +15,7 @@ import { uniqueLocalPool } from "#net/ipam/pools.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { Cluster, ClusterSpec, Network, NetworkSpec, NodeAvailability } from "#proto/gen/types.ts";
 import { clusterTimeIssues } from "#proto/model/cluster-times.ts";
+import { CLUSTER_VERSION } from "#proto/versions.ts";
 import { USERNS_MODES } from "#specs/container/user-namespace.ts";
 import { eventBusIssues } from "#specs/event-bus.ts";
 import { Issues } from "#specs/issues.ts";
@@ -42,9 +43,6 @@ export const CLUSTER_DEFAULTS = {
   dataPathPort: 4789,
   certValidityMs: 90 * 24 * 3600 * 1000,
 } as const;
-
-/** Nodes of cluster version 1 can't serve the virtual IPs and published ports of later ones. */
-const FIRST_REQUIRED_VERSION = 2;
 
 const PREDEFINED = ["host", "none", "bridge"] as const;
 
@@ -111,7 +109,7 @@ export const initCluster = (tx: Tx, ctx: WriteContext, input: InitCluster): Clus
   const cluster = Cluster.fromPartial({
     ...input,
     lockVersion: input.unlockKey ? 1 : 0,
-    requiredVersion: FIRST_REQUIRED_VERSION,
+    requiredVersion: CLUSTER_VERSION,
     spec: withRouteSettings(tx, withDefaults(input.spec, input.id)),
   });
   tx.put("cluster", cluster);

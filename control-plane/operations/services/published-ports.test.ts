@@ -1,7 +1,6 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import { finish } from "#base/steps.ts";
-import { requireVersions } from "#control-plane/operations/cluster/cluster-version.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { claimsOf } from "#control-plane/state/keys.ts";
 import { createState } from "#control-plane/state/state.ts";
@@ -20,7 +19,6 @@ import {
   UpdateOrder,
 } from "#proto/gen/types.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
-import { CLUSTER_VERSION } from "#proto/versions.ts";
 import { changePorts, parsePublish } from "#specs/flags/ports.ts";
 
 let ids = 0;
@@ -305,11 +303,7 @@ describe("one published port on several addresses", () => {
       addresses.map((hostIp) => ({ target: 80, published: 80, hostIp })),
     );
   const create = (state: State, given: ServiceSpec): Service =>
-    commit(state, (tx) => {
-      const service = ops.createService(tx, ctx, { spec: given });
-      requireVersions(tx, state);
-      return service;
-    });
+    commit(state, (tx) => ops.createService(tx, ctx, { spec: given }));
   const describeNode = (state: State, change: Partial<NodeDescription>): void =>
     commit(state, (tx) => {
       const node = tx.get("node", "node1")!;
@@ -320,7 +314,7 @@ describe("one published port on several addresses", () => {
   const names = (state: State): string[] =>
     state.servicesByPort(PortProtocol.TCP, 80).map((service) => service.spec!.annotations!.name);
 
-  it("belongs to several services, or twice to one. A port that is not shared has the claim of earlier versions", () => {
+  it("belongs to several services, or twice to one. A port that is not shared claims its number", () => {
     const state = cluster();
     expect(claimed(create(state, at("a", A)))).to.deep.equal(["1/80"]);
     expect(claimed(create(state, at("b", B, "192.0.2.3")))).to.deep.equal([`1/80/${B}`, "1/80/192.0.2.3"]);
@@ -340,16 +334,6 @@ describe("one published port on several addresses", () => {
     const other = cluster();
     create(other, at("all", ""));
     expect(() => create(other, at("b", B))).to.throw("on all addresses");
-  });
-
-  it("needs all nodes at a version that has it", () => {
-    const state = cluster();
-    describeNode(state, { clusterVersion: 3 });
-    create(state, at("a", A));
-    expect(() => create(state, at("b", B))).to.throw("is needed for one published port on several addresses");
-    describeNode(state, { clusterVersion: CLUSTER_VERSION });
-    create(state, at("b", B));
-    expect(state.cluster()!.requiredVersion).to.be.above(3);
   });
 
   it("lets the services of a stack swap their addresses", () => {
@@ -384,6 +368,13 @@ describe("ports on a bridge with host_binding_ipv4", () => {
   const publish = (...ports: DeepPartial<PortConfig>[]): Service =>
     update(state, () => spec("web", on("bound"), ports));
   const warnings = (): string => ops.serviceWarnings(state, web(state)).join();
+
+  beforeEach(() => {
+    state = cluster();
+    const options = { "com.docker.network.bridge.host_binding_ipv4": LOCAL };
+    const bridge = { annotations: { name: "bound" }, driver: "bridge", ipv4: true, options };
+    commit(state, (tx) => tx.put("network", Network.fromPartial({ id: "bound", spec: bridge })));
+  });
 
   it("get its address unless they have one, and keep it at an update", () => {
     const first = publish(port(81), port(0), port(82, "0.0.0.0"), port(83, "192.0.2.1"));

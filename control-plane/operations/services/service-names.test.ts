@@ -1,6 +1,5 @@
 import { expect } from "chai";
 import { finish } from "#base/steps.ts";
-import { requireVersions } from "#control-plane/operations/cluster/cluster-version.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { resolveTask, resolveWriter } from "#control-plane/operations/references.ts";
 import { cluster, commit, ctx, network, service } from "#control-plane/operations/testing/network-fixture.ts";
@@ -46,19 +45,6 @@ describe("a dot in the name of a service", () => {
       expect(() => deploy(cluster(), [name])).to.throw(message);
       expect(() => ops.createService(cluster().begin(), ctx, { spec: service(name, []) })).to.throw(message);
     });
-
-  it("needs all nodes at a version that has it", () => {
-    const create = (clusterVersion: number) => () => {
-      const state = cluster();
-      const node = state.get("node", "node1")!;
-      commit(state, (tx) => tx.put("node", { ...node, description: { ...node.description!, clusterVersion } }));
-      const tx = state.begin();
-      ops.createService(tx, ctx, { spec: service("php8.2", [{ target: "back" }]) });
-      requireVersions(tx, state);
-    };
-    expect(create(12)).to.throw("cluster version 13 is needed for a dot in its name");
-    expect(create(13)).not.to.throw();
-  });
 });
 
 describe("names in a stack that differ only in case", () => {

@@ -6,6 +6,7 @@ import type { AddressSource } from "#node-agent/cluster/membership/kernel-addres
 import { sessionManagers, withFallback } from "#node-agent/cluster/membership/state/known-managers.ts";
 import type { Addresses } from "#node-agent/cluster/membership/state/node-state.ts";
 import { dialManager } from "#node-agent/cluster/session/dial-manager.ts";
+import { createManagerCheck } from "#node-agent/cluster/session/manager-version.ts";
 import type { SessionOptions } from "#node-agent/cluster/session/options.ts";
 import type { Session, startSession } from "#node-agent/cluster/session/session.ts";
 import { clientCredentials } from "#proto/rpc/security.ts";
@@ -60,6 +61,7 @@ export const createClusterSession = (options: ClusterSessionOptions): ClusterSes
         // Read the identity again, because the CA certificates may have changed.
         dial: (address, onConnected) =>
           dialManager(address, clientCredentials(store.state().identity ?? identity), onConnected),
+        checkManager: createManagerCheck(),
         formerSessionId: () => sessionId,
         onAccepted(accepted) {
           sessionId = accepted.sessionId;

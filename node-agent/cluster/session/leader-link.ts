@@ -152,6 +152,7 @@ export const createLeaderLink = (options: SessionOptions, choice: ManagerChoice)
     const outbox = createOutbox<AgentMessage>();
     const watch = watchManager(options, outbox, formerPeriodMs, { choice, address, stopping });
     try {
+      if (options.checkManager) await options.checkManager(channel, stopping.signal);
       const formerSessionId = options.formerSessionId?.();
       const start = { description, addr: options.addr, formerSessionId, statuses: statuses.begin(options.statuses()) };
       outbox.put("start", () => ({ message: { $case: "start", value: start } }));

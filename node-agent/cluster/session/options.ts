@@ -2,6 +2,7 @@ import type { Client } from "@grpc/grpc-js";
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import type { Random } from "#base/random.ts";
+import type { ManagerCheck } from "#node-agent/cluster/session/manager-version.ts";
 import type { Witness } from "#node-agent/cluster/session/witness.ts";
 import type {
   Assignments,
@@ -24,6 +25,8 @@ export type SessionOptions = {
   readonly managers: () => readonly string[];
   /** Calls `onConnected` when the TCP connection is established. */
   readonly dial: (address: string, onConnected: () => void) => Client;
+  /** Runs before each attempt to open a session, and can refuse it. */
+  readonly checkManager?: ManagerCheck;
   readonly description: () => Promise<NodeDescription>;
   /** Returns the statuses of all tasks, with which a new session begins. */
   readonly statuses: () => TaskStatusUpdate[];

@@ -5,7 +5,7 @@ import { certificateDigest } from "#base/node/pki.ts";
 import type { Random } from "#base/random.ts";
 import { newUnlockKey } from "#base/unlock-key.ts";
 import { rotateCa, viewCa } from "#control-plane/api/control/ca.ts";
-import { keepSettings } from "#control-plane/api/control/lost-settings.ts";
+import { refuseOlderClient } from "#control-plane/api/control/older-clients.ts";
 import { withoutSecrets } from "#control-plane/api/control/without-secrets.ts";
 import { issuingCa } from "#control-plane/nodes/identity/issuing-ca.ts";
 import * as ops from "#control-plane/operations/index.ts";
@@ -57,7 +57,7 @@ export const clusterHandlers = (
       const freshKey = newUnlockKey(random);
       const isNew = spec?.backup && (await read((tx) => prepareRepository(tx, spec.backup)));
       const { cluster, unlockKey, warnings } = await writeAlone(call, (tx, ctx) => {
-        keepSettings(call, "ClusterSpec", "cluster", tx.cluster()?.spec, spec);
+        refuseOlderClient(tx, call);
         const updated = ops.updateCluster(tx, ctx, { version, spec, freshKey });
         return {
           cluster: updated,

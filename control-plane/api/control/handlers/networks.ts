@@ -1,6 +1,6 @@
 // The calls of the Control API for networks.
 
-import { keepSettings } from "#control-plane/api/control/lost-settings.ts";
+import { refuseOlderClient } from "#control-plane/api/control/older-clients.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { networkOpenings, openingWarnings } from "#control-plane/orchestrator/rollout/openings.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
@@ -36,7 +36,7 @@ export const networkHandlers = ({ state, read, write, writeAlone, current }: Sta
     async updateNetwork(request, call) {
       const { opened = [], ...updated } = await writeAlone(call, (tx, ctx) => {
         const network = ops.resolveNetwork(tx, request.id);
-        keepSettings(call, "NetworkSpec", `network ${objectName(network)}`, network.spec, request.spec);
+        refuseOlderClient(tx, call);
         const after = ops.updateNetwork(tx, ctx, request);
         return { ...after, opened: openingWarnings("update", networkOpenings(network, after)) };
       });

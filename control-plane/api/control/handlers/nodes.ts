@@ -1,7 +1,7 @@
 // The calls of the Control API for nodes.
 
 import { fieldError } from "#base/errors.ts";
-import { keepSettings } from "#control-plane/api/control/lost-settings.ts";
+import { refuseOlderClient } from "#control-plane/api/control/older-clients.ts";
 import { followSpecVersions } from "#control-plane/api/control/spec-versions.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { strandedClients } from "#control-plane/operations/networks/vpn-clients.ts";
@@ -13,7 +13,6 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import type { ReplicatedLog } from "#control-plane/store/log/log.ts";
 import type { NodeView } from "#proto/gen/control.ts";
 import type { Node } from "#proto/gen/types.ts";
-import { nodeName } from "#proto/model/object-names.ts";
 import type { ControlHandlers, StateAccess } from "./state-access.ts";
 
 const nodeView = (state: ReadTx, log: ReplicatedLog, node: Node): NodeView => {
@@ -36,7 +35,7 @@ export const nodeHandlers = ({ state, read, writeAlone, current }: StateAccess, 
     async updateNode(request, call) {
       const { updated, warnings } = await writeAlone(call, (tx, ctx) => {
         const node = ops.resolveNode(tx, request.id);
-        keepSettings(call, "NodeSpec", `node ${nodeName(node)}`, node.spec, request.spec);
+        refuseOlderClient(tx, call);
         const updated = ops.updateNode(tx, ctx, { ...request, version: presentVersion(node.id, request.version) });
         return { updated, warnings: evictionWarnings(tx, updated, ctx.now) };
       });

@@ -2,8 +2,8 @@
 
 import type { Clock } from "#base/clock.ts";
 import { sameData } from "#base/same-data.ts";
-import { keepSettings } from "#control-plane/api/control/lost-settings.ts";
 import { hasNewRoutes, hasPortOnAddress, refreshListeners } from "#control-plane/api/control/new-ports.ts";
+import { refuseOlderClient } from "#control-plane/api/control/older-clients.ts";
 import type { ImageResolver } from "#control-plane/api/control/resolve-images.ts";
 import { followSpecVersions } from "#control-plane/api/control/spec-versions.ts";
 import type { Broker } from "#control-plane/nodes/dispatcher/broker.ts";
@@ -120,7 +120,7 @@ export const serviceHandlers = (
       const update = (tx: Tx, ctx: WriteContext) => {
         const spec = ops.withRegistryAuth(tx, ctx, request.spec, auths, loginStack(call, request.spec));
         const service = ops.resolveService(tx, request.id);
-        if (!request.rollback) keepSettings(call, "ServiceSpec", `service ${objectName(service)}`, service.spec, spec);
+        if (!request.rollback) refuseOlderClient(tx, call);
         const openings = watchOpenings(tx, { networks: [], services: [objectName(service)] });
         const resets = watchResets(tx, [objectName(service)]);
         const ofRollback = request.rollback ? rollbackWarnings(tx, service) : [];

@@ -2,8 +2,8 @@
 
 import type { Clock } from "#base/clock.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
-import { refuseLostSettings, replacedByStack } from "#control-plane/api/control/lost-settings.ts";
 import { refreshListeners } from "#control-plane/api/control/new-ports.ts";
+import { refuseOlderClient } from "#control-plane/api/control/older-clients.ts";
 import type { ImageResolver } from "#control-plane/api/control/resolve-images.ts";
 import { withKnownImage } from "#control-plane/api/control/resolve-images.ts";
 import { checkPlan, planOf } from "#control-plane/api/control/stack-plan.ts";
@@ -150,7 +150,7 @@ export const stackHandlers = (
     await refreshListeners(state, broker, clock, known);
     return function* (tx: Tx, ctx: WriteContext): Steps<DeployStackResponse> {
       const services = known.map((spec) => ops.withRegistryAuth(tx, ctx, spec, auths, limitsOf(call) && request.name));
-      refuseLostSettings(call.clientVersion, replacedByStack(tx, { networks: request.networks, services }));
+      refuseOlderClient(tx, call);
       return yield* deploy(tx, ctx, call, request, { services, answers, isPlan });
     };
   };
