@@ -67,6 +67,21 @@ export const inCalls = <T>(items: readonly T[]): T[][] => [
 export const reportedBytes = ({ names, pulledNames, pushedNames, indexDigests }: NodeImage): number =>
   [...names, ...pulledNames, ...pushedNames, ...indexDigests].reduce((sum, { length }) => sum + length + 8, 170);
 
-/** The form in which Docker's clients send a name: with a tag or digest, and without the default registry. */
+/** Half of what the managers keep of a description's images. */
+const DESCRIBED_BYTES = 64 << 10;
+
+/** Whether a description has room for these images. Such a list was not cut. */
+export const fitInDescription = (images: readonly NodeImage[]): boolean =>
+  images.reduce((sum, image) => sum + reportedBytes(image), 0) <= DESCRIBED_BYTES;
+
+/** Removes what the names of Docker Hub imply. */
+const withoutDockerHub = (name: string): string => {
+  const path = name.replace(/^(?:index\.)?docker\.io\//, "");
+  // Without the prefix, "docker.io/a.example/web" would be in another registry.
+  if (path !== name && registryOf(path) !== "docker.io") return name;
+  return path.replace(/^library\/(?=[^/]*$)/, "");
+};
+
+/** The form in which nodes store a name, and Docker's clients send it: with a tag or digest, and without "docker.io/library/". */
 export const familiarName = (image: string): string =>
-  (/:[^/]+$/.test(image) ? image : `${image}:latest`).replace(/^((index\.)?docker\.io\/)?(library\/)?/, "");
+  withoutDockerHub(/:[^/]+$/.test(image) ? image : `${image}:latest`);

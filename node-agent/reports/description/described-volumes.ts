@@ -1,4 +1,4 @@
-// The volumes in a node's description. Without records, the managers know no others.
+// The volumes in a node's description. Users read them, and each session begins with them.
 import type { VolumeRecord } from "#proto/gen/types.ts";
 import { listsOf, MOST_DESCRIBED_VOLUMES, type VolumeLists } from "#proto/model/volume-records.ts";
 

@@ -1,8 +1,8 @@
 // Shortens the lists of a node's description. The managers keep only the beginning of long lists, and refuse the session of
 // a node whose description is too large.
 
-import { fitInDescription } from "#node-agent/storage/images/reports/copy-reports.ts";
 import type { NodeDescription, NodeImage } from "#proto/gen/types.ts";
+import { fitInDescription } from "#proto/model/image.ts";
 
 /** A bit more than managers keep, so that they report what is missing. */
 const LIST_BYTES = 160 << 10;

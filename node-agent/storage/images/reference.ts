@@ -1,7 +1,7 @@
 // Image names: [registry[:port]/]path[:tag]. They are stored as users write them, without the "docker.io/library/" that
 // Docker Hub's names imply.
 import { fieldError } from "#base/errors.ts";
-import { registryOf } from "#proto/model/image.ts";
+import { familiarName, registryOf } from "#proto/model/image.ts";
 import { coded } from "#proto/model/reasons.ts";
 
 const COMPONENT = "[a-z0-9]+(?:(?:\\.|_|__|-+)[a-z0-9]+)*";
@@ -20,29 +20,21 @@ export const isDigest = (text: string): boolean => DIGEST.test(text);
  */
 export const digestPrefix = (text: string): string | undefined => DIGEST_PREFIX.exec(text)?.[1];
 
-/** Removes what the names of Docker Hub imply. */
-const shortName = (name: string): string => {
-  const path = name.replace(/^(?:index\.)?docker\.io\//, "");
-  // Without the prefix, "docker.io/a.example/web" would be in another registry.
-  if (path !== name && registryOf(path) !== "docker.io") return name;
-  return path.replace(/^library\/(?=[^/]*$)/, "");
-};
-
 /**
  * Returns a name as it is stored: with its tag, and without "docker.io/library/". Undefined when the name is invalid.
  */
-export const canonicalName = (text: string): string | undefined => {
+export const storedName = (text: string): string | undefined => {
   const slash = text.lastIndexOf("/");
   const colon = text.indexOf(":", slash + 1);
   const name = colon < 0 ? text : text.slice(0, colon);
   const tag = colon < 0 ? "latest" : text.slice(colon + 1);
   if (name.length > 255 || !NAME.test(name) || !TAG.test(tag)) return undefined;
-  return `${shortName(name)}:${tag}`;
+  return familiarName(text);
 };
 
-/** Like `canonicalName`, but also undefined for a name that looks like a digest. It would hide the image with that digest. */
+/** Like `storedName`, but also undefined for a name that looks like a digest. It would hide the image with that digest. */
 export const assignableName = (text: string): string | undefined => {
-  const name = canonicalName(text);
+  const name = storedName(text);
   return name === undefined || /^(?:sha256|[0-9a-f]{64}):[^/]*$/.test(name) ? undefined : name;
 };
 
@@ -61,7 +53,7 @@ export type RemoteReference = {
 export const remoteReference = (text: string): RemoteReference | undefined => {
   const at = text.indexOf("@");
   const digest = at < 0 ? "" : text.slice(at + 1);
-  const name = canonicalName(at < 0 ? text : text.slice(0, at));
+  const name = storedName(at < 0 ? text : text.slice(0, at));
   if (name === undefined || (at >= 0 && !isDigest(digest))) return undefined;
   const colon = name.lastIndexOf(":");
   const repository = name.slice(0, colon);

@@ -3,7 +3,6 @@
 // know of it.
 
 import { TswarmError } from "#base/errors.ts";
-import type { VolumeReports } from "#node-agent/reports/description/volume-reports.ts";
 import { type Entry, shouldRun } from "#node-agent/tasks/reconcile/entry.ts";
 import { isResumable } from "#node-agent/tasks/steps/local-restart.ts";
 import { TaskState, type TaskStatus } from "#proto/gen/types.ts";
@@ -31,16 +30,22 @@ export const stopsForBackup = ({ status, exit }: Entry): boolean =>
 const writes = ({ task }: Entry, volume: string): boolean =>
   !isStandalone(task) && writtenVolumes(task.spec).includes(volume);
 
-type Reports = Pick<VolumeReports, "isUnreported">;
+export type UnreportedVolumes = {
+  /** Whether the managers may not know that this node has the volume's files. If so, the next report calls `wake`. */
+  isUnreported(name: string, wake: () => void): boolean;
+};
 
 /** The managers may replace such a task on another node, so it must not write data of which they don't know. */
-const awaitsReport = ({ task, status, changes }: Entry, reports: Reports): boolean => {
+const awaitsReport = ({ task, status, changes }: Entry, reports: UnreportedVolumes): boolean => {
   const hasStarted = status.state >= TaskState.TASK_STARTING || status.restarts > 0;
   if (hasStarted || isStandalone(task) || task.fixedNodeId !== "") return false;
   return writtenVolumes(task.spec).some((name) => reports.isUnreported(name, changes.notify));
 };
 
-export const createRestingVolumes = (entries: ReadonlyMap<string, Entry>, reports: Reports): RestingVolumes => {
+export const createRestingVolumes = (
+  entries: ReadonlyMap<string, Entry>,
+  reports: UnreportedVolumes,
+): RestingVolumes => {
   const volumes = new Map<Rest, string>();
   return {
     keepsStopped: (entry) => awaitsReport(entry, reports) || volumes.values().some((volume) => writes(entry, volume)),

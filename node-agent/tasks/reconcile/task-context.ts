@@ -8,13 +8,13 @@ import type { View } from "#node-agent/cluster/session/view.ts";
 import type { LogForwarder } from "#node-agent/containers/logs/forward-log.ts";
 import type { Runtime } from "#node-agent/containers/runtime/runtime.ts";
 import type { Networking } from "#node-agent/network/reconciler/networking.ts";
-import type { VolumeReports } from "#node-agent/reports/description/volume-reports.ts";
 import type { Rootfs } from "#node-agent/storage/images/rootfs.ts";
 import type { ImageStore, ResolvedImage } from "#node-agent/storage/images/store.ts";
 import type { ImageSupply } from "#node-agent/storage/images/supply.ts";
 import type { Volumes } from "#node-agent/storage/volumes/volumes.ts";
 import type { ContainerSockets } from "#node-agent/tasks/reconcile/container-sockets.ts";
 import type { Entry } from "#node-agent/tasks/reconcile/entry.ts";
+import type { UnreportedVolumes } from "#node-agent/tasks/reconcile/resting-volumes.ts";
 import type { SharedFiles } from "#node-agent/tasks/reconcile/shared-files.ts";
 import type { saveTask } from "#node-agent/tasks/reconcile/task-files.ts";
 import type { UserNamespaces } from "#node-agent/tasks/reconcile/user-namespaces.ts";
@@ -36,8 +36,7 @@ export type TaskContext = {
   readonly imageOf: (task: Task) => ResolvedImage | undefined;
   readonly supplyImage: ImageSupply;
   readonly networking: Networking;
-  readonly volumes: Pick<Volumes, "check" | "prepare" | "stopping" | "release" | "remove"> &
-    Pick<VolumeReports, "isUnreported">;
+  readonly volumes: Pick<Volumes, "check" | "prepare" | "stopping" | "release" | "remove"> & UnreportedVolumes;
   readonly sharedFiles: SharedFiles;
   /** Without it, tasks that need a user namespace are rejected. */
   readonly userNamespaces?: UserNamespaces;

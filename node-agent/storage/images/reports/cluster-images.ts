@@ -16,7 +16,7 @@ const DEADLINE = { deadlineMs: 15_000 };
 export type ClusterImages = {
   readonly copies: CopyReports;
   readonly tags: TagReports;
-  /** Undefined on workers, and without a leader that knows tags. */
+  /** Undefined on workers, and without a leader. */
   readonly findBase: (request: FindBaseRequest) => Promise<FindBaseResponse | undefined>;
 };
 
@@ -34,6 +34,7 @@ export const connectImages = (
   const copies = new CopyReports({
     ...common,
     images: images.describe,
+    isConnected: membership.hasLeader,
     describe,
     record: (request) => leader().recordCopies(request, DEADLINE),
   });

@@ -1,22 +1,15 @@
-// Tells the managers which images this node has: in its description, and one by one if they don't fit in there.
+// Tells the managers which images this node has.
 import type { Clock } from "#base/clock.ts";
-import { TswarmError } from "#base/errors.ts";
-import { Mutex } from "#base/flow-control/mutex.ts";
 import type { Logger } from "#base/log.ts";
-import { sameData } from "#base/same-data.ts";
+import { RecordSync, type SyncResult } from "#node-agent/cluster/session/record-sync.ts";
 import type { RecordCopiesRequest, RecordCopiesResponse } from "#proto/gen/dispatcher.ts";
 import type { NodeImage } from "#proto/gen/types.ts";
-import { inCalls, reportedBytes } from "#proto/model/image.ts";
-
-/** Half of what the managers keep of a description's images. */
-const DESCRIBED_BYTES = 64 << 10;
-const RETRY_MS = 30_000;
-
-export const fitInDescription = (images: readonly NodeImage[]): boolean =>
-  images.reduce((sum, image) => sum + reportedBytes(image), 0) <= DESCRIBED_BYTES;
+import { fitInDescription, IMAGES_PER_CALL } from "#proto/model/image.ts";
 
 export type CopyReportOptions = {
+  /** The oldest comes first. */
   readonly images: () => NodeImage[];
+  readonly isConnected: () => boolean;
   readonly record: (request: RecordCopiesRequest) => Promise<RecordCopiesResponse>;
   /** Resolves when the managers have a new description, or can't be told in time. */
   readonly describe: () => Promise<void>;
@@ -26,77 +19,59 @@ export type CopyReportOptions = {
 
 export class CopyReports {
   readonly #options: CopyReportOptions;
-  readonly #mutex = new Mutex();
-  /** By digest, what the managers have recorded. Undefined where that is unknown. */
-  #recorded: Map<string, NodeImage | undefined> | undefined;
-  #hasRecords = false;
-  #isBehind = false;
-  #latest: Promise<unknown> = Promise.resolve();
-  #cancelRetry = (): void => {};
+  readonly #records: RecordSync<NodeImage>;
+  #latest: Promise<SyncResult> = Promise.resolve("recorded");
 
   constructor(options: CopyReportOptions) {
+    const { images, isConnected, record, describe, clock, logger } = options;
+    // The newest comes first, because the managers may not take all.
+    const present = (): Map<string, NodeImage> =>
+      new Map(
+        images()
+          .toReversed()
+          .map((image) => [image.digest, image]),
+      );
     this.#options = options;
+    this.#records = new RecordSync({
+      kind: "images",
+      present,
+      mostPerCall: IMAGES_PER_CALL,
+      isConnected,
+      async list() {
+        const { isRecorded, digests } = await record({ images: [], removed: [], list: true });
+        return isRecorded ? digests : undefined;
+      },
+      async send(changed, removed) {
+        await record({ images: changed, removed, list: false });
+        // The description may list them too.
+        if (removed.length > 0) void describe();
+      },
+      clock,
+      logger,
+    });
   }
 
   /** Call it after each change of the images. */
   changed(): void {
-    // Large descriptions are written with a delay of seconds, so nobody should have to wait for one.
-    this.#latest = this.#sync().then((isRecorded) => (isRecorded ? undefined : this.#options.describe()));
+    this.#latest = this.#report();
   }
 
-  /** The state may be that of another cluster now, or of a backup. */
   sessionAccepted(hasRecords: boolean): void {
-    void this.#mutex.run(() => {
-      this.#recorded = undefined;
-      this.#hasRecords = hasRecords;
-    });
-    this.#latest = this.#sync();
+    this.#latest = this.#records.restart(hasRecords);
   }
 
   /** Resolves when the managers know the present images, or can't be told in time. */
   async reported(): Promise<void> {
-    await this.#latest;
-    if (this.#isBehind) await this.#sync();
+    const result = await this.#latest;
+    if (result !== "recorded" && !this.#records.isCompared) await this.#records.sync();
   }
 
-  #sync(): Promise<boolean> {
-    const { images, clock, logger } = this.#options;
-    return this.#mutex.run(async () => {
-      this.#cancelRetry();
-      this.#isBehind = false;
-      const present = images();
-      const fit = fitInDescription(present);
-      if (fit && !this.#hasRecords) return false;
-      try {
-        if (await this.#send(present)) return !fit;
-      } catch (error) {
-        const isExpected = ["unsupported", "unavailable", "not_leader"].includes(TswarmError.from(error).code);
-        logger[isExpected ? "debug" : "warn"]("failed to report images, retrying", { error });
-      }
-      this.#recorded = undefined;
-      this.#isBehind = true;
-      this.#cancelRetry = clock.after(RETRY_MS, () => void this.#sync());
-      return false;
-    });
-  }
-
-  /** Returns false if the cluster keeps no such records yet. */
-  async #send(present: readonly NodeImage[]): Promise<boolean> {
-    const { record, describe } = this.#options;
-    if (this.#recorded === undefined) {
-      const { isRecorded, digests } = await record({ images: [], removed: [], list: true });
-      if (!isRecorded) return false;
-      this.#recorded = new Map(digests.map((digest) => [digest, undefined]));
-    }
-    this.#hasRecords = true;
-    const [before, after] = [this.#recorded, new Map(present.map((image) => [image.digest, image]))];
-    const gone = [...before.keys()].filter((digest) => !after.has(digest));
-    for (const removed of inCalls(gone)) await record({ images: [], removed, list: false });
-    // The description may list them too.
-    if (gone.length > 0) void describe();
-    const changed = present.filter((image) => !sameData(image, before.get(image.digest)));
-    for (const images of inCalls(changed.reverse())) await record({ images, removed: [], list: false });
-    this.#recorded = after;
-    return true;
+  async #report(): Promise<SyncResult> {
+    const { images, describe } = this.#options;
+    this.#records.markAllChanged();
+    const result = await this.#records.sync();
+    // Users read the list of the description. A long one is written with a delay of seconds, so nobody should wait for it.
+    if (result !== "recorded" || fitInDescription(images())) await describe();
+    return result;
   }
 }

@@ -23,6 +23,7 @@ describe("reports of images", () => {
     };
     const reports = new CopyReports({
       images: () => all,
+      isConnected: () => true,
       record,
       describe: async () => {},
       clock: createManualClock(),
@@ -55,7 +56,6 @@ describe("reports of images", () => {
     const file = join(tmpdir(), `tswarm-postponed-${process.pid}`);
     const saved = postponedTagsIn(file, logger);
     const name = (problem) => withLeader(problem, saved).tags.named([{ digest: "d", names: ["web"] }], {});
-    expect(await name("unsupported")).to.equal(undefined);
     expect(await name("unavailable")).to.contain("have not recorded");
     const { clock, leader, tags } = withLeader(undefined, saved);
     tags.sessionAccepted();

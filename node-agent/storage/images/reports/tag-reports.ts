@@ -5,7 +5,7 @@ import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
 import { sleepWith } from "#base/sleep.ts";
-import { canonicalName } from "#node-agent/storage/images/reference.ts";
+import { storedName } from "#node-agent/storage/images/reference.ts";
 import type { ImageStore } from "#node-agent/storage/images/store.ts";
 import { RecordTagsRequest, TagAction, TagChange } from "#proto/gen/dispatcher.ts";
 import { inCalls } from "#proto/model/image.ts";
@@ -106,7 +106,7 @@ export class TagReports {
   }
 
   #changesOf(action: TagAction, { digest, names }: Named): TagChange[] {
-    const stored = names.flatMap((name) => canonicalName(name) ?? []);
+    const stored = names.flatMap((name) => storedName(name) ?? []);
     if (stored.length === 0 || !this.#options.isManager()) return [];
     const image = this.#options.images.identify(digest);
     return stored.map((name) => ({ action, name, ...image, ageMs: 0 }));
@@ -119,9 +119,7 @@ export class TagReports {
         await record(RecordTagsRequest.fromPartial({ ...origin, user: origin.user || ROOT, changes }), options);
       return undefined;
     } catch (thrown) {
-      const error = TswarmError.from(thrown);
-      // A leader of an earlier version has no tags.
-      return error.code === "unsupported" ? undefined : error;
+      return TswarmError.from(thrown);
     }
   }
 

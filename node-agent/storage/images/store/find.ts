@@ -1,7 +1,7 @@
 // Finds the image and the names that a reference means. Pure.
 import { fieldError, type TswarmError } from "#base/errors.ts";
 import type { ImageIndex, IndexedImage } from "../image-index.ts";
-import { assignableName, canonicalName, digestPrefix, remoteReference, requireName } from "../reference.ts";
+import { assignableName, digestPrefix, remoteReference, requireName, storedName } from "../reference.ts";
 
 /** If `ref` is both a name and a digest prefix, the name wins. */
 export const findImage = (index: ImageIndex, ref: string): IndexedImage | undefined => {
@@ -28,7 +28,7 @@ export const findImage = (index: ImageIndex, ref: string): IndexedImage | undefi
 export const requireImage = (index: ImageIndex, ref: string): IndexedImage => {
   const image = findImage(index, ref);
   if (image !== undefined) return image;
-  if (digestPrefix(ref) === undefined && canonicalName(ref) === undefined) requireName("image", ref);
+  if (digestPrefix(ref) === undefined && storedName(ref) === undefined) requireName("image", ref);
   throw noSuchImage(ref);
 };
 
@@ -43,6 +43,6 @@ export const noSuchImage = (ref: string): TswarmError =>
 /** The names of an image that `ref` stands for: itself, or those of its repository if it is REPOSITORY@DIGEST. None for a digest. */
 export const namesMeant = ({ names }: IndexedImage, ref: string): readonly string[] => {
   const { repository, tag } = remoteReference(ref) ?? {};
-  if (tag !== "") return names.filter((name) => name === canonicalName(ref));
+  if (tag !== "") return names.filter((name) => name === storedName(ref));
   return names.filter((name) => remoteReference(name)?.repository === repository);
 };

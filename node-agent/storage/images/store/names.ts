@@ -1,6 +1,6 @@
 // Records the names of images, and where registries have them.
 import { type ImageSource, withChanged, withImage } from "../image-index.ts";
-import { canonicalName, requireName } from "../reference.ts";
+import { requireName, storedName } from "../reference.ts";
 import type { StoreDisk } from "./disk.ts";
 import { findImage, requireImage } from "./find.ts";
 
@@ -20,7 +20,7 @@ export const imageNaming = (disk: Pick<StoreDisk, "index" | "commit" | "serializ
       if (image === undefined || (pushedAs === undefined && image.repoDigests?.includes(repoDigest))) return;
       const repoDigests = [...new Set([...(image.repoDigests ?? []), repoDigest])];
       const pushed = new Set(image.pushed);
-      if (pushedAs !== undefined) pushed.add(canonicalName(pushedAs) ?? pushedAs);
+      if (pushedAs !== undefined) pushed.add(storedName(pushedAs) ?? pushedAs);
       disk.commit(withChanged(disk.index, { ...image, repoDigests, pushed: [...pushed] }));
     }),
 
