@@ -6,6 +6,7 @@ import { stopForVolume } from "#control-plane/orchestrator/reasons/volume.ts";
 import { makeNode, makeSpec, setSpec } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { ADDRESS_QUARANTINE_MS } from "#control-plane/state/apply.ts";
 import { createState } from "#control-plane/state/state.ts";
+import { putNode } from "#control-plane/state/testing/reported-records.ts";
 import type { ApplyResult, Tx } from "#control-plane/state/types.ts";
 import { bundlesOf } from "#control-plane/store/bundles.ts";
 import { MAX_PROPOSAL_BYTES } from "#control-plane/store/log/limits.ts";
@@ -58,7 +59,7 @@ const setup = (delayMs = 5, clock = createManualClock(), prefetch?: LeaderLoopOp
     state.apply(state.index + 1, { id: `write${made++}`, time: clock.now(), changes: tx.changes() });
   };
   write((tx) => {
-    for (const id of ["n1", "n2", "n3"]) tx.put("node", makeNode(id));
+    for (const id of ["n1", "n2", "n3"]) putNode(tx, makeNode(id));
   });
   const loop = createLeaderLoop({
     replicated: { state, context, notAlone: () => log.alone, propose },
@@ -97,7 +98,7 @@ describe("routes in the leader loop", () => {
     expect(proxies()).to.deep.equal([]);
     await route(0, "a.test");
     expect(proxies()).to.have.length(3);
-    write((tx) => tx.put("node", makeNode("n4")));
+    write((tx) => putNode(tx, makeNode("n4")));
     await clock.pass(100);
     const addresses = proxies();
     await route(0);
@@ -229,7 +230,7 @@ describe("a running task", () => {
     expect([live("web:2").length, status().message]).to.deep.equal([1, ""]);
   });
 
-  it("stays if the node does not answer or the leader changes, but does not wait for an older agent", async () => {
+  it("stays if the node does not answer or the leader changes", async () => {
     const { deploy, live, answer, clock, loop, fetches } = await start(1);
     await deploy("web:2");
     await answer(new TswarmError("unavailable", "not connected"));
@@ -238,7 +239,7 @@ describe("a running task", () => {
     loop.start();
     await clock.pass(100);
     expect([live("web:1").length, fetches.length]).to.deep.equal([1, 3]);
-    await answer(new TswarmError("unsupported", "upgrade the node"));
+    await answer();
     expect(live("web:2")).to.have.length(1);
   });
 
@@ -246,7 +247,7 @@ describe("a running task", () => {
     const { write, live, answer, clock, fetches } = await start(1);
     const { nodeId } = live("web:1")[0]!;
     write((tx) =>
-      tx.put("node", makeNode(nodeId, { ...tx.get("node", nodeId), spec: { availability: NodeAvailability.DRAIN } })),
+      putNode(tx, makeNode(nodeId, { ...tx.get("node", nodeId), spec: { availability: NodeAvailability.DRAIN } })),
     );
     await clock.pass(100);
     expect(live("web:1")[0]!.nodeId).to.equal(nodeId);
@@ -261,7 +262,7 @@ describe("a running task", () => {
       const { nodeId } = task();
       const setNode = async (availability: NodeAvailability, drainDeadline = 0): Promise<void> => {
         write((tx) =>
-          tx.put("node", makeNode(nodeId, { ...tx.get("node", nodeId), spec: { availability }, drainDeadline })),
+          putNode(tx, makeNode(nodeId, { ...tx.get("node", nodeId), spec: { availability }, drainDeadline })),
         );
         await clock.pass(100);
       };
@@ -742,7 +743,7 @@ describe("leader loop", () => {
     const idle = state.index;
     await clock.pass(10_000);
     expect(state.index).to.equal(idle);
-    write((tx) => tx.put("node", makeNode("n9")));
+    write((tx) => putNode(tx, makeNode("n9")));
     await clock.pass(100);
     expect(state.get("task", task!.id)?.nodeId).to.equal("n9");
   });

@@ -4,6 +4,7 @@ import { finish } from "#base/steps.ts";
 import { allocate } from "#control-plane/allocator/allocate.ts";
 import { orchestrate } from "#control-plane/orchestrator/orchestrate.ts";
 import { createState } from "#control-plane/state/state.ts";
+import { putNode } from "#control-plane/state/testing/reported-records.ts";
 import type { State, Tx, WriteContext } from "#control-plane/state/types.ts";
 import {
   ClusterSpec,
@@ -426,7 +427,7 @@ describe("operations", () => {
     commit(state, (tx) => {
       for (const node of tx.all("node")) {
         const images = [NodeImage.fromPartial({ digest: "sha256:5678", names: ["localhost/web:1"] })];
-        tx.put("node", { ...node, description: { ...node.description!, images } });
+        putNode(tx, { ...node, description: { ...node.description!, images } });
       }
     });
     const update = (spec: ServiceSpec) => {
@@ -521,7 +522,7 @@ describe("operations", () => {
     commit(state, (tx) => {
       const node = [...tx.all("node")][0]!;
       const pulled = NodeImage.fromPartial({ digest: "sha256:9", names: ["nginx:1"], pulledNames: ["nginx:1"] });
-      tx.put("node", { ...node, description: { ...node.description!, images: [pulled] } });
+      putNode(tx, { ...node, description: { ...node.description!, images: [pulled] } });
     });
     const { id, meta } = state.get("service", made.id)!;
     const input = { id, version: meta!.version, spec: { ...made.spec!, replicas: 3 }, rollback: false };

@@ -41,7 +41,7 @@ const restoreCloses = (tx: ReadTx, restore: VolumeRestore, task: Task, { id }: N
   if (id === nodeId) return true;
   if (!holds) return false;
   if (followers.some(({ service, slot }) => service === task.serviceName && slot === task.slot)) return true;
-  // Leaders of earlier versions record no followers.
+  // Without followers, nothing says that a replica on another node has a copy of its own.
   if (isOtherReplica(owners, task) || (followers.length > 0 && hasCopyOn(tx, task, volume, id))) return false;
   return owners.length > 0 || !hasVolume(tx, id, volume);
 };

@@ -1,6 +1,7 @@
 import { expect } from "chai";
 import { makeNode } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { createState } from "#control-plane/state/state.ts";
+import { putNode } from "#control-plane/state/testing/reported-records.ts";
 import type { State, Tx } from "#control-plane/state/types.ts";
 import {
   type DeepPartial,
@@ -32,7 +33,7 @@ const commit = (state: State, write: (tx: Tx) => void): void => {
 const withNodes = (...nodes: Node[]): State => {
   const state = createState();
   commit(state, (tx) => {
-    for (const node of nodes) tx.put("node", node);
+    for (const node of nodes) putNode(tx, node);
   });
   return state;
 };

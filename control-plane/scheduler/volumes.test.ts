@@ -3,6 +3,7 @@ import { volumeWarnings } from "#control-plane/operations/volumes/volume-warning
 import { orchestrate } from "#control-plane/orchestrator/orchestrate.ts";
 import { makeNode } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { createState } from "#control-plane/state/state.ts";
+import { putNode } from "#control-plane/state/testing/reported-records.ts";
 import type { Tx } from "#control-plane/state/types.ts";
 import {
   type DeepPartial,
@@ -33,7 +34,7 @@ const down = (node: Node): Node => ({ ...node, status: { ...node.status!, state:
 const clusterOf = (nodes: readonly Node[]): Tx => {
   const state = createState();
   const tx = state.begin();
-  for (const node of nodes) tx.put("node", node);
+  for (const node of nodes) putNode(tx, node);
   state.apply(1, { id: "1", time: 1, changes: tx.changes() });
   return state.begin();
 };

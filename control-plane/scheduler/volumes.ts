@@ -161,7 +161,7 @@ const withNewestFiles = <C extends Candidate>(
     Math.max(0, ...[...names].map((name) => volumeOn(tx, node, name)?.usedAt ?? 0));
   const dated = possible.map((holder) => ({ holder, at: lastUse(holder) }));
   const newest = Math.max(...dated.map(({ at }) => at));
-  // Nodes with an older version don't report the time. Their files may be the newest ones.
+  // A volume without a time of use may have the newest files.
   return dated.flatMap(({ holder, at }) => (at === 0 || at >= newest - sameUseMs ? holder : []));
 };
 
@@ -177,7 +177,7 @@ const nodesUsing = (tasks: readonly Task[], names: ReadonlySet<string>): Set<str
  *   shared     it has joined another replica there
  *   foreign    only other replicas of its service have written there
  *   same slot  none of its service, but its slot of another one, such as the same service under a former name
- *   free       anything else, such as the volumes of earlier versions, or of slots above the `wanted` replicas
+ *   free       anything else, such as volumes without owners, or of slots above the `wanted` replicas
  */
 type Claim = "own" | "shared" | "foreign" | "same slot" | "free";
 

@@ -19,7 +19,7 @@ import { specName, stackOf } from "#proto/model/object-names.ts";
 import { isRouted, routeKey, routesOf, secretIdsOf } from "#proto/model/route.ts";
 import { avoidedBy, hasEnded, isLeaving, isStandalone, isUnplaced, needsDrain, observed } from "#proto/model/task.ts";
 import { imageKeys } from "./node-images.ts";
-import { hasDescribedVolumes, volumeKeys } from "./node-volumes.ts";
+import { volumeKeys } from "./node-volumes.ts";
 import type { FileKind, TableName, Tables } from "./types.ts";
 
 /**
@@ -75,14 +75,13 @@ export const groupKey = {
   changingTasks: (slot: string): string => `changing/${slot}`,
   leasesOfSlot: (slot: string): string => `leases/${slot}`,
   copiesOfNode: (nodeId: string, key: string): string => `copies/${nodeId}/${key}`,
-  nodesWithDescribedVolumes: "nodes/described-volumes",
   unplacedTasks: "unplaced",
   drainingTasks: "draining",
   nodesByAddress: (address: string): string => `nodes/address/${address}`,
   /** Doesn't collide with the keys above, which have one more part. */
   managers: "nodes/managers",
   nodesByHostname: (hostname: string): string => `nodes/hostname/${nameKey(hostname)}`,
-  /** Names are case-insensitive. States written by earlier versions may have several objects with the same name. */
+  /** Names are case-insensitive. Stored names may differ only in case, so there may be several objects. */
   servicesByName: (name: string): string => `services//name/${nameKey(name)}`,
   networksByName: (name: string, node: string): string => `networks/name/${nameKey(nameOnNode(name, node))}`,
   containersByName: (name: string): string => `name/${nameKey(name)}`,
@@ -289,7 +288,6 @@ const nodeGroups = (node: Node): string[] => {
   const { spec, status, description } = node;
   const keys = [groupKey.nodesByAddress(status?.addr ?? ""), groupKey.nodesByHostname(description?.hostname ?? "")];
   if (spec?.role === NodeRole.MANAGER) keys.push(groupKey.managers);
-  if (hasDescribedVolumes(node)) keys.push(groupKey.nodesWithDescribedVolumes);
   return keys;
 };
 

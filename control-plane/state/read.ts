@@ -208,10 +208,6 @@ export class TableReader implements ReadTx {
     return this.get("user", this.holder("credential", credential) ?? "");
   }
 
-  nodesWithDescribedVolumes(): readonly Tables["node"][] {
-    return this.group<Tables["node"]>(groupKey.nodesWithDescribedVolumes);
-  }
-
   volumeRecords(key: string): readonly Tables["volume"][] {
     return this.group<Tables["volume"]>(key);
   }
@@ -243,8 +239,7 @@ export class TableReader implements ReadTx {
   }
 
   /**
-   * The object with this name, ignoring case. States written by earlier versions may have several objects whose names
-   * differ only in case; then the name must match exactly.
+   * The object with this name, ignoring case. Stored names may differ only in case. Then the name must match exactly.
    */
   #named<O extends Service | Network | SharedFile>(space: string, name: string, group: string): O | undefined {
     if (name === "") return undefined;

@@ -151,9 +151,8 @@ export interface ReadTx {
   retiredFiles(): readonly SharedFile[];
   /** Only nodes with many images have such records, so use node-images.ts. `key` is one of `imageKeys`. */
   copiesOfNode(nodeId: string, key?: string): readonly ImageCopy[];
-  /** Nodes of earlier versions have no such records, so use node-volumes.ts. `key` is one of `volumeKey`. */
+  /** Includes those of nodes that were just removed, so use node-volumes.ts. `key` is one of `volumeKey`. */
   volumeRecords(key: string): readonly VolumeRecord[];
-  nodesWithDescribedVolumes(): readonly Node[];
   /** Networks that are being removed. */
   leavingNetworks(): readonly Network[];
   /**

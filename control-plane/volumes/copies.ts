@@ -83,8 +83,8 @@ export const servicesWith = (tx: ReadTx, owned: Owned): Service[] =>
     (service) => !service.pendingDelete && volumesOfService(service).some((source) => means(source, service, owned)),
   );
 
-/** Whether this volume has taken the place of one that was on a removed node. */
-export const hasLost = (service: Service, owned: Owned): boolean =>
+/** Whether this volume has taken the place of a lost one, and no update of the service has followed. */
+export const awaitsUpdate = (service: Service, owned: Owned): boolean =>
   isLostCopy(service.lostData, { volume: owned.volume, slot: taskFor(service, owned).slot });
 
 export type ServicePolicy = { readonly service: Service; readonly policy: BackupPolicy };

@@ -177,19 +177,17 @@ describe("a backup that stops its tasks", () => {
 
   beforeEach(() => setUp());
 
-  for (const restartsTasks of [true, false])
-    it(restartsTasks ? "keeps the task" : "replaces the task of an earlier agent", async () => {
-      leader.agents.restartsTasks = restartsTasks;
-      stall(1);
-      backUp("data-1");
-      await leader.pass(5);
-      restore(2);
-      await leader.pass(5);
-      expect([...c.state.all("restore")][0].budgetWait.replicas).to.deep.equal(["db.1"]);
-      await recover();
-      expectSaved();
-      expect(c.tasks("db").filter(({ slot }) => slot === 1)).to.have.length(restartsTasks ? 1 : 2);
-    });
+  it("keeps the task", async () => {
+    stall(1);
+    backUp("data-1");
+    await leader.pass(5);
+    restore(2);
+    await leader.pass(5);
+    expect([...c.state.all("restore")][0].budgetWait.replicas).to.deep.equal(["db.1"]);
+    await recover();
+    expectSaved();
+    expect(c.tasks("db").filter(({ slot }) => slot === 1)).to.have.length(1);
+  });
 
   for (const [order, steps] of Object.entries({
     before: [() => backUp("data-1"), move],
@@ -197,7 +195,6 @@ describe("a backup that stops its tasks", () => {
   }))
     it(`shares the stop of a move if it is requested ${order} it`, async () => {
       const [uploaded, sources] = [Promise.withResolvers(), []];
-      leader.agents.restartsTasks = false;
       leader.agents.upload = (_, nodeId) => sources.push(nodeId) && uploaded.promise;
       setState("n2", NodeState.NODE_DOWN);
       for (const step of steps) {

@@ -25,10 +25,12 @@ const GATHER_MS = 100;
 const LONGEST_WAIT_MS = 60_000;
 const RETRY_MS = 2_000;
 
-const essence = (node: Node | undefined): unknown => {
-  const { volumes, volumeOwners, hostname } = node?.description ?? {};
-  return [volumes, volumeOwners, hostname, node?.spec, node?.status?.state, node?.status?.silence?.hostAnswers];
-};
+const essence = (node: Node | undefined): unknown => [
+  node?.description?.hostname,
+  node?.spec,
+  node?.status?.state,
+  node?.status?.silence?.hostAnswers,
+];
 
 const matters = (state: ReadTx, { table, action, object, previous }: StateEvent): boolean => {
   if (table === "node") return action === "remove" || !sameData(essence(object), essence(previous));

@@ -4,7 +4,7 @@ import { emptyRecords } from "#diagnosis/records/changes.ts";
 import { clusterOf } from "#diagnosis/records/cluster.ts";
 import { clusterRecord } from "#diagnosis/records/records-of.ts";
 import { QuorumStatusResponse } from "#proto/gen/quorum.ts";
-import { BackupSnapshot, NodeAvailability, SavedImage } from "#proto/gen/types.ts";
+import { BackupSnapshot, SavedImage } from "#proto/gen/types.ts";
 import { isRequested, LATE_AFTER_MS, snapshotFlags, snapshotOf } from "#proto/model/backup.ts";
 import { backupMetrics } from "./backup/metrics.ts";
 import { saveJobs } from "./backup/save-jobs.ts";
@@ -99,9 +99,10 @@ describe("the series of backups", () => {
     expect(codesAt(late)).to.deep.equal(["backup_failed"]);
   });
 
-  it("keep a stopped task waiting only while the leader saves its volume", () => {
+  it("keep a new task waiting only while the leader saves its volume", () => {
     const [series] = update();
     c.run((tx) => stopWriters(tx, c.ctx, series));
+    c.run((tx) => tx.delete("task", c.live("db")[0].id));
     update(1, true);
     c.settle();
     expect(c.running("db")).to.deep.equal([]);
@@ -109,12 +110,6 @@ describe("the series of backups", () => {
     update(1, false);
     c.settle();
     expect(c.nodesOf("db")).to.deep.equal(["n1"]);
-  });
-
-  it("stop no task that could not start again", () => {
-    const [series] = update();
-    c.changeNode("n1", (node) => ({ ...node, spec: { ...node.spec, availability: NodeAvailability.PAUSE } }));
-    expect(() => c.run((tx) => stopWriters(tx, c.ctx, series))).to.throw("db.1 can't be stopped");
   });
 
   it("take from a node's answer only what the leader can't know", async () => {

@@ -226,11 +226,8 @@ export interface SessionAccepted {
   node:
     | NodeSpec
     | undefined;
-  /** the state has an ImageCopy of this node */
-  hasImageCopies?:
-    | boolean
-    | undefined;
-  /** the state has some of this node, or relies on them */
+  /** The state may have records of this node. Always set for an agent of the previous release, which sends none otherwise. */
+  hasImageCopies?: boolean | undefined;
   hasVolumeRecords?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -731,7 +728,7 @@ export interface RecordCopiesRequest {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** Not `is_recorded`: the cluster does not use the table yet. */
+/** Not `is_recorded`, here and for volumes: a leader of the previous release reads the node's description instead. */
 export interface RecordCopiesResponse {
   isRecorded: boolean;
   digests: string[];
@@ -740,7 +737,7 @@ export interface RecordCopiesResponse {
 
 /**
  * A session begins with `list`, whose answer names the node's records. `is_complete` says that all differences were sent since.
- * `is_needed`: the cluster should begin to keep records, although that ends the way back to earlier versions.
+ * `is_needed` is always set: it lets a leader of the previous release begin to keep records.
  */
 export interface RecordVolumesRequest {
   volumes: VolumeRecord[];
@@ -922,7 +919,7 @@ export interface AgentBackupRequest {
   before: string[];
   /** that runs `before` */
   taskId: string;
-  /** earlier leaders don't expect them */
+  /** always set, for agents of the previous release */
   reportsSteps: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -951,7 +948,7 @@ export interface BackupFrame {
     { $case: "released"; value: boolean }
     | { $case: "saved"; value: BackupSnapshot }
     | undefined;
-  /** with `ready`: the node can stop the tasks in place, and start them again */
+  /** with `ready` of a backup: always set, for a leader of the previous release */
   restartsTasks?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }

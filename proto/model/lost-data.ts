@@ -1,11 +1,8 @@
-// Which replicas of a service have lost which volumes.
+// `Service.lostData` lists the replicas that have lost a volume since the last update. Their new volumes are not saved yet.
+// The losses themselves are in the table `loss`.
 import type { LostCopy, LostData } from "#proto/gen/types.ts";
 
-export const copiesOf = (lost: LostData | undefined): LostCopy[] => {
-  const { copies = [], volumes = [], slots = [] } = lost ?? {};
-  if (copies.length > 0) return copies;
-  return volumes.flatMap((volume) => (slots.length === 0 ? [0] : slots).map((slot) => ({ volume, slot })));
-};
+export const copiesOf = (lost: LostData | undefined): LostCopy[] => lost?.copies ?? [];
 
 const covers = (known: LostCopy, { volume, slot }: LostCopy): boolean =>
   known.volume === volume && (known.slot === 0 || known.slot === slot);

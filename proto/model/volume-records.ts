@@ -28,8 +28,7 @@ export const recordsOf = (nodeId: string, lists: VolumeLists): VolumeRecord[] =>
   const uses = new Map(Object.entries(lists.volumeUses));
   const stacks = new Map(Object.entries(lists.volumeStacks));
   const withOptions = new Set(lists.volumesWithOptions);
-  // Earlier versions cut each list by itself.
-  return [...new Set([...lists.volumes, ...stacks.keys(), ...withOptions])].map((name) =>
+  return [...new Set(lists.volumes)].map((name) =>
     VolumeRecord.fromPartial({
       id: volumeId(nodeId, name),
       nodeId,

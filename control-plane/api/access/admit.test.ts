@@ -1,6 +1,8 @@
 // The ways in which a deployer could get at a node or at another stack, other than by a setting (settings.test.ts).
+
 import { expect } from "chai";
 import { serviceItem } from "#control-plane/nodes/view/items.ts";
+import { putNode } from "#control-plane/state/testing/reported-records.ts";
 import { DeployStackRequest, ProbeKind, ResolveImage } from "#proto/gen/control.ts";
 import { IngressAddress, ProxyStatus, PullPolicy, Service } from "#proto/gen/types.ts";
 import { keptName } from "#proto/model/backup.ts";
@@ -27,7 +29,7 @@ describe("a deployer", () => {
   const report = (fields) =>
     cluster.write((tx) => {
       const node = tx.get("node", "m1");
-      tx.put("node", { ...node, description: { ...node.description, ...fields } });
+      putNode(tx, { ...node, description: { ...node.description, ...fields } });
     });
   const update = (change) => ({ id: web().id, version: web().meta.version, spec: web().spec, ...change });
 
@@ -80,7 +82,7 @@ describe("a deployer", () => {
       await cluster.deploy(shop({ mounts: [{ type: "volume", source: "shop_host", target: "/m", driverOpts }] }));
       await refusal("deployStack", shop(withVolume("shop_host")));
       await cluster.call("ci", "deployStack", shop({}));
-      await report({ volumesWithOptions: ["shop_host"] });
+      await report({ volumes: ["shop_host"], volumesWithOptions: ["shop_host"] });
       await refusal("deployStack", shop(withVolume("shop_{{.Node.Hostname}}")));
       expect(await refusal("files", start({ volume: "shop_host" }))).to.include("--allow-volume shop_host");
       await cluster.grant("volume shop_host");
@@ -117,7 +119,7 @@ describe("a deployer", () => {
 
     it("of a volume that a stack with a shorter name has left behind", async () => {
       await cluster.addUser("other", { role: "deployer", stacks: ["billing_db"] });
-      await report({ volumeStacks: { billing_db_data: "billing" } });
+      await report({ volumes: ["billing_db_data"], volumeStacks: { billing_db_data: "billing" } });
       await cluster.write((tx) => {
         const mounts = [{ type: "image", source: "billing_db_data", labels: { [STACK_LABEL]: "billing_db" } }];
         tx.put("service", Service.fromPartial({ id: "image", spec: named("billing_db", "billing_db_a", { mounts }) }));

@@ -99,17 +99,6 @@ describe("built images", () => {
       expect(await cluster.release("", { user: "root", image: name })).to.equal(digestOf(name));
     });
 
-    it("is not recorded while a node is behind", async () => {
-      await cluster.write((tx) => tx.put("cluster", { ...tx.cluster(), requiredVersion: 17 }));
-      await cluster.describe("w3", { clusterVersion: 18 });
-      await cluster.build("m1", "one", FOR_SHOP);
-      await cluster.build("m1", "two", FOR_SHOP);
-      await cluster.overflow("m1", ["old"]);
-      expect(await cluster.release("one")).to.equal(digestOf("one"));
-      expect(await cluster.release("")).to.equal(digestOf("two"));
-      expect(cluster.state.count("tag") + cluster.state.count("copy")).to.equal(0);
-    });
-
     it("of a deployer does not stand in for a registry's image in other stacks", async () => {
       const image = "shop-express:latest";
       const { id } = [...cluster.state.all("user")].find(({ spec }) => spec.name === "ci");

@@ -3,7 +3,7 @@
 import { attempt } from "#base/attempt.ts";
 import { fieldError } from "#base/errors.ts";
 import type { Prefetch } from "#control-plane/nodes/dispatcher/prefetch.ts";
-import { buildOn, isLoaded, pinImage } from "#control-plane/operations/images/images.ts";
+import { isLoaded, pinImage } from "#control-plane/operations/images/images.ts";
 import { successorOn, tagOf } from "#control-plane/operations/tags/read.ts";
 import { mayFetch } from "#control-plane/operations/tags/uses.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
@@ -27,8 +27,7 @@ const findForWorker = (state: ReadTx, image: string, node: Node): string => {
 
 const findDigest = (state: ReadTx, image: string, node: Node | undefined): string => {
   if (node !== undefined && !isManager(node)) return findForWorker(state, image, node);
-  const loaded = new Map([[image, buildOn(state, image, node?.id ?? "")]]);
-  return pinImage(state, image, "image", Object.assign(new Map(), { loaded }), { on: tagOf(state, image) && node });
+  return pinImage(state, image, "image", new Map(), { on: tagOf(state, image) && node });
 };
 
 /** Throws TswarmError: not_found, conflict (the nodes have several builds), forbidden (for workers). */

@@ -2,13 +2,11 @@
 import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
 import type { Broker } from "#control-plane/nodes/dispatcher/broker.ts";
-import { versionOfMember } from "#control-plane/state/node-versions.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { ReplicatedLog } from "#control-plane/store/log/log.ts";
 import type { Node } from "#proto/gen/types.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
-import { versionOfTable } from "#proto/versions.ts";
 
 type Parts = {
   readonly state: ReadTx;
@@ -35,10 +33,8 @@ const confirms = async ({ broker, log, clock }: Parts, { id }: Node): Promise<bo
     const frames = await Promise.race([Array.fromAsync(broker.ask(id, () => REQUEST, onLost, over.signal)), aborted]);
     return frames.length > 0;
   } catch (thrown) {
-    const { code } = TswarmError.from(thrown);
-    if (code === "not_leader") throw thrown;
-    // An earlier agent does not know the request.
-    return code !== "unavailable";
+    if (TswarmError.from(thrown).code === "not_leader") throw thrown;
+    return false;
   } finally {
     cancel();
   }
@@ -49,9 +45,8 @@ export const collectPostponedTags = async (parts: Parts, { peer, account }: RpcC
   const managers = parts.state.managers();
   // A call without an account has come through the only manager's agent.
   if (peer?.role === "worker" || (managers.length < 2 && account === undefined)) return [];
-  const mayHaveTags = (node: Node): boolean => !node.status?.left && versionOfMember(node) >= versionOfTable("tag");
   // The manager through which the call has come has done so already. A call with a token may have come through none.
-  const others = managers.filter((node) => node.id !== peer?.nodeId && mayHaveTags(node));
+  const others = managers.filter((node) => node.id !== peer?.nodeId && !node.status?.left);
   const confirmed = await Promise.all(others.map((node) => confirms(parts, node)));
   return others.filter((_, i) => !confirmed[i]).map(nodeName);
 };

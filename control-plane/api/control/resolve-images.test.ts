@@ -4,6 +4,7 @@ import { allowMissingImages, pinImage } from "#control-plane/operations/images/i
 import { withRegistryAuth } from "#control-plane/operations/images/registry-auth.ts";
 import { commit, ctx, service } from "#control-plane/operations/testing/network-fixture.ts";
 import { createState } from "#control-plane/state/state.ts";
+import { putNode } from "#control-plane/state/testing/reported-records.ts";
 import type { State } from "#control-plane/state/types.ts";
 import type { AgentFrame, ResolveImageRequest, StreamRequest } from "#proto/gen/dispatcher.ts";
 import {
@@ -42,7 +43,7 @@ describe("images of new services", () => {
       { digest: "sha256:2", names: ["pulled:1"], pulledNames: ["pulled:1"] },
     ];
     commit(state, (tx) =>
-      tx.put("node", Node.fromPartial({ id: "n", spec: { role: NodeRole.MANAGER }, description: { images } })),
+      putNode(tx, Node.fromPartial({ id: "n", spec: { role: NodeRole.MANAGER }, description: { images } })),
     );
   });
 

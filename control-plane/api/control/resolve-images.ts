@@ -4,7 +4,6 @@ import { TswarmError } from "#base/errors.ts";
 import { withoutStoredCredentials } from "#base/registry-credentials.ts";
 import type { Broker } from "#control-plane/nodes/dispatcher/broker.ts";
 import {
-  buildOn,
   type ImageLimits,
   isLoaded,
   isLoadedName,
@@ -48,8 +47,6 @@ const resolveImage = async (
 export type ResolveOptions = {
   /** The node whose agent asks the registries. */
   readonly nodeId: string;
-  /** The node on which the user works. Its own build of a loaded image counts, unless the name has a recorded tag. */
-  readonly userNodeId?: string;
   /** As in `docker run`: don't look for a newer version of an image that this node or a manager has. */
   readonly runsOn?: string;
   /** Credentials for registries. Default: those of the service, then those of the node. */
@@ -76,7 +73,7 @@ export const resolveImages = async (
   state: ReadTx,
   broker: Pick<Broker, "ask">,
   containers: readonly (ContainerSpec | undefined)[],
-  { nodeId, userNodeId = "", runsOn, isOff = false, auths = [], limits, stack }: ResolveOptions,
+  { nodeId, runsOn, isOff = false, auths = [], limits, stack }: ResolveOptions,
 ): Promise<RegistryAnswers> => {
   const isAsked = ({ image, imageDigest, pullPolicy }: UsedImage): boolean => {
     if (imageDigest !== "" || image === "" || isLocalImage(image) || pullPolicy === PullPolicy.PULL_NEVER) return false;
@@ -104,10 +101,10 @@ export const resolveImages = async (
     }
   };
   const answers = [...byImage].map(async ([image, auth]) => [image, isOff ? "" : await ask(image, auth)] as const);
-  const loaded = new Map<string, string | undefined>();
+  const loaded = new Set<string>();
   for (const { image, imageDigest } of used)
     if (imageDigest === "" && !byImage.has(image) && !loaded.has(image) && isLoadedName(state, image, stack))
-      loaded.set(image, buildOn(state, image, userNodeId, stack));
+      loaded.add(image);
   return Object.assign(new Map(await Promise.all(answers)), { platforms, loaded, stack, ...(limits && { limits }) });
 };
 

@@ -10,7 +10,6 @@ import { discardImages } from "#control-plane/operations/tags/discard.ts";
 import { planUpkeep } from "#control-plane/operations/tags/upkeep.ts";
 import { mayBeVolume, reasonToKeep } from "#control-plane/operations/volumes/stack-volumes.ts";
 import { imagesOn } from "#control-plane/state/node-images.ts";
-import { hasTable } from "#control-plane/state/node-versions.ts";
 import { hasUnknownVolumes, volumesOfNode } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { refuseIfMoving } from "#control-plane/volumes/move/begin.ts";
@@ -121,10 +120,6 @@ const removeVolumes = async (removal: Removal): Promise<void> => {
 
 const checkRemoved = (tx: ReadTx, stack: string): void => {
   if (stack === "") throw fieldError("invalid", "name", "it is empty", "Name a stack");
-  if (!hasTable(tx, "tag")) {
-    const reason = "its volumes and images stay, because some nodes have an earlier version";
-    throw fieldError("unsupported", "stack", reason, "Use `tsctl volume rm` and `tsctl image rm`");
-  }
   if (tx.servicesOfStack(stack).some((service) => !service.pendingDelete))
     throw fieldError("conflict", "stack", `${stack} has services`, `Remove them first: tsctl stack rm ${stack}`);
 };

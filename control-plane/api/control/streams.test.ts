@@ -10,6 +10,7 @@ import { createBroker } from "#control-plane/nodes/dispatcher/broker.ts";
 import { streamProbes } from "#control-plane/nodes/dispatcher/probe.ts";
 import { commit } from "#control-plane/operations/testing/network-fixture.ts";
 import { createState } from "#control-plane/state/state.ts";
+import { putNode } from "#control-plane/state/testing/reported-records.ts";
 import {
   DoctorRequest,
   DoctorResponse,
@@ -194,7 +195,7 @@ describe("streams of several nodes", () => {
       const { state, broker, clock } = setup(frames);
       commit(state, (tx) => {
         const node = tx.get("node", "n2")!;
-        tx.put("node", { ...node, description: { ...node.description!, volumes: ["db"] } });
+        putNode(tx, { ...node, description: { ...node.description!, volumes: ["db"] } });
       });
       const all = { filters: [], size: false };
       const work = [listVolumes(state, broker, all), removeVolume(state, broker, { name: "db", node: "" })];

@@ -18,7 +18,6 @@ import {
   recordCertificate,
   withSession,
 } from "#control-plane/operations/nodes/nodes.ts";
-import { checkVolumeRecords } from "#control-plane/operations/volumes/record-volumes.ts";
 import {
   type AcceptedDescription,
   acceptDescription,
@@ -113,9 +112,10 @@ export const createAdmission = ({
     const isWritten = descriptions.admit(nodeId, accepted);
     const described = isWritten ? accepted : { description: undefined };
     const describe: Operation = (tx, ctx) => {
+      // The required version may have risen since.
+      checkNodeVersion(tx, start.description);
       claimAddress(tx, ctx, nodeId, addr, mayTake);
-      const node = applyNodeSession(tx, ctx, nodeId, { ...described, addr: advertised, source });
-      if (isWritten) checkVolumeRecords(tx, node);
+      applyNodeSession(tx, ctx, nodeId, { ...described, addr: advertised, source });
       // The certificate of this session may have been replaced in the meantime.
       if (certificate && !isVoid(tx, peer!)) recordCertificate(tx, nodeId, certificate);
     };

@@ -21,6 +21,7 @@ import { trustedRoots } from "#control-plane/nodes/identity/issuing-ca.ts";
 import type { Refusals } from "#control-plane/nodes/identity/refusals.ts";
 import { applyNodeSession, leaveNode, type Surveyed, setNodeState } from "#control-plane/operations/nodes/nodes.ts";
 import { needsPatience } from "#control-plane/orchestrator/needs-patience.ts";
+import { isBehind } from "#control-plane/state/node-versions.ts";
 import { volumeKey } from "#control-plane/state/node-volumes.ts";
 import { comesFrom } from "#control-plane/state/reports/node-report.ts";
 import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";
@@ -200,13 +201,16 @@ export class Connections {
     this.#ensureReady(session);
     const cluster = this.#state.cluster()!;
     const node = this.#state.get("node", nodeId);
-    const hasVolumeRecords = node?.hasVolumeRecords || this.#state.volumeRecords(volumeKey.node(nodeId)).length > 0;
+    // An agent of the previous release sends its changes only if it is told that there are records.
+    const mustReport = node !== undefined && isBehind(node);
+    const hasVolumeRecords = mustReport || this.#state.volumeRecords(volumeKey.node(nodeId)).length > 0;
+    const hasImageCopies = mustReport || this.#state.copiesOfNode(nodeId).length > 0;
     const accepted = {
       sessionId: session.id,
       heartbeatMs: session.heartbeatMs,
       clusterId: cluster.id,
       dataPathPort: cluster.spec?.dataPathPort ?? 0,
-      ...(this.#state.copiesOfNode(nodeId).length > 0 && { hasImageCopies: true }),
+      ...(hasImageCopies && { hasImageCopies }),
       ...(hasVolumeRecords && { hasVolumeRecords }),
       node: node?.spec,
     };

@@ -4,6 +4,7 @@ import { createManualClock } from "#base/testing/manual-clock.ts";
 import { keptElsewhere, ROLE_CHANGE_MS } from "#control-plane/nodes/dispatcher/image-copies.ts";
 import { createServiceImages } from "#control-plane/nodes/dispatcher/service-images.ts";
 import { createState } from "#control-plane/state/state.ts";
+import { putNode } from "#control-plane/state/testing/reported-records.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type DeepPartial, Node, NodeAvailability, NodeRole, NodeState, Service } from "#proto/gen/types.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
@@ -16,7 +17,7 @@ const holder = (id: string, fields: DeepPartial<Node> = {}): Node =>
 
 const stateOf = (nodes: readonly Node[], services: readonly Service[] = []): ReadTx => {
   const tx = createState().begin();
-  for (const node of nodes) tx.put("node", node);
+  for (const node of nodes) putNode(tx, node);
   for (const service of services) tx.put("service", service);
   return tx;
 };

@@ -3,6 +3,7 @@ import { createManualClock } from "#base/testing/manual-clock.ts";
 import { createImageRelay } from "#control-plane/nodes/dispatcher/image-relay.ts";
 import { commit } from "#control-plane/operations/testing/network-fixture.ts";
 import { createState } from "#control-plane/state/state.ts";
+import { putNode } from "#control-plane/state/testing/reported-records.ts";
 import type { AgentFrame } from "#proto/gen/dispatcher.ts";
 import { Node, NodeState, Task } from "#proto/gen/types.ts";
 
@@ -14,7 +15,7 @@ const setup = ({ isSilent = false } = {}) => {
   const state = createState();
   commit(state, (tx) => {
     const status = { state: NodeState.NODE_READY };
-    tx.put("node", Node.fromPartial({ id: "sender", status, description: { images: [{ digest: DIGEST }] } }));
+    putNode(tx, Node.fromPartial({ id: "sender", status, description: { images: [{ digest: DIGEST }] } }));
     for (const nodeId of ["n0", "n1", "n2", "n3"]) {
       tx.put("node", Node.fromPartial({ id: nodeId, description: {} }));
       tx.put("task", Task.fromPartial({ id: `of-${nodeId}`, nodeId, spec: { container: { imageDigest: DIGEST } } }));

@@ -13,6 +13,7 @@ import {
 } from "#control-plane/operations/testing/network-fixture.ts";
 import { orchestrate } from "#control-plane/orchestrator/orchestrate.ts";
 import { schedule } from "#control-plane/scheduler/schedule.ts";
+import { putNode } from "#control-plane/state/testing/reported-records.ts";
 import type { State } from "#control-plane/state/types.ts";
 import { type RunContainerRequest, UpdateContainerRequest } from "#proto/gen/control.ts";
 import {
@@ -69,7 +70,7 @@ describe("standalone containers", () => {
     const state = cluster();
     joins(state, "node2", "beta");
     const node = state.get("node", "node2")!;
-    commit(state, (tx) => tx.put("node", { ...node, description: { ...node.description!, volumes: ["data"] } }));
+    commit(state, (tx) => putNode(tx, { ...node, description: { ...node.description!, volumes: ["data"] } }));
     const task = start(state, running("box"));
     const warnings = (mount: Partial<Mount>, more: Partial<Task> = {}) => {
       const mounts = [Mount.fromPartial({ type: "volume", source: "data", target: "/d", ...mount })];

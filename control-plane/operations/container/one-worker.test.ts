@@ -76,7 +76,7 @@ describe("false reports of one worker don't affect other nodes", () => {
   describe("images", () => {
     const pinned = (state: State) => deploy(state, "web").spec!.task!.container!.imageDigest;
 
-    it("a name refers to the build that most managers have, then to the one that most nodes have", () => {
+    it("a name refers to the build of the managers, then to the one that most nodes have", () => {
       const state = cluster();
       reports(state, "liar", { images: [image("sha256:aaa")] });
       const web = deploy(state, "web");

@@ -36,8 +36,8 @@ import { matchesPlacement } from "#specs/constraint.ts";
 export type RegistryAnswers = ReadonlyMap<string, string | TswarmError> & {
   /** Only of images whose registry has told them. */
   readonly platforms?: ReadonlyMap<string, readonly Platform[]>;
-  /** The images that were loaded on a manager, each with the build on the user's node if it has one. */
-  readonly loaded?: ReadonlyMap<string, string | undefined>;
+  /** The images that were loaded on a manager. */
+  readonly loaded?: ReadonlySet<string>;
   /** The names of managers that may have builds which the cluster has not recorded. */
   readonly silentManagers?: readonly string[] | undefined;
   readonly limits?: ImageLimits | undefined;
@@ -122,11 +122,10 @@ const hasName = (tx: ReadTx, node: Node, kind: "pulledNames" | "pushedNames", im
 const isCopyOn = (tx: ReadTx, node: Node, image: string): boolean =>
   hasName(tx, node, "pulledNames", image) || hasName(tx, node, "pushedNames", image);
 
-/** The image that was built or loaded under this name on a manager. Other managers may still have an earlier build. */
-export const buildOn = (tx: ReadTx, image: string, nodeId: string, stack = ""): string | undefined => {
-  const node = tx.get("node", nodeId);
-  if (node?.description === undefined || !isManager(node) || hasName(tx, node, "pulledNames", image)) return undefined;
-  return majorityOf(buildsOf(tx, [node], image, stack), isManager);
+/** The builds that were loaded under this name on managers, and have come from no registry. */
+const loadedBuilds = (tx: ReadTx, name: string, stack: string): Map<string, Node[]> => {
+  const builds = [...buildsOf(tx, tx.managers(), name, stack)];
+  return new Map(builds.filter(([own, nodes]) => own !== name && nodes.some((node) => !isCopyOn(tx, node, name))));
 };
 
 /**
@@ -176,10 +175,8 @@ export const isLoadedName = (tx: ReadTx, image: string, stack = ""): boolean => 
   const [name = "", digest] = image.split("@");
   const tagged = digest === undefined ? currentImages(tx, name, stack)[0] : taggedAs(tx, name, digest);
   if (tagged !== undefined) return !tagged.inRegistry;
-  const builds = [...buildsOf(tx, tx.managers(), name, stack)].filter(
-    ([own]) => own !== name && own === (digest ?? own),
-  );
-  return builds.some(([, nodes]) => nodes.some((node) => !isCopyOn(tx, node, name)));
+  const builds = loadedBuilds(tx, name, stack);
+  return digest === undefined ? builds.size > 0 : builds.has(digest);
 };
 
 /** Whether a manager has the image, or the node that should run it. */
@@ -220,11 +217,16 @@ const missing = (image: string, field: string, answer: string | TswarmError | un
   );
 };
 
-/** The build that the managers have. Usually they have one, so that the other nodes need not be searched. */
-const buildOfManagers = (tx: ReadTx, image: string, stack: string): string | undefined =>
-  canonicalName(image).startsWith("sha256:")
-    ? undefined
-    : majorityOf(buildsOf(tx, tx.managers(), image, stack), () => true);
+/**
+ * The build that a manager has under a name without a tag, because it was loaded before the node became a manager. Throws
+ * `conflict` if there are several: nothing says which is the latest, and the most common one is often the oldest.
+ */
+const untaggedBuild = (tx: ReadTx, image: string, field: string, stack: string): string | undefined => {
+  if (canonicalName(image).startsWith("sha256:")) return undefined;
+  const builds = loadedBuilds(tx, image, stack);
+  if (builds.size > 1) throw ambiguous(image, field, builds);
+  return [...builds.keys()][0];
+};
 
 /** Finds an image on the nodes, see `pinImage`. */
 const findImage = (
@@ -262,11 +264,11 @@ const ownImageOf = (tx: ReadTx, image: string, field: string, node: Node): strin
 const digestOfTag = (tx: ReadTx, image: string, field: string, tagged: TaggedImage | undefined): string | undefined => {
   if (tagged === undefined || isOnAnyNode(tx, tagged.digest)) return tagged?.digest;
   if (tagged.inRegistry) return undefined;
-  const origin = `${tagged.digest.slice(0, 19)}, named by ${tagged.user} at ${new Date(tagged.at).toISOString()}`;
+  const naming = tagged.at === 0 ? "" : `, named by ${tagged.user} at ${new Date(tagged.at).toISOString()}`;
   throw fieldError(
     "not_found",
     field,
-    `no node has the image ${image} (${origin})`,
+    `no node has the image ${image} (${tagged.digest.slice(0, 19)}${naming})`,
     "Build, load or pull it again on a manager",
   );
 };
@@ -285,10 +287,11 @@ const digestOfDeployer = (tx: ReadTx, image: string, field: string, answers: Reg
 
 /**
  * Resolves an image name, digest or ID to a digest. A name takes precedence over an ID. If the registry was asked, its
- * answer counts, and otherwise the recorded tag. A name without a tag is looked up on the nodes, first on the node `on`. If they
- * have several builds under it, the majority of the managers decides, then the majority of all nodes. Without a majority the
- * user has to choose; otherwise a single worker could replace an image by its own build. Returns "" if no node has the
- * image and its registry should not be asked. Throws TswarmError: not_found, conflict, or the error of the registry.
+ * answer counts, and otherwise the recorded tag. A name without a tag is looked up on the nodes: first on the node `on`, then
+ * among the builds of managers. If nodes have pulled several versions, or only workers have it, the majority of the managers
+ * decides, then that of all nodes. Without a majority the user has to choose; otherwise a single worker could replace an image
+ * by its own build. Returns "" if no node has the image and its registry should not be asked.
+ * Throws TswarmError: not_found, conflict, or the error of the registry.
  * @param field the place of the image in the spec, for errors
  */
 export const pinImage = (
@@ -312,8 +315,7 @@ export const pinImage = (
   const found =
     (prefersOwn ? ownImageOf(tx, image, field, on) : undefined) ??
     digestOfTag(tx, image, field, tagged) ??
-    answers.loaded?.get(image) ??
-    buildOfManagers(tx, image, stack) ??
+    untaggedBuild(tx, image, field, stack) ??
     findImage(tx, [...tx.all("node")], image, field, stack) ??
     digestOfDeployer(tx, image, field, answers) ??
     (answer instanceof Error ? digestOfServices(tx, image, answer) : answer);

@@ -2,6 +2,7 @@ import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import { commit } from "#control-plane/operations/testing/network-fixture.ts";
 import { createState } from "#control-plane/state/state.ts";
+import { putNode } from "#control-plane/state/testing/reported-records.ts";
 import type { State } from "#control-plane/state/types.ts";
 import {
   type DeepPartial,
@@ -12,7 +13,7 @@ import {
   Service,
   ServiceSpec,
 } from "#proto/gen/types.ts";
-import { allowMissingImages, buildOn, imageWarnings, isLoaded, type RegistryAnswers } from "./images.ts";
+import { allowMissingImages, imageWarnings, isLoaded, type RegistryAnswers } from "./images.ts";
 import { pinImages } from "./service-images.ts";
 
 const IMAGE = "r.example/app:latest";
@@ -27,7 +28,7 @@ describe("the image of a service", () => {
   let state: State;
   const addNode = (id: string, arch: string, images: DeepPartial<NodeImage>[] = []): void => {
     const description = { os: "linux", arch, images };
-    commit(state, (tx) => tx.put("node", Node.fromPartial({ id, spec: { role: NodeRole.MANAGER }, description })));
+    commit(state, (tx) => putNode(tx, Node.fromPartial({ id, spec: { role: NodeRole.MANAGER }, description })));
   };
   beforeEach(() => {
     state = createState();
@@ -74,14 +75,15 @@ describe("the image of a service", () => {
     expect(platformsOf(deploy(undefined, new Map(), [], "localhost/app:1"))).to.deep.equal([ARM]);
   });
 
-  it("is the registry's after a push, and otherwise the build of the user's manager", () => {
+  it("is the registry's after a push, and otherwise the build of the managers, if they agree", () => {
     addNode("b", "amd64", [{ digest: "sha256:1", names: [IMAGE], pushedNames: [IMAGE] }]);
     expect(isLoaded(state, IMAGE)).to.equal(false);
-    for (const id of ["c", "d"]) addNode(id, "amd64", [{ digest: "sha256:1", names: [IMAGE] }]);
-    addNode("e", "amd64", [{ digest: "sha256:2", names: [IMAGE] }]);
-    const answers = Object.assign(new Map(), { loaded: new Map([[IMAGE, buildOn(state, IMAGE, "e")]]) });
+    addNode("c", "amd64", [{ digest: "sha256:2", names: [IMAGE] }]);
+    const answers = Object.assign(new Map(), { loaded: new Set([IMAGE]) });
     const { container } = deploy(undefined, answers).spec!.task!;
     expect(container!.imageDigest).to.equal("sha256:2");
     expect(imageWarnings(state, container!, answers)[0]).to.contain("no registry was asked");
+    for (const id of ["d", "e"]) addNode(id, "amd64", [{ digest: "sha256:3", names: [IMAGE] }]);
+    expect(() => deploy(undefined, answers)).to.throw("is a different image on different nodes");
   });
 });

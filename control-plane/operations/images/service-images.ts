@@ -2,14 +2,12 @@
 
 import { taggedAs } from "#control-plane/operations/tags/read.ts";
 import { hasCopy } from "#control-plane/state/node-images.ts";
-import { nodesBehind } from "#control-plane/state/node-versions.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { Placement, type Platform, type PlatformList, type Service, type ServiceSpec } from "#proto/gen/types.ts";
 import { isLocalImage } from "#proto/model/image.ts";
 import { isSamePlatform } from "#proto/model/platforms.ts";
 import { isGlobal } from "#proto/model/service.ts";
 import { type UsedImage, usedImages, withDigests, withoutDigest } from "#proto/model/used-images.ts";
-import { versionOfField } from "#proto/versions.ts";
 import { matchesPlatforms } from "#specs/constraint.ts";
 import { splitName } from "#specs/image-filters.ts";
 import { checkGivenDigest } from "./given-digest.ts";
@@ -101,10 +99,7 @@ const derivedPlatforms = (
   const [repository, formerRepository] = [image, former?.image ?? ""].map(
     (name) => splitName(withoutDigest(name)).repository,
   );
-  const platforms =
-    platformsOfImage(tx, spec, answers) ?? (wasDerived && repository === formerRepository ? present : []);
-  const version = versionOfField("ServiceSpec.task.placement.platforms");
-  return platforms.length > 0 && nodesBehind(tx, version).length > 0 ? [] : platforms;
+  return platformsOfImage(tx, spec, answers) ?? (wasDerived && repository === formerRepository ? present : []);
 };
 
 export type PinnedSpec = { readonly spec: ServiceSpec; readonly imagePlatforms: PlatformList[] };

@@ -1,6 +1,7 @@
 import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { isSameName } from "#base/text/same-name.ts";
+import { recordDescribedImages } from "#control-plane/operations/images/record-copies.ts";
 import { rekeyAfterRemoval } from "#control-plane/operations/networks/encryption.ts";
 import {
   advertising,
@@ -9,6 +10,7 @@ import {
   translatedSource,
 } from "#control-plane/operations/networks/tunnels.ts";
 import { checkVersion, resolveNode, store } from "#control-plane/operations/references.ts";
+import { recordDescribedVolumes } from "#control-plane/operations/volumes/record-volumes.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { UpdateNodeRequest } from "#proto/gen/control.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
@@ -144,7 +146,11 @@ export const applyNodeSession = (
   }
   const next = { ...node, description, refused, status, joinKey: "", missingSince: undefined };
   if (!sameData(next, stored)) tx.put("node", next);
-  return next;
+  // Later descriptions may be older than the records that the agent sends during the session.
+  if (session.addr === undefined || session.description === undefined) return next;
+  recordDescribedImages(tx, next);
+  recordDescribedVolumes(tx, next);
+  return tx.get("node", nodeId)!;
 };
 
 /**

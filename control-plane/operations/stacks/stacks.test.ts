@@ -13,6 +13,7 @@ import {
   service,
 } from "#control-plane/operations/testing/network-fixture.ts";
 import { orchestrate } from "#control-plane/orchestrator/orchestrate.ts";
+import { putNode } from "#control-plane/state/testing/reported-records.ts";
 import type { State } from "#control-plane/state/types.ts";
 import {
   EndpointMode,
@@ -289,7 +290,7 @@ describe("deployment of a stack", () => {
     commit(state, (tx) => {
       const node = tx.get("node", "node1")!;
       const images = [NodeImage.fromPartial({ digest: "sha256:5678", names: ["localhost/web:1"] })];
-      tx.put("node", { ...node, description: { ...node.description!, images } });
+      putNode(tx, { ...node, description: { ...node.description!, images } });
     });
     expect(run(state, file("2")).slice(2)).to.deep.equal([
       "update s_web, new tasks",

@@ -2,7 +2,6 @@
 import { sameData } from "#base/same-data.ts";
 import { nameKey } from "#base/text/same-name.ts";
 import { canonicalName, imagesOn } from "#control-plane/state/node-images.ts";
-import { hasTable } from "#control-plane/state/node-versions.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type RecordTagsRequest, TagAction, type TagChange } from "#proto/gen/dispatcher.ts";
 import { type ServiceSpec, TaggedImage } from "#proto/gen/types.ts";
@@ -80,9 +79,8 @@ const removeName = (tx: Tx, name: string, nodeId: string): void => {
   );
 };
 
-/** Records the changes on the manager `nodeId`. Does nothing while a node is too old for tags. */
+/** Records the changes on the manager `nodeId`. */
 export const recordTags = (tx: Tx, { now }: WriteContext, nodeId: string, request: RecordTagsRequest): void => {
-  if (!hasTable(tx, "tag")) return;
   for (const change of request.changes) {
     const [latest] = tx.get("tag", change.name)?.images ?? [];
     const isOvertaken = change.ageMs > 0 && latest !== undefined && latest.at > now - change.ageMs;

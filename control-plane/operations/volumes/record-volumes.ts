@@ -3,14 +3,19 @@ import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { resolveNode } from "#control-plane/operations/references.ts";
 import { volumesOn } from "#control-plane/scheduler/volumes.ts";
-import { hasTable, requiresTable } from "#control-plane/state/node-versions.ts";
-import { contradictsRecords, volumeKey } from "#control-plane/state/node-volumes.ts";
+import { volumeKey, volumeOn, volumesOfNode } from "#control-plane/state/node-volumes.ts";
 import { readVolume } from "#control-plane/state/reports/node-report.ts";
 import type { Tx } from "#control-plane/state/types.ts";
 import type { RecordVolumesRequest, RecordVolumesResponse } from "#proto/gen/dispatcher.ts";
 import type { Node, VolumeRecord } from "#proto/gen/types.ts";
 import { isStandalone } from "#proto/model/task.ts";
-import { MOST_RECORDED_VOLUMES, VOLUMES_PER_CALL, volumeId } from "#proto/model/volume-records.ts";
+import {
+  MOST_DESCRIBED_VOLUMES,
+  MOST_RECORDED_VOLUMES,
+  recordsOf,
+  VOLUMES_PER_CALL,
+  volumeId,
+} from "#proto/model/volume-records.ts";
 
 const putAll = (tx: Tx, nodeId: string, records: readonly VolumeRecord[]): void => {
   const isOfService = (name: string): boolean =>
@@ -27,10 +32,7 @@ const putAll = (tx: Tx, nodeId: string, records: readonly VolumeRecord[]): void 
 
 /** Throws TswarmError: invalid, not_found. */
 export const recordVolumes = (tx: Tx, nodeId: string, request: RecordVolumesRequest): RecordVolumesResponse => {
-  const { volumes, removed, list, isComplete, isNeeded } = request;
-  // The first use of a table ends the way back to earlier versions. An upgrade alone must not cause that.
-  const mayBegin = isNeeded || requiresTable(tx, "release");
-  if (!mayBegin || !hasTable(tx, "volume")) return { isRecorded: false, names: [] };
+  const { volumes, removed, list, isComplete } = request;
   if (volumes.length + removed.length > VOLUMES_PER_CALL)
     throw fieldError("invalid", "volumes", `there are more than ${VOLUMES_PER_CALL}`, "Use several calls");
   const node = resolveNode(tx, nodeId);
@@ -40,14 +42,27 @@ export const recordVolumes = (tx: Tx, nodeId: string, request: RecordVolumesRequ
     nodeId,
     volumes.flatMap((given) => readVolume(nodeId, given) ?? []),
   );
-  // Until the first record, the node may go back to a version that sends none.
-  if (isComplete && !requiresTable(tx, "volume")) return { isRecorded: false, names: [] };
   if (isComplete && !node.hasVolumeRecords) tx.put("node", { ...node, hasVolumeRecords: true });
-  const known = list ? tx.volumeRecords(volumeKey.node(nodeId)) : [];
+  const known = list ? volumesOfNode(tx, node) : [];
   return { isRecorded: true, names: known.map(({ name }) => name) };
 };
 
-/** For the write that makes a node ready. Its volumes may have changed while it was away, or the state is that of a backup. */
-export const checkVolumeRecords = (tx: Tx, node: Node): void => {
-  if (node.hasVolumeRecords && contradictsRecords(tx, node)) tx.put("node", { ...node, hasVolumeRecords: undefined });
+/**
+ * For the write that makes a node ready. Its volumes may have changed while it was away, or the state is that of a backup,
+ * and no task may be placed by the former ones. A record knows more than the description, so only the names are compared.
+ */
+export const recordDescribedVolumes = (tx: Tx, node: Node): void => {
+  const description = node.description!;
+  const described = recordsOf(node.id, description);
+  const names = new Set(described.map(({ name }) => name));
+  const leftOut = description.volumesLeftOut ?? 0;
+  const added = described.filter(({ name }) => volumeOn(tx, node, name) === undefined);
+  const gone = leftOut > 0 ? [] : volumesOfNode(tx, node).filter(({ name }) => !names.has(name));
+  // One command can't hold more. The agent's own comparison removes the others.
+  for (const { id } of gone.slice(0, MOST_DESCRIBED_VOLUMES)) tx.delete("volume", id);
+  putAll(tx, node.id, added);
+  const hasSameCount = volumesOfNode(tx, node).length === names.size + leftOut;
+  const isComplete = hasSameCount && (leftOut === 0 || (added.length === 0 && node.hasVolumeRecords === true));
+  if (isComplete !== Boolean(node.hasVolumeRecords))
+    tx.put("node", { ...node, hasVolumeRecords: isComplete || undefined });
 };

@@ -2,7 +2,6 @@
 
 import { fieldError } from "#base/errors.ts";
 import { matchesWildcard } from "#base/text/wildcard.ts";
-import { hasTable } from "#control-plane/state/node-versions.ts";
 import { volumeKey, volumesBy } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { Volume } from "#proto/gen/control.ts";
@@ -73,8 +72,7 @@ const declarationsOf = (stack: string, specs: readonly ServiceSpec[]): VolumeDec
 
 const declare = (tx: Tx, declaration: VolumeDeclaration): void => {
   const known = tx.get("declaration", declaration.id);
-  if (known?.isOwn !== declaration.isOwn && hasTable(tx, "declaration"))
-    tx.put("declaration", { ...declaration, meta: known?.meta });
+  if (known?.isOwn !== declaration.isOwn) tx.put("declaration", { ...declaration, meta: known?.meta });
 };
 
 /**
@@ -86,7 +84,7 @@ export const declareVolumes = (tx: Tx, stack: string, specs: readonly ServiceSpe
     if (!isRollback || !declaration.isOwn) declare(tx, declaration);
 };
 
-/** The same for a service that is removed, which Docker's clients or an earlier version may have deployed. What is external stays so. */
+/** The same for a service that is removed, which Docker's clients may have deployed. What is external stays so. */
 export const keepDeclarations = (tx: Tx, service: Service): void => {
   for (const declaration of declarationsOf(stackOf(service), [service.spec!]))
     if (tx.get("declaration", declaration.id)?.isOwn !== false) declare(tx, declaration);

@@ -1,7 +1,6 @@
-// A loss of data stays on record until a restore, or until a user accepts it. `Service.lostData` ends with the next update.
+// A loss of data stays on record until a restore, or until a user accepts it.
 
 import { volumesOfService } from "#control-plane/scheduler/volumes.ts";
-import { hasTable } from "#control-plane/state/node-versions.ts";
 import { volumeKey, volumesBy } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { Service, ServiceSpec, VolumeLoss, VolumeOwner, VolumeRestore } from "#proto/gen/types.ts";
@@ -15,7 +14,7 @@ type Owned = { readonly volume: string; readonly owners: readonly VolumeOwner[] 
 /** If the successor of a lost volume is lost too, the first loss stays. */
 export const recordLoss = (tx: Tx, loss: Omit<VolumeLoss, "id" | "meta">): void => {
   const id = seriesOf(loss.volume, [loss], "");
-  if (tx.get("loss", id) === undefined && hasTable(tx, "loss")) tx.put("loss", { ...loss, id, meta: undefined });
+  if (tx.get("loss", id) === undefined) tx.put("loss", { ...loss, id, meta: undefined });
 };
 
 /** Records what the service's `lostData` says. @param snapshots by volume, the last ones of the lost data */

@@ -5,6 +5,7 @@ import { assert } from "#base/assert.ts";
 import { type Random, seededRandom } from "#base/random.ts";
 import { schedule } from "#control-plane/scheduler/schedule.ts";
 import { createState } from "#control-plane/state/state.ts";
+import { reportRecords } from "#control-plane/state/testing/reported-records.ts";
 import type { State, StateBatch, Tx, WriteContext } from "#control-plane/state/types.ts";
 import {
   Cluster,
@@ -185,6 +186,10 @@ export const createFakeCluster = (
     commit: (write) => {
       const tx = state.begin();
       write(tx);
+      for (const { object } of tx.changes()) {
+        const stored = object?.object;
+        if (stored?.$case === "node") reportRecords(tx, stored.value, state.get("node", stored.value.id));
+      }
       const changes = tx.changes();
       if (changes.length === 0) return;
       const result = state.apply(state.index + 1, { id: cluster.ctx.newId(), time: cluster.now, changes });

@@ -314,11 +314,12 @@ describe("events of the cluster", () => {
     expect(change({ description: { ...description, componentErrors: ["DNS: port in use"] } })).to.deep.equal([
       "node degraded n9: DNS: port in use",
     ]);
-    expect(change({ description: { ...description, volumes: ["data", named] } })).to.deep.equal([
+    const hasVolumeRecords = true;
+    expect(change({ description: { ...description, volumes: ["data", named] }, hasVolumeRecords })).to.deep.equal([
       "node recovered n9",
       "volume create data on n9",
     ]);
-    expect(change({})).to.deep.equal(["volume destroy data on n9"]);
+    expect(change({ hasVolumeRecords })).to.deep.equal(["volume destroy data on n9"]);
     cluster.commit((tx) => tx.delete("node", "n9"));
     expect(news()).to.deep.equal(["node remove n9"]);
   });

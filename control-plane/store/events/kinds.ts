@@ -13,7 +13,7 @@ import { isDisconnected, nodeRole, stateOf } from "#proto/model/node.ts";
 import { nodeNameOr, specName, stackOf } from "#proto/model/object-names.ts";
 import { isInProgress, isPaused } from "#proto/model/service.ts";
 import { hasEnded, isStoppedForBackup, isUnhealthy, isWanted, observed } from "#proto/model/task.ts";
-import { errorInfoOf, restartInfoOf, withoutTaskPrefix } from "#proto/model/task-error.ts";
+import { withoutTaskPrefix } from "#proto/model/task-error.ts";
 import { checkText, failedCheck } from "#proto/model/task-progress.ts";
 import type { Change } from "./command.ts";
 import { faultsOnlyIn } from "./fault-changes.ts";
@@ -214,7 +214,7 @@ const EXIT_0 = eventReason("completed", {});
 
 const errorOf = (task: Change<"task">["after"]): Reason => ({
   text: withoutTaskPrefix(task?.status?.error),
-  info: errorInfoOf(task?.status),
+  info: task?.status?.errorInfo,
 });
 
 /** The task has just got this state. */
@@ -239,7 +239,7 @@ const restartReason = ({ before, after }: Change<"task">): Reason | undefined =>
   const [known, status] = [before?.status, after?.status];
   if (status === undefined || status.restarts <= (known?.restarts ?? 0) || status.run !== known?.run) return undefined;
   if (status.restartInfo?.code === "stopped_for_backup") return undefined;
-  return status.restartReason ? { text: withoutTaskPrefix(status.restartReason), info: restartInfoOf(status) } : EXIT_0;
+  return status.restartReason ? { text: withoutTaskPrefix(status.restartReason), info: status.restartInfo } : EXIT_0;
 };
 
 const healthChange = ({ before, after }: Change<"task">): Reason | undefined => {
@@ -391,30 +391,23 @@ const componentErrors = (node: Change<"node">["after"]): string => node?.descrip
 /** Volumes without a name get 64 hexadecimal digits. They come and go with their tasks. */
 const isAnonymous = (name: string): boolean => /^[0-9a-f]{64}$/.test(name);
 
-/** The volumes that only the first of two descriptions of a node has. */
-const volumesOnlyIn = (node: Change<"node">["after"], other: Change<"node">["after"]): OtherObject[] => {
-  const [own, others] = [node?.description?.volumes, other?.description?.volumes];
-  if (own === undefined || others === undefined || own === others || other?.description?.volumesLeftOut) return [];
-  const known = new Set(others);
-  return own.filter((name) => !known.has(name) && !isAnonymous(name)).map((name) => ({ id: name, name, reason: "" }));
-};
-
-const VOLUME_CREATE = {
-  type: "volume",
-  action: "create",
-  text: "A node has a new volume. Volumes without a name cause no events.",
-};
-const VOLUME_DESTROY = { type: "volume", action: "destroy", text: "A volume was removed from a node." };
-
-/** Until the records of a node are complete, its description causes the events. */
+/** While the records of a node are incomplete, a new one need not be of a new volume. */
 const recordedVolume = ({ before, after, command }: Change<"volume">): "" | undefined => {
   const { name, nodeId } = (after ?? before)!;
   return command.state.get("node", nodeId)?.hasVolumeRecords && !isAnonymous(name) ? "" : undefined;
 };
 
 const VOLUME = kindsOf("volume", [
-  { ...VOLUME_CREATE, find: (change) => (change.before ? undefined : recordedVolume(change)) },
-  { ...VOLUME_DESTROY, find: (change) => (change.after ? undefined : recordedVolume(change)) },
+  {
+    action: "create",
+    text: "A node has a new volume. Volumes without a name cause no events.",
+    find: (change) => (change.before ? undefined : recordedVolume(change)),
+  },
+  {
+    action: "destroy",
+    text: "A volume was removed from a node.",
+    find: (change) => (change.after ? undefined : recordedVolume(change)),
+  },
 ]);
 
 const NODE = kindsOf("node", [
@@ -492,8 +485,6 @@ const NODE = kindsOf("node", [
     text: "A node was removed from the cluster.",
     find: ({ after }) => (after === undefined ? "" : undefined),
   },
-  { ...VOLUME_CREATE, find: ({ before, after }) => (after?.hasVolumeRecords ? [] : volumesOnlyIn(after, before)) },
-  { ...VOLUME_DESTROY, find: ({ before, after }) => (after?.hasVolumeRecords ? [] : volumesOnlyIn(before, after)) },
 ]);
 
 const NETWORK = kindsOf("network", [

@@ -9,9 +9,9 @@ import { acceptSnapshot } from "#control-plane/state/reports/node-report.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { activityOf, waitingFor } from "#control-plane/volumes/activity.ts";
 import {
+  awaitsUpdate,
   type Copy,
   copyOf,
-  hasLost,
   policiesIn,
   type ServicePolicy,
   servicesWith,
@@ -46,8 +46,8 @@ const requestFor = (tx: ReadTx, series: BackupSeries): AgentBackupRequest => {
   const { volume, owners, node } = copy;
   if (isLost(node)) throw new TswarmError("conflict", `${nodeName(node)} is down`);
   const found = policiesIn(tx).of(copy);
-  const bereft = servicesWith(tx, copy).find((service) => hasLost(service, copy));
   const [loss] = lossesOf(tx, copy);
+  const bereft = loss && servicesWith(tx, copy).find((service) => awaitsUpdate(service, copy));
   // Once an update has followed, the new data is worth saving. Its snapshots say that they follow a loss.
   if (bereft !== undefined) {
     const name = objectName(bereft);
@@ -105,9 +105,9 @@ export const saveVolume = async (context: JobContext, series: BackupSeries): Pro
       if (outer.value === VolumeStep.VOLUME_TURN) await context.resume().then(proceed);
     }
     if (outer?.$case !== "backup") continue;
-    const { frame, restartsTasks } = outer.value;
+    const { frame } = outer.value;
     if (frame?.$case === "ready") {
-      const held = await write(context, (tx, ctx) => stopWriters(tx, ctx, tx.get("backup", series.id)!, restartsTasks));
+      const held = await write(context, (tx, ctx) => stopWriters(tx, ctx, tx.get("backup", series.id)!));
       if (held === undefined) return undefined;
       stopped = held;
       await untilStopped(context, stopped);

@@ -2,7 +2,7 @@
 
 import { lossesOf } from "#control-plane/operations/volumes/volume-losses.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { type Copy, currentCopies, hasLost, policiesIn, servicesWith } from "#control-plane/volumes/copies.ts";
+import { type Copy, currentCopies, policiesIn, servicesWith } from "#control-plane/volumes/copies.ts";
 import { type NeededImage, neededImages } from "#control-plane/volumes/needed-images.ts";
 import type { Listing } from "#control-plane/volumes/repository.ts";
 import { BackupStatus } from "#proto/gen/control.ts";
@@ -96,8 +96,7 @@ const volumeRows = (known: Known): Judged[] => {
   const rows = currentCopies(known.tx, () => true).flatMap((copy) => {
     const services = servicesWith(known.tx, copy);
     if (services.length === 0) return [];
-    const hasLoss = lossesOf(known.tx, copy).length > 0 || services.some((service) => hasLost(service, copy));
-    const isLost = hasLoss || copy.record.isMissing;
+    const isLost = lossesOf(known.tx, copy).length > 0 || copy.record.isMissing;
     const judged = judgeVolume(known, copy, policies.of(copy).length > 0, isLost);
     return { kind: "volume", name: copy.volume, series: copy.series, ...judged };
   });

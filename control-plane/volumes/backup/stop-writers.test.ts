@@ -7,7 +7,7 @@ import { stopWriters } from "./stop-writers.ts";
 describe("a backup that stops a task in place, and the rotation of its secret", () => {
   let c: ReturnType<typeof savedCluster>;
   const series = BackupSeries.fromPartial({ id: "data/db.1", volume: "data", nodeId: "n1" });
-  const stop = () => c.run((tx) => stopWriters(tx, c.ctx, series, true));
+  const stop = () => c.run((tx) => stopWriters(tx, c.ctx, series));
   const secrets = (tasks) => tasks.map(({ spec }) => `${c.state.get("file", spec.container.secrets[0].id).spec.data}`);
   beforeEach(() => {
     c = savedCluster(1);

@@ -1,9 +1,7 @@
-// `consistent: stop`: stops the tasks that write to a volume, but only if they can be started again.
+// `consistent: stop`: stops the tasks that write to a volume. Their node starts them again.
 
-import { TswarmError } from "#base/errors.ts";
 import type { Stopped } from "#control-plane/orchestrator/reasons/volume.ts";
 import { runsOnce } from "#control-plane/orchestrator/slot.ts";
-import { createRoom } from "#control-plane/scheduler/replacement.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { tasksWith } from "#control-plane/volumes/copies.ts";
 import { delayOf, type Hold, holdTasks } from "#control-plane/volumes/hold.ts";
@@ -25,31 +23,13 @@ export const backupHold = (tx: ReadTx, { volume, nodeId }: BackupSeries): Hold =
   return { code: "backup", volume, tasks };
 };
 
-const requireRoom = (tx: ReadTx, tasks: readonly Task[]): void => {
-  const room = createRoom(tx);
-  for (const task of tasks) {
-    const obstacle = room.take(tx.get("service", task.serviceId)!, task, { keepsSpec: true, to: task.nodeId });
-    if (obstacle === undefined) continue;
-    const code = obstacle.kind === "passing" ? "unavailable" : "conflict";
-    throw new TswarmError(code, `${task.name} can't be stopped: ${obstacle.reason()}`);
-  }
-};
-
 /**
  * Must run alone. New tasks wait until `holdsTasks` is reset. Returns undefined if it is not the backup's turn.
  * Throws `unavailable` if a later attempt may succeed, and else `conflict`.
- * @param isInPlace false for agents before cluster version 20, whose tasks are replaced
  */
-export const stopWriters = (
-  tx: Tx,
-  ctx: WriteContext,
-  series: BackupSeries,
-  isInPlace = false,
-): readonly Stopped[] | undefined => {
-  const hold = { ...backupHold(tx, series), isInPlace };
-  // The change that has the turn may also take the room.
+export const stopWriters = (tx: Tx, ctx: WriteContext, series: BackupSeries): readonly Stopped[] | undefined => {
+  const hold = { ...backupHold(tx, series), isInPlace: true };
   if (delayOf(tx, ctx.now, hold) !== undefined || awaitsMove(tx, ctx.now, series)) return undefined;
-  if (!isInPlace) requireRoom(tx, hold.tasks);
   tx.put("backup", { ...series, holdsTasks: true });
   return holdTasks(tx, ctx, hold);
 };

@@ -12,7 +12,7 @@ import { budgetWaitText } from "#proto/model/budget-wait.ts";
 import { isReady } from "#proto/model/node.ts";
 import { nodeNameOr } from "#proto/model/object-names.ts";
 import { isJob } from "#proto/model/service.ts";
-import { changedAt, isAssigned, isLive, isWorking } from "#proto/model/task.ts";
+import { isAssigned, isLive, isWorking } from "#proto/model/task.ts";
 import { hasSwitched } from "#proto/model/volume-move.ts";
 
 /** A move whose last pass is interrupted again and again must not keep restarting a database. */
@@ -170,7 +170,7 @@ export const stableAt = (tx: ReadTx, move: VolumeMove): number | { readonly reas
       };
     for (const task of tasks) {
       if (!isWorking(task) || task.nodeId !== toNodeId) return { reason: `${task.name} does not run there yet` };
-      at = Math.max(at, (task.runningSince ?? changedAt(task)) + updateConfigOf(service).monitorMs);
+      at = Math.max(at, task.runningSince! + updateConfigOf(service).monitorMs);
     }
   }
   return isReady(tx.get("node", toNodeId)) ? at : { reason: "the destination is not ready" };

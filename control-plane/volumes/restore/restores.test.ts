@@ -182,7 +182,13 @@ describe("the restore of a volume", () => {
     c.run((tx) =>
       tx.put("service", {
         ...c.service("db"),
-        lostData: { node: "n9", volumes: ["data"], at: 1, slots: [1, 2], copies: [] },
+        lostData: {
+          node: "n9",
+          volumes: ["data"],
+          at: 1,
+          slots: [1, 2],
+          copies: [1, 2].map((slot) => ({ volume: "data", slot })),
+        },
       }),
     );
     step("data/db.2", switchToRestored);

@@ -31,7 +31,7 @@ const completedAt = (tx: ReadTx, service: Service): number =>
 /** Call this when the restored files take effect. @param users the services that mount the volume */
 export const noteUndoneMigrations = (tx: Tx, restore: VolumeRestore, users: readonly Service[]): void => {
   const { series, snapshotAt, meta } = restore;
-  // A manager of an earlier version has begun it.
+  // Nothing says whether the snapshot is older than a migration.
   if (!snapshotAt) return;
   const userIds = new Set(users.map(({ id }) => id));
   const stacks = new Set(users.map(stackOf).filter(Boolean));

@@ -29,8 +29,6 @@ export const workingLeader = (c: ReturnType<typeof savedCluster>) => {
     /** The command `before`. */
     command: async (): Promise<void> => {},
     upload: async (_volume: string, _nodeId: string): Promise<void> => {},
-    /** False: they are of an earlier version. */
-    restartsTasks: true,
     fullNodes: [] as string[],
     openStreams: 0,
   };
@@ -54,7 +52,7 @@ export const workingLeader = (c: ReturnType<typeof savedCluster>) => {
       yield { frame: { $case: "volumeStep", value: VolumeStep.VOLUME_COPY } };
     if ($case === "restore" || ($case === "backup" && value.consistent === "stop")) {
       await Promise.race([agents.prepare($case === "restore" ? value.volume : value.snapshot!.volume), closed]);
-      yield { frame: { $case: "backup", value: { frame: { $case: "ready" }, restartsTasks: agents.restartsTasks } } };
+      yield { frame: { $case: "backup", value: { frame: { $case: "ready" } } } };
     }
     if ($case === "restore") await Promise.race([agents.exchange(), closed]);
     if ($case === "backup") {

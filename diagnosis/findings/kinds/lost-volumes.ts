@@ -12,14 +12,15 @@ const losses = ({ services, about, now }: Cluster, isRecent: boolean): Fault<Los
   const byService = Map.groupBy(about?.losses ?? [], ({ service }) => service);
   return services.flatMap(({ id, name, lostData }) => {
     const recorded = byService.get(name)?.toSorted((a, b) => b.at - a.at) ?? [];
-    const latest = lostData ?? recorded[0];
+    const [latest] = recorded;
     if (latest === undefined) return [];
-    const isOld = now - latest.at >= HOUR_MS;
+    // If a successor is lost too, the record of the first loss stays, but the finding is urgent again.
+    const since = Math.max(latest.at, lostData?.at ?? 0);
+    const isOld = now - since >= HOUR_MS;
     if (isOld === isRecent) return [];
-    const volumes = [...new Set([...(lostData?.volumes ?? []), ...recorded.map(({ volume }) => volume)])];
-    const snapshot = recorded.find(({ volume }) => volume === volumes[0])?.snapshot ?? "";
-    const args = { service: name, node: latest.node, volumes, snapshot };
-    return { args, since: latest.at, about: ["services", name], concerns: [id] };
+    const volumes = [...new Set(recorded.map(({ volume }) => volume))];
+    const args = { service: name, node: latest.node, volumes, snapshot: latest.snapshot };
+    return { args, since, about: ["services", name], concerns: [id] };
   });
 };
 
@@ -72,7 +73,7 @@ export const volumesUnknown = declareKind({
   title: ({ node }) => `The managers don't know all volumes of ${node}`,
   text: () =>
     "It has too many. An unknown volume is not saved, and a task may get an empty one instead. " +
-    "Remove those that you no longer need. If nodes have an earlier version, tsctl cluster upgrade raises the limit",
+    "Remove those that you no longer need",
   remedy: ({ node }) => commandLine`tsctl volume ls --filter ${`node=${node}`} --filter dangling=true`,
   find: (cluster) =>
     (cluster.about?.nodesWithUnknownVolumes ?? []).map((nodeId) => {

@@ -21,6 +21,7 @@ import { Witness } from "#node-agent/cluster/session/witness.ts";
 import type { ContainerState, ExitStatus, Runtime } from "#node-agent/containers/runtime/runtime.ts";
 import type { Networking } from "#node-agent/network/reconciler/networking.ts";
 import { localVolumesOf, withReports } from "#node-agent/reports/description/reported-volumes.ts";
+import { CopyReports } from "#node-agent/storage/images/reports/copy-reports.ts";
 import { TagReports } from "#node-agent/storage/images/reports/tag-reports.ts";
 import { createImageSupply, type SupplyOptions } from "#node-agent/storage/images/supply.ts";
 import type { Rest } from "#node-agent/tasks/reconcile/resting-volumes.ts";
@@ -236,11 +237,20 @@ export class SimHost {
     const wait = (ms: number): Promise<void> => world.time.wait(ms, actor);
     const report = (): Promise<void> => Promise.race([instance.session?.describe(), wait(CONFIRMATION_MS)]);
     const images = this.images.asStore();
-    this.images.onChange = () => void report();
     const leader = () => dispatcherOf({ session: () => instance.session });
+    const isConnected = (): boolean => instance.session?.leader() !== undefined;
+    const copies = new CopyReports({
+      images: () => this.images.describe(),
+      isConnected,
+      record: (request) => leader().recordCopies(request, { deadlineMs: CONFIRMATION_MS }),
+      describe: report,
+      clock,
+      logger,
+    });
+    this.images.onChange = () => copies.changed();
     const records = simulatedVolumeReports(() => this.workload?.volumes(), {
       used: () => localVolumesOf(instance.runner?.holders() ?? []),
-      isConnected: () => instance.session?.leader() !== undefined,
+      isConnected,
       record: (request) => leader().recordVolumes(request, { deadlineMs: CONFIRMATION_MS }),
       describe: report,
       clock,
@@ -329,7 +339,7 @@ export class SimHost {
       clock,
       logger,
     });
-    const methods = serveBuilds({ images: this.images, tags, wait, report });
+    const methods = serveBuilds({ images: this.images, tags, wait, report: () => copies.reported() });
     this.#net.listeners.set(agentAddress(this.name), { host: this.name, actor, methods });
     const description = NodeDescription.fromPartial({
       hostname: this.name,
@@ -338,7 +348,7 @@ export class SimHost {
       resources: { nanoCpus: 8e9, memoryBytes: 16e9 },
       routes: ["192.0.2.0/24"],
       capabilities: { policy: "" },
-      ...(world.mix.hasWitnesses && { clusterVersion: CLUSTER_VERSION }),
+      clusterVersion: CLUSTER_VERSION,
     });
     const prober = simulatedProber(this, this.#hosts, clock);
     const containers = { list: (_ref: string) => ({ tasks: [...runner.holders()] }) };
@@ -354,7 +364,8 @@ export class SimHost {
       description: async () => ({ ...description, images: this.images.describe(), ...this.workload?.volumes() }),
       statuses: () => runner.statuses(),
       witness: world.mix.hasWitnesses ? new Witness(clock, simulatedProbes(clock, this.#pings)) : undefined,
-      onAccepted: ({ hasVolumeRecords = false }) => {
+      onAccepted: ({ hasImageCopies = false, hasVolumeRecords = false }) => {
+        copies.sessionAccepted(hasImageCopies);
         records.sessionAccepted(hasVolumeRecords);
         managers.accepted();
         tags.sessionAccepted();

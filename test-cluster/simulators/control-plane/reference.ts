@@ -1,10 +1,14 @@
 // The reference copy of the state. Every committed command is applied to it once, in order, and the rules check it. It
 // also keeps the history of all changes.
+
 import { crc32 } from "node:zlib";
 import { createState } from "#control-plane/state/state.ts";
 import type { State, StateBatch, StateEvent } from "#control-plane/state/types.ts";
 import type { StateMachine } from "#control-plane/store/log/log.ts";
 import { Command } from "#proto/gen/store.ts";
+
+/** Clients don't get these records. */
+const INTERNAL: ReadonlySet<string> = new Set(["copy", "volume", "loss"]);
 
 export type Commit = { readonly command: Command; readonly batch: StateBatch };
 type Entry = Parameters<StateMachine["apply"]>[0][number];
@@ -27,9 +31,8 @@ export class Reference {
     this.#onCommit = onCommit;
     this.#violate = violate;
     this.state.watch((batch) => {
-      // Clients don't get these records.
-      const visible = batch.events.filter(({ table }) => table !== "loss");
-      this.history.set(batch.index, visible.map(versionOf));
+      const visible = batch.events.filter(({ table }) => !INTERNAL.has(table));
+      if (visible.length > 0) this.history.set(batch.index, visible.map(versionOf));
       for (const { table, object } of batch.events) this.known.add(`${table}/${object.id}@${object.meta?.version}`);
       this.#onCommit({ command: this.#command!, batch });
     });

@@ -132,7 +132,7 @@ export class Simulation {
       budget.committed(commit, decision);
       this.excuses.committed(decision);
       this.working.committed(commit.batch.events);
-      note(`${commit.batch.index}: ${this.reference.history.get(commit.batch.index)!.join(", ")}`);
+      note(`${commit.batch.index}: ${this.reference.history.get(commit.batch.index)?.join(", ") ?? "records"}`);
     }, this.violate);
     this.rules = new StateRules(this.reference.state, this.violate);
     this.hostRules = new HostRules(this.reference, this.rules, this.violate);

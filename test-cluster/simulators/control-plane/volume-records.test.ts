@@ -4,10 +4,9 @@ import { silentLogger as logger } from "#base/log.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
 import { lostVolumes } from "#control-plane/api/quorum/lost-volumes.ts";
 import { followRemovedNodes } from "#control-plane/controllers/removed-nodes.ts";
-import { requireVersions } from "#control-plane/operations/cluster/cluster-version.ts";
-import { removeNode } from "#control-plane/operations/nodes/nodes.ts";
+import { applyNodeSession, removeNode } from "#control-plane/operations/nodes/nodes.ts";
 import { giveUpVolumes } from "#control-plane/operations/volumes/lost-data.ts";
-import { checkVolumeRecords, recordVolumes } from "#control-plane/operations/volumes/record-volumes.ts";
+import { recordVolumes } from "#control-plane/operations/volumes/record-volumes.ts";
 import { acceptLosses, endLossByArchive } from "#control-plane/operations/volumes/volume-losses.ts";
 import { volumeWarnings } from "#control-plane/operations/volumes/volume-warnings.ts";
 import { hasVolume, volumesOfNode } from "#control-plane/state/node-volumes.ts";
@@ -26,21 +25,26 @@ describe("the records of volumes", () => {
   const owners = [{ volume: "data", service: "db", slot: 1 }];
   const DATA = { name: "data", owners, createdAt: 1, usedAt: 1 };
   const LEFTOVERS = Array.from({ length: 1_100 }, (_, i) => ({ name: `a${i}`, usedAt: 2 }));
+  /** Unlike `c.run`, it writes no records for a description. */
+  const commit = (write) => {
+    const tx = c.state.begin();
+    write(tx);
+    c.state.apply(c.state.index + 1, { id: c.ctx.newId(), time: c.ctx.now, changes: tx.changes() });
+  };
+  const described = (id, volumes, used = new Set()) =>
+    acceptDescription({ ...c.state.get("node", id).description, ...describeVolumes(volumes, used) });
+  const openSession = (id, volumes) =>
+    commit((tx) => applyNodeSession(tx, c.ctx, id, { ...described(id, volumes), addr: "" }));
   const agentOf = async (id, given) => {
     const volumes = new Map(given.map((each) => [each.name, VolumeRecord.fromPartial(each)]));
     const agent = { volumes, used: new Set(), calls: [], expected: [], isConnected: true, fails: false };
     const describe = async () =>
-      c.changeNode(id, (node) => ({
-        ...node,
-        ...acceptDescription({ ...node.description, ...describeVolumes(volumes, agent.used) }),
-      }));
+      commit((tx) => applyNodeSession(tx, c.ctx, id, { ...described(id, volumes, agent.used), addr: undefined }));
     const record = async (request) =>
       c.run((tx) => {
         if (agent.fails) throw new Error("no answer");
         agent.calls.push(request);
-        const answer = recordVolumes(tx, id, request);
-        requireVersions(tx, c.state);
-        return answer;
+        return recordVolumes(tx, id, request);
       });
     const reports = new VolumeReports({
       volumes: () => volumes,
@@ -79,18 +83,20 @@ describe("the records of volumes", () => {
     expect(lostVolumes(c.state).nodesWithUnknownVolumes).to.eql([]);
   });
 
-  it("begin with a new volume of a service, so an upgrade alone leaves the way back", async () => {
-    const agent = await agentOf("n1", [{ name: "old" }]);
-    expect([c.state.count("volume"), hasVolume(c.state, "n1", "old")]).to.eql([0, true]);
-    await agent.create(DATA);
-    expect(c.state.count("volume")).to.equal(2);
+  it("are incomplete until the agent has sent what the description of its session leaves out", async () => {
+    const volumes = new Map(LEFTOVERS.map((each) => [each.name, VolumeRecord.fromPartial(each)]));
+    openSession("n1", volumes);
+    expect([c.state.count("volume"), lostVolumes(c.state).nodesWithUnknownVolumes]).to.eql([1_000, ["n1"]]);
+    await agentOf("n1", LEFTOVERS);
+    openSession("n1", volumes);
+    expect([c.state.count("volume"), lostVolumes(c.state).nodesWithUnknownVolumes]).to.eql([1_100, []]);
   });
 
-  it("are not kept beside an earlier version, where volumes in use come first, and the others are a finding", async () => {
-    c.changeNode("n2", (node) => ({ ...node, description: { ...node.description, clusterVersion: 18 } }));
-    await (await agentOf("n1", LEFTOVERS)).create(DATA);
-    expect([c.state.count("volume"), hasVolume(c.state, "n1", "data")]).to.eql([0, true]);
-    expect(lostVolumes(c.state).nodesWithUnknownVolumes).to.eql(["n1"]);
+  it("keep what only they know when a session begins", async () => {
+    const agent = await agentOf("n1", [DATA]);
+    agent.volumes.set("data", VolumeRecord.fromPartial({ name: "data", isMissing: true }));
+    openSession("n1", agent.volumes);
+    expect(volumesOfNode(c.state, c.state.get("node", "n1"))[0]).to.deep.include(DATA);
   });
 
   it("cost one entry for a change, which is sent again after an error", async () => {
@@ -112,7 +118,7 @@ describe("the records of volumes", () => {
     agent.isConnected = false;
     agent.volumes.delete("data");
     await agent.create({ name: "other" });
-    c.run((tx) => checkVolumeRecords(tx, tx.get("node", "n1")));
+    openSession("n1", agent.volumes);
     expect(["data", "other"].map((name) => hasVolume(c.state, "n1", name))).to.eql([false, true]);
     agent.isConnected = true;
     agent.reports.sessionAccepted(true);
@@ -136,14 +142,6 @@ describe("the records of volumes", () => {
     await agent.create(DATA);
     await agent.create({ name: "disk" });
     expect(agent.expected).to.include("disk");
-  });
-
-  it("keep the owner of missing files while a new session is compared", async () => {
-    const agent = await agentOf("n3", []);
-    await agent.create(DATA);
-    await agent.create({ name: "data", isMissing: true });
-    c.changeNode("n3", (node) => ({ ...node, hasVolumeRecords: undefined }));
-    expect(volumesOfNode(c.state, c.state.get("node", "n3")).map((each) => each.owners)).to.eql([owners]);
   });
 
   it("end a loss by an archive only if the service gets that copy", async () => {

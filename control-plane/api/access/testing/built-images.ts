@@ -4,6 +4,7 @@ import { recordCopies } from "#control-plane/operations/images/record-copies.ts"
 import { applyNodeSession, registerNode } from "#control-plane/operations/index.ts";
 import { recordTags } from "#control-plane/operations/tags/record.ts";
 import { forgetImages, planUpkeep } from "#control-plane/operations/tags/upkeep.ts";
+import { putNode } from "#control-plane/state/testing/reported-records.ts";
 import { RecordTagsRequest, TagAction } from "#proto/gen/dispatcher.ts";
 import { NodeImage, NodeRole } from "#proto/gen/types.ts";
 import { inCalls } from "#proto/model/image.ts";
@@ -28,7 +29,7 @@ export const withBuilds = async () => {
   const describe = (id, fields) =>
     write((tx) => {
       const node = tx.get("node", id);
-      tx.put("node", { ...node, description: { ...node.description, ...fields } });
+      putNode(tx, { ...node, description: { ...node.description, ...fields } });
     });
   const store = (id, source, names = [APP]) => {
     const digest = digestOf(source);
