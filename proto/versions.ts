@@ -25,9 +25,6 @@ export const OUTDATED_REMEDY =
 /** The tables and settings that the previous release does not know. */
 export const ADDED: readonly string[] = VERSIONS.added;
 
-export const versionOfTable = (_table: string): number => PREVIOUS_VERSION;
-export const versionOfField = (_path: string): number => PREVIOUS_VERSION;
-
 /** The values at a path, which leads through each item of a list. */
 const valuesAt = (value: unknown, keys: readonly string[]): unknown[] => {
   if (value === undefined) return [];

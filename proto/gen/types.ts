@@ -426,7 +426,7 @@ export interface NodeDescription {
   volumeStacks: { [key: string]: string };
   /** their driver options also apply to mounts without any */
   volumesWithOptions: string[];
-  /** that don't fit into these lists; absent: none, or a version before 20 */
+  /** that don't fit into these lists */
   volumesLeftOut?: number | undefined;
   tunnel?: TunnelReport | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -717,7 +717,7 @@ export interface Node {
   missingSince?:
     | number
     | undefined;
-  /** its VolumeRecords are complete, so the lists of its description decide nothing */
+  /** its VolumeRecords are complete */
   hasVolumeRecords?:
     | boolean
     | undefined;
@@ -1577,7 +1577,7 @@ export interface Service {
   rotated?:
     | boolean
     | undefined;
-  /** until the next update that replaces or stops its tasks */
+  /** the new volumes are not saved until the next update that replaces or stops its tasks */
   lostData?:
     | LostData
     | undefined;
@@ -1707,7 +1707,7 @@ export interface LostData {
   at: number;
   /** the replicas that have lost them; empty: unknown */
   slots: number[];
-  /** empty in records of earlier versions: each of `slots` has lost each of `volumes` */
+  /** which replica has lost which volume */
   copies: LostCopy[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }

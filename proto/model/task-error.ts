@@ -45,9 +45,6 @@ export const errorFields = (error?: CodedText): Pick<TaskStatus, "error" | "erro
 export const withoutTaskPrefix = (error = ""): string =>
   error.startsWith(PREFIX) ? error.slice(PREFIX.length) : error;
 
-export const errorInfoOf = (status: TaskStatus | undefined): ErrorInfo | undefined => status?.errorInfo;
-export const restartInfoOf = (status: TaskStatus | undefined): ErrorInfo | undefined => status?.restartInfo;
-
 export const isOutOfMemory = (info: ErrorInfo | undefined): boolean =>
   taskErrorArgs(info, "out_of_memory") !== undefined;
 

@@ -66,7 +66,7 @@ export const createControlService = (options: ControlOptions): Handlers<ControlD
   const access = createStateAccess(replicated, log);
   const resolve: ImageResolver = (call, containers, how) => {
     const nodeId = log.status().members.find((member) => member.leader)?.nodeId ?? "";
-    const ofCall = { userNodeId: call.peer?.nodeId, limits: limitsOf(call)?.images };
+    const ofCall = { limits: limitsOf(call)?.images };
     return resolveImages(state, broker, containers, { nodeId, ...ofCall, ...how });
   };
   const collectTags = (call: RpcContext) => collectPostponedTags({ state, broker, log, clock }, call);

@@ -18,7 +18,6 @@ import { resolveUsers } from "#control-plane/operations/routes/users.ts";
 import { resolveReferences } from "#control-plane/operations/secrets/files.ts";
 import { recordForDependents } from "#control-plane/operations/services/migrations.ts";
 import { keepDeclarations } from "#control-plane/operations/volumes/stack-volumes.ts";
-import { recordLosses } from "#control-plane/operations/volumes/volume-losses.ts";
 import { volumeWarnings } from "#control-plane/operations/volumes/volume-warnings.ts";
 import { rescheduled } from "#control-plane/orchestrator/jobs/job-runs.ts";
 import { discountEarlierRuns } from "#control-plane/orchestrator/jobs/retry-failed.ts";
@@ -433,8 +432,6 @@ export const updateService = (
     throw fieldError("invalid", "serviceMode", coded("immutable", {}), "Remove the service and create it again");
   if (input.together === undefined) refuseRouteConflicts(tx, { id: service.id, spec });
   checkPins(tx, spec, service.id);
-  // An earlier version may have removed the node.
-  recordLosses(tx, service);
   const changed = needsNewTasks(tx, service, spec);
   const status = (): UpdateStatus | undefined => {
     // All tasks of a job run again at once. No updater reports the progress.
@@ -483,7 +480,6 @@ export const removeService = (tx: Tx, _ctx: WriteContext, input: { readonly ref:
   const service = resolveService(tx, input.ref);
   if (service.pendingDelete) return service;
   keepDeclarations(tx, service);
-  recordLosses(tx, service);
   if (mayBeMigration(service.spec!)) abandonMigration(tx, service, "removal");
   return store(tx, "service", { ...service, pendingDelete: true });
 };
