@@ -11,7 +11,7 @@ import { openImageStore } from "#node-agent/storage/images/store.ts";
 import { restoreVolume } from "#node-agent/storage/volumes/backup/restore.ts";
 import { createDiskRoom, freeBytesIn } from "#node-agent/storage/volumes/room.ts";
 import { AgentRestoreRequest } from "#proto/gen/dispatcher.ts";
-import { readBackup, useSample } from "#test-cluster/release/upgrade/open-sample.ts";
+import { migrateState, readBackup, useSample } from "#test-cluster/release/upgrade/open-sample.ts";
 import { RESTIC_SECRET } from "#test-cluster/release/upgrade/sample.ts";
 
 type Contents = {
@@ -64,7 +64,9 @@ for (const [name, { volume, image, unsaved, users }] of Object.entries(SAMPLES))
       const isOfCluster = existsSync(sample.path("printed.json"));
       const repository = { url: sample.path(isOfCluster ? "repository" : ""), secret: RESTIC_SECRET, snapshot: "" };
       const prepare = await fetchState(repository, sample.path("state"));
-      tx = (await readBackup(sample.path("state"), isOfCluster ? sample.printed().unlockKey : "")).begin();
+      const state = await readBackup(sample.path("state"), isOfCluster ? sample.printed().unlockKey : "");
+      await migrateState(state);
+      tx = state.begin();
       let created = 0;
       const { images } = prepare(tx, { now: 1, newId: () => `new${created++}` });
       recoverImages = async () => {
