@@ -55,7 +55,7 @@ export const isVariant = ({ name }: LongTest): boolean => /:more$|^(thorough|etc
 const COMMANDS: readonly LongTest[] = [
   always("raft", 2, `${SIMULATORS}/raft/main.ts --jobs 1 --first 101 --seeds 200`, COMPUTES),
   always("control", 3, `${SIMULATORS}/control-plane/main.ts --first 11 --seeds 50`, COMPUTES),
-  always("operators", 3, `${SIMULATORS}/operators/main.ts --first 21 --seeds 130`, COMPUTES),
+  always("operators", 3, `${SIMULATORS}/operators/main.ts --first 21 --seeds 60`, COMPUTES),
   always("interruptions", 4, `${INTERRUPTIONS} --steps 10 --kills 1 --containers 30`, { lock: "interruptions" }),
   always("upgrade:latest", 5, `${UPGRADE} --from c957b8e4`, { ...EARLIER_COMMITS, ...CALM }),
 
@@ -65,7 +65,7 @@ const COMMANDS: readonly LongTest[] = [
   beforeRelease("upgrade:format-1", 2, `${UPGRADE} --from f043f2a0`, EARLIER_COMMITS),
   beforeRelease("raft:more", 23, `${SIMULATORS}/raft/main.ts --jobs 1 --first 301 --seeds 2700`, COMPUTES),
   beforeRelease("control:more", 50, `${SIMULATORS}/control-plane/main.ts --first 61 --seeds 940`, COMPUTES),
-  beforeRelease("operators:more", 37, `${SIMULATORS}/operators/main.ts --first 151 --seeds 1850`, COMPUTES),
+  beforeRelease("operators:more", 60, `${SIMULATORS}/operators/main.ts --first 81 --seeds 1920`, COMPUTES),
   beforeRelease("interruptions:more", 35, INTERRUPTIONS, { lock: "interruptions" }),
   beforeRelease(
     "fuzz:more",
