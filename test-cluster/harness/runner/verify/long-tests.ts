@@ -53,9 +53,9 @@ const beforeRelease = commandOf("verify-release");
 export const isVariant = ({ name }: LongTest): boolean => /:more$|^(thorough|etcd)\//.test(name);
 
 const COMMANDS: readonly LongTest[] = [
-  always("raft", 2, `${SIMULATORS}/raft/main.ts --jobs 1 --first 101 --seeds 200`, COMPUTES),
-  always("control", 3, `${SIMULATORS}/control-plane/main.ts --first 11 --seeds 50`, COMPUTES),
-  always("operators", 3, `${SIMULATORS}/operators/main.ts --first 21 --seeds 60`, COMPUTES),
+  always("raft", 1, `${SIMULATORS}/raft/main.ts --jobs 1 --first 101 --seeds 100`, COMPUTES),
+  always("control", 2, `${SIMULATORS}/control-plane/main.ts --first 11 --seeds 30`, COMPUTES),
+  always("operators", 2, `${SIMULATORS}/operators/main.ts --first 21 --seeds 40`, COMPUTES),
   always("interruptions", 4, `${INTERRUPTIONS} --steps 10 --kills 1 --containers 30`, { lock: "interruptions" }),
   always("upgrade:latest", 5, `${UPGRADE} --from c957b8e4`, { ...EARLIER_COMMITS, ...CALM }),
 
@@ -63,9 +63,9 @@ const COMMANDS: readonly LongTest[] = [
   beforeRelease("upgrade:0.2.0", 2, `${UPGRADE} --from 57c607c2`, EARLIER_COMMITS),
   beforeRelease("upgrade:format-2", 2, `${UPGRADE} --from b30b4d39`, EARLIER_COMMITS),
   beforeRelease("upgrade:format-1", 2, `${UPGRADE} --from f043f2a0`, EARLIER_COMMITS),
-  beforeRelease("raft:more", 23, `${SIMULATORS}/raft/main.ts --jobs 1 --first 301 --seeds 2700`, COMPUTES),
-  beforeRelease("control:more", 50, `${SIMULATORS}/control-plane/main.ts --first 61 --seeds 940`, COMPUTES),
-  beforeRelease("operators:more", 60, `${SIMULATORS}/operators/main.ts --first 81 --seeds 1920`, COMPUTES),
+  beforeRelease("raft:more", 23, `${SIMULATORS}/raft/main.ts --jobs 1 --first 201 --seeds 2800`, COMPUTES),
+  beforeRelease("control:more", 50, `${SIMULATORS}/control-plane/main.ts --first 41 --seeds 960`, COMPUTES),
+  beforeRelease("operators:more", 60, `${SIMULATORS}/operators/main.ts --first 61 --seeds 1940`, COMPUTES),
   beforeRelease("interruptions:more", 35, INTERRUPTIONS, { lock: "interruptions" }),
   beforeRelease(
     "fuzz:more",

@@ -175,6 +175,14 @@ describe("the runner of long tests", () => {
       expect(await make("verify-changed")).to.match(/^0 (br|rb)$/);
     });
 
+    it("does not trust a pass of a test that has failed since", async () => {
+      write("a/script", "[ ! -e README.md ]");
+      expect(await make("verify-changed")).to.equal("0 a");
+      commit({ "README.md": "" });
+      expect(await make("verify", { only: "a" })).to.equal("1 a");
+      expect(await make("verify-changed", { commit: "HEAD~" })).to.equal("1 a");
+    });
+
     it("tests uncommitted files, and leaves the index alone", async () => {
       write("a/script", ". ./a/new");
       write("a/new", "echo FAILED new; false");

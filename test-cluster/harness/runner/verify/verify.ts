@@ -93,13 +93,13 @@ const makePlan = async (options: VerifyOptions, { dir, commit, changed }: Subjec
   const tests = selectByName(ofTarget, only);
   const inputs = causesByName({ areas, tests }, files);
   const fingerprintOf = (test: LongTest): string => fingerprint(dir, test, inputs.get(test.name) ?? []);
+  const isFailing = ({ name }: LongTest): boolean => records.failing.includes(name);
   const hasPassed = (test: LongTest): boolean =>
     changed
-      ? records.passes[test.name]?.fingerprint === fingerprintOf(test)
+      ? !isFailing(test) && records.passes[test.name]?.fingerprint === fingerprintOf(test)
       : records.commits[commit]?.tests[test.name]?.at(-1) === "passed";
   // Whoever has repaired a failure learns first whether that has helped.
-  const isFailing = ({ name }: LongTest): number => Number(records.failing.includes(name));
-  const due = tests.filter((test) => !hasPassed(test)).sort((a, b) => isFailing(b) - isFailing(a));
+  const due = tests.filter((test) => !hasPassed(test)).sort((a, b) => Number(isFailing(b)) - Number(isFailing(a)));
 
   if (changed)
     print(`Changed files since ${options.commit}: ${changed.length}. Long tests that they need: ${tests.length}.`);
@@ -162,7 +162,7 @@ const runPlan = async (options: VerifyOptions, subject: Subject, records: Record
       for (const line of howToRepeat(test, relative(root, log))) print(line);
     }
   };
-  if (plan.due.length > 0) {
+  if (plan.due.length > 0 && !signal.aborted) {
     await setUp(plan.due, tree, logs, signal);
     await runTests(plan.due, cores, signal, (test) =>
       run(test).catch((error: Error) => {
