@@ -332,6 +332,7 @@ export class ServerEnd extends Duplex {
     this.listener = call.listener!;
     this.metadata = metadata;
     if (caller.version !== undefined) metadata.set(CLIENT_VERSION_HEADER, String(caller.version));
+    else metadata.set("user-agent", "grpc-node-js");
     if (caller.token !== undefined) metadata.set(TOKEN_HEADER, `Bearer ${caller.token}`);
     this.on("error", (error: Partial<Trailer>) => {
       const { code = Status.UNKNOWN, details = "", metadata: trailing = new Metadata() } = error;
