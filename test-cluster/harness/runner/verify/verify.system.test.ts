@@ -9,7 +9,7 @@ import { findCluster, ROOT } from "#test-cluster/harness/namespaces/cluster.ts";
 import { isAlive } from "#test-cluster/harness/namespaces/system.ts";
 import { treeOf } from "./frozen-tree.ts";
 import { readRecords } from "./records.ts";
-import { runCommand } from "./run-command.ts";
+import { removeLeftovers, runCommand } from "./run-command.ts";
 import { verify } from "./verify.ts";
 
 const NAME = "tswverify";
@@ -73,6 +73,7 @@ describe("the runner of long tests", () => {
   });
   afterEach(async () => {
     await findCluster(NAME)?.down();
+    await removeLeftovers(root);
     rmSync(root, { recursive: true });
   });
 
