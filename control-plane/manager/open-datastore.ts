@@ -55,19 +55,14 @@ const serveJoins = (
   const authority = raftAuthority({ state: replicated.state, clusterId, members, isLeader: () => true, trustedCas });
   const join: handleUnaryCall<JoinRaftRequest, JoinRaftResponse> = async (call, answer) => {
     try {
-      const { nodeId, addr, publicKey } = call.request;
+      const { nodeId, addr, publicKey = "" } = call.request;
       const caller = authority.authenticate(call);
       // The settings contain a private key, so the caller's role must be current.
       await log.readBarrier();
       log.requireLeader();
       authority.authorizeJoin(caller, nodeId, addr);
-      if (publicKey === undefined || (publicKey !== "" && !isPublicKey(publicKey)))
-        throw fieldError(
-          "unsupported",
-          "node",
-          "its version can't keep the state in etcd, as this cluster does",
-          "Upgrade it first",
-        );
+      if (publicKey !== "" && !isPublicKey(publicKey))
+        throw fieldError("invalid", "publicKey", "it is not a public key", "Join with tsctl");
       const raftId = publicKey === "" ? 0 : await log.addMember(nodeId, addr, publicKey);
       answer(null, { raftId, clusterId, peers: [], datastore: datastore() });
     } catch (error) {

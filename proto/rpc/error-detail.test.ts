@@ -22,7 +22,7 @@ describe("errors that cross gRPC", () => {
   it("have the same message with other names of fields", () =>
     expect(renameFields(received(many("a", "a: x")), () => "b").message).to.equal(many("b", "a: x").message));
 
-  it("get other names of fields if an earlier version has sent no codes", () => {
+  it("get other names of fields if their issues have no codes", () => {
     const issues = ["a", "b"].map((field) => ({ field, reason: "it is empty", remedy: "Set it" }));
     const error = received(new TswarmError("invalid", "any words", { issues }));
     expect(renameFields(error, (field) => `--${field}`).message).to.equal(

@@ -232,7 +232,7 @@ describe("a node that moves", () => {
       expect(await wins(moved)).to.equal(true);
     });
 
-  it("is accepted at once with an earlier version, if the old address is gone", async () => {
+  it("is accepted at once without a MAC address, if the old address is gone", async () => {
     const { original, clock, answersPings, wins } = await setup(at(OLD));
     answersPings.clear();
     original.end();

@@ -46,8 +46,6 @@ const CHANNEL: grpc.ChannelOptions = {
 const BACKOFF = { firstMs: 50, longestMs: 1000 };
 /** TCP retries a connection attempt with growing delays. After this time a new attempt replaces it. */
 const CONNECT_MS = 3000;
-/** How long to wait for the receiver of a snapshot to send the offset at which it wants to resume. */
-const OFFSET_MS = 3000;
 /** Frames queued for a slow member. Further ones are dropped; raft repeats what is lost. */
 const MAX_WAITING_FRAMES = 256;
 /**
@@ -218,8 +216,6 @@ class PeerLink {
     );
     const offset = new Promise<number>((resolve) => {
       call.on("metadata", (answer: grpc.Metadata) => resolve(Number(answer.get(SNAPSHOT_OFFSET)[0] ?? 0)));
-      // An older version sends no metadata before the end.
-      this.#options.clock.after(OFFSET_MS, () => resolve(0));
       void ended.then(() => resolve(0));
     });
     const write = (part: SnapshotPart["part"]): Promise<void> =>

@@ -44,7 +44,7 @@ export const REMOVED = "tswarm-removed";
 
 /**
  * Metadata keys of Snapshot. The sender sets the first one to say that it can resume a transfer, and the receiver
- * answers with the offset to start from. Older versions send neither.
+ * answers with the offset to start from.
  */
 export const SNAPSHOT_RESUMES = "tswarm-snapshot-resumes";
 export const SNAPSHOT_OFFSET = "tswarm-snapshot-offset";
