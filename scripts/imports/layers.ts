@@ -99,7 +99,7 @@ const isAbove = (one: Place, other: Place): boolean => {
 
 /** Reports a file in a folder that has no layer, and each import from a higher layer. */
 export const wrongLayers = ({ path, files }: Source): string[] => {
-  if (!within(path, ["control-plane"])) return [];
+  if (!within(path, ["control-plane", "node-agent"])) return [];
   const places = placesOf(path);
   const unlisted = places.find((place) => place.layer !== OWN_FILES && !isListed(place));
   if (unlisted !== undefined)

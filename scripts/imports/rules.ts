@@ -70,6 +70,7 @@ export const ALLOWED: Readonly<Record<string, readonly string[]>> = {
   "control-plane/store/log/raft": ["proto", "control-plane/store/log"],
   "control-plane/store/log/etcd": ["proto", "control-plane/store/log"],
   "control-plane/state/reports": ["net/model", "net/ipam", "specs"],
+  "control-plane/state/migrations": ["control-plane/state", "net/model", "net/ipam", "proto/versions.ts"],
   "control-plane/state": ["proto/versions.ts"],
   "control-plane/allocator": ["proto/versions.ts", "net/model", "net/ipam", "specs", "control-plane/state"],
   "control-plane/scheduler": ["net/model", "specs", "control-plane/state", "control-plane/allocator/address-room.ts"],
@@ -103,6 +104,8 @@ export const ALLOWED: Readonly<Record<string, readonly string[]>> = {
 /** Folders and packages with the only code that may import them. */
 export const ONLY_IMPORTERS: Readonly<Record<string, readonly string[]>> = {
   koffi: ["base/linux", "base/node/handshake.ts", "net/kernel/nft.ts"],
+  // Only migrations know the shapes of earlier releases.
+  "proto/model/earlier-texts.ts": ["control-plane/state/migrations", "node-agent/migrations", "test-cluster"],
   // Its native code does not load on the other systems where tsctl runs.
   "base/linux": ["net", "node-agent", "control-plane", "test-cluster", "bench"],
   dashboard: ["tsctl/dashboard.ts", "tsctl/cluster/viewer.ts", "scripts/reference/limits.ts", "bench"],

@@ -85,6 +85,22 @@ describe("the layers of the control plane", () => {
     });
 });
 
+describe("the layers of the agent", () => {
+  const check = (from, to) => violationsOf(sources({ [`node-agent/${from}`]: importOf(`node-agent/${to}`) }));
+
+  for (const [upper, lower] of [
+    ["main.ts", "migrations/b.ts"],
+    ["migrations/a.ts", "api/b.ts"],
+    ["tasks/reconcile/a.ts", "storage/images/b.ts"],
+    ["network/reconciler/a.ts", "network/dns/b.ts"],
+    ["cluster/session/a.ts", "config.ts"],
+  ])
+    it(`let ${upper} import ${lower}, and refuse the opposite`, () => {
+      expect(check(upper, lower)).to.deep.equal([]);
+      expect(check(lower, upper)[0]).to.include("from a higher layer");
+    });
+});
+
 describe("the picture of the folders", () => {
   it("must have exactly the arrows of the code", () => {
     const code = sources({ "tsctl/a.ts": ["client/b.ts", "diagnosis/b.ts", "base/b.ts"].map(importOf).join("") });
