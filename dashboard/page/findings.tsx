@@ -1,4 +1,5 @@
 // Findings, and the sentences of which they consist.
+import { someOf } from "#base/text/some-of.ts";
 import { ageText, type Finding, findingsAbout, NETWORKING_KINDS } from "#diagnosis/findings/findings.ts";
 import { ROUTE_KINDS } from "#diagnosis/findings/kinds/routes.ts";
 import type { Cluster, Service } from "#diagnosis/records/cluster.ts";
@@ -29,7 +30,6 @@ const MAX_AFFECTED = 2;
 
 const FindingItem = ({ finding }: { finding: Finding }) => {
   const { kind, text, since, command, remedy, affected = [] } = finding;
-  const more = affected.length - MAX_AFFECTED;
   return (
     <div class="finding">
       <i class={`glyph ${kind}`} />
@@ -38,12 +38,7 @@ const FindingItem = ({ finding }: { finding: Finding }) => {
         <Sentence text={text} /> {remedy && <Sentence text={remedy} />}{" "}
         {since > 0 && <span class="faint whole">For {ageText(finding, now.value)}.</span>}
       </p>
-      {affected.length > 1 && (
-        <p class="small faint">
-          Affects {affected.slice(0, MAX_AFFECTED).join(", ")}
-          {more > 0 && ` and ${more} more`}.
-        </p>
-      )}
+      {affected.length > 1 && <p class="small faint">Affects {someOf(affected, MAX_AFFECTED)}.</p>}
       {command && (
         <p>
           <CommandLink text={command} />

@@ -1,6 +1,8 @@
 // A route with its state, and the words that lists have for it.
+
+import { someOf } from "#base/text/some-of.ts";
 import type { routeRecord } from "./records-of.ts";
-import { duration, someOf } from "./text.ts";
+import { duration } from "./text.ts";
 
 export type RouteRecord = Readonly<ReturnType<typeof routeRecord>> & {
   /** Probes have found a task, by its id, that does not listen on the port. */

@@ -11,12 +11,6 @@ export const short = (value: number): string => {
 export const count = (number: number, one: string, many = `${one}s`): string =>
   `${number} ${number === 1 ? one : many}`;
 
-/** "a", "a and b", "a, b and 3 more" */
-export const someOf = (names: readonly string[], most: number): string => {
-  const shown = names.length > most + 1 ? [...names.slice(0, most), `${names.length - most} more`] : names;
-  return [shown.slice(0, -1).join(", "), shown.at(-1)].filter(Boolean).join(" and ");
-};
-
 /** Shortens a text that is wider than `width`. `ofCharacter`: the average width of a character, in the same unit. */
 export const fitted = (text: string, width: number, ofCharacter: number): string => {
   const most = Math.floor(width / ofCharacter);

@@ -1,9 +1,9 @@
 // Finds routes to ports on which their tasks don't listen, before any client has tried them.
 
+import { someOf } from "#base/text/some-of.ts";
 import { OWN_DNS } from "#diagnosis/paths/model/probes.ts";
 import { isPort } from "#diagnosis/paths/model/published-ports.ts";
 import type { RouteRecord } from "#diagnosis/records/routes.ts";
-import { someOf } from "#diagnosis/records/text.ts";
 import type { Feed } from "#diagnosis/sources/feed.ts";
 import { isLoopback } from "#net/model/cidr.ts";
 import type { ProbeResult } from "#proto/gen/control.ts";

@@ -1,6 +1,7 @@
 // The address pools of a cluster: the defaults, their validation, and the choice of pools that a host's routes leave free.
 
 import { type Issue, issueOf, throwIfInvalid } from "#base/errors.ts";
+import { someOf } from "#base/text/some-of.ts";
 import { freeSubnet } from "#net/ipam/pools.ts";
 import { type Block, blockOf, formatBlock, overlap, readBlock } from "#net/ipam/prefix.ts";
 import { SPECIAL } from "#net/ipam/special-use.ts";
@@ -63,9 +64,9 @@ const withFreePools = (spec: ClusterSpec, routes: readonly UsedPrefix[]): Cluste
 /** Names the largest prefixes that overlap the pools, such as "10.0.0.0/8 of a route of node a". Empty if there are none. */
 export const overlapText = (pools: readonly string[], used: readonly UsedPrefix[]): string => {
   const inPools = used.filter(({ block }) => pools.some((pool) => overlap(blockOf(pool), block)));
-  const largest = inPools.toSorted((a, b) => a.block.length - b.block.length).slice(0, 3);
-  const more = inPools.length > largest.length ? `, and ${inPools.length - largest.length} more` : "";
-  return largest.map(({ prefix, owner }) => `${prefix} of ${owner}`).join(", ") + more;
+  const largestFirst = inPools.toSorted((a, b) => a.block.length - b.block.length);
+  const texts = largestFirst.map(({ prefix, owner }) => `${prefix} of ${owner}`);
+  return someOf(texts, 3);
 };
 
 /** Describes a pool that has room beside these prefixes, for the end of a remedy. */

@@ -1,5 +1,5 @@
+import { someOf } from "#base/text/some-of.ts";
 import type { Finding } from "#diagnosis/findings/findings.ts";
-import { someOf } from "#diagnosis/records/text.ts";
 import type { DoctorResponse, NodeView } from "#proto/gen/control.ts";
 import { diskWarningText, isReady, nodeAvailability, nodeRole } from "#proto/model/node.ts";
 import type { Condition, Description } from "#tsctl/describe/description.ts";

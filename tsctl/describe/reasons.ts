@@ -1,5 +1,5 @@
 import { naturalOrder } from "#base/text/natural-order.ts";
-import { someOf } from "#diagnosis/records/text.ts";
+import { someOf } from "#base/text/some-of.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { changedAt, isWanted } from "#proto/model/task.ts";
 

@@ -2,7 +2,7 @@
 
 import { fieldError } from "#base/errors.ts";
 import { hostText } from "#base/text/host-port.ts";
-import { someOf } from "#diagnosis/records/text.ts";
+import { someOf } from "#base/text/some-of.ts";
 import type { TunnelPath, TunnelPeer } from "#proto/gen/tunnel.ts";
 import type { Node, NodeSpec } from "#proto/gen/types.ts";
 import { isReady } from "#proto/model/node.ts";

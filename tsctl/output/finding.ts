@@ -1,5 +1,5 @@
+import { someOf } from "#base/text/some-of.ts";
 import { ageText, type Finding } from "#diagnosis/findings/findings.ts";
-import { someOf } from "#diagnosis/records/text.ts";
 import { paintSeverity } from "#tsctl/output/colours.ts";
 import { escapeLine } from "#tsctl/output/control-characters.ts";
 

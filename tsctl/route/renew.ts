@@ -1,7 +1,7 @@
 import { domainToASCII } from "node:url";
 import { type Issue, issueOf, validationError } from "#base/errors.ts";
+import { someOf } from "#base/text/some-of.ts";
 import { retried } from "#client/retry.ts";
-import { someOf } from "#diagnosis/records/text.ts";
 import type { ListRoutesResponse, RenewCertificatesResponse, RouteStatus } from "#proto/gen/route_status.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { escapeLine } from "#tsctl/output/control-characters.ts";

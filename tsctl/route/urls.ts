@@ -1,9 +1,9 @@
 // Tells users where their services can be reached.
 import { TswarmError } from "#base/errors.ts";
+import { someOf } from "#base/text/some-of.ts";
 import { readRoutes } from "#client/routes.ts";
 import { routeRecord } from "#diagnosis/records/records-of.ts";
 import { isPublicOnLocalCa, type RouteRecord, routeError } from "#diagnosis/records/routes.ts";
-import { someOf } from "#diagnosis/records/text.ts";
 import type { SpecChange } from "#proto/gen/control.ts";
 import type { ProxyFailure } from "#proto/gen/route_status.ts";
 import type { Service } from "#proto/gen/types.ts";

@@ -1,3 +1,4 @@
+import { someOf } from "#base/text/some-of.ts";
 import type { ReplacedTask, SpecChange, StackAction } from "#proto/gen/control.ts";
 
 /** The exit code of a plan that would change something. */
@@ -12,9 +13,8 @@ const describeChange = ({ field, before, after }: SpecChange): string => {
 const MOST_TASKS = 10;
 
 const describeReplaced = (tasks: readonly ReplacedTask[]): string => {
-  const named = tasks.slice(0, MOST_TASKS).map(({ name, node }) => (node === "" ? name : `${name} on ${node}`));
-  const more = tasks.length - named.length;
-  return named.length === 0 ? "" : `: ${named.join(", ")}${more === 0 ? "" : ` and ${more} more`}`;
+  const names = tasks.map(({ name, node }) => (node === "" ? name : `${name} on ${node}`));
+  return names.length === 0 ? "" : `: ${someOf(names, MOST_TASKS)}`;
 };
 
 export const describePlanned = ({ kind, name, action, changes, replacesTasks, replaced }: StackAction): string => {

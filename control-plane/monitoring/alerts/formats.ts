@@ -2,7 +2,8 @@
 // containers, so no service may read them as markup or mentions.
 
 import { printable } from "#base/text/printable.ts";
-import { count, duration, someOf } from "#diagnosis/records/text.ts";
+import { someOf } from "#base/text/some-of.ts";
+import { count, duration } from "#diagnosis/records/text.ts";
 import type { Alert } from "#proto/gen/alert.ts";
 import type { ReceiverType } from "#specs/alerts.ts";
 import { contentOf, idOf, isFiring } from "./alert.ts";

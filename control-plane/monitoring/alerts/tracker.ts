@@ -1,6 +1,7 @@
 // Decides which alerts begin, repeat and end for one receiver. It has no clock, and sends nothing. See docs/design/alerts.md.
 
 import { backoffMs } from "#base/backoff.ts";
+import { someOf } from "#base/text/some-of.ts";
 import {
   codeOfKey,
   type Incident,
@@ -9,7 +10,6 @@ import {
   type Symptom,
   type Symptoms,
 } from "#diagnosis/findings/symptoms.ts";
-import { someOf } from "#diagnosis/records/text.ts";
 import type { Alert, ReceiverSpec, SilenceSpec, SymptomWitness, TrackedAlert } from "#proto/gen/alert.ts";
 import { ALERT_LIMITS, DEFAULT_FOR_MS } from "#specs/alerts.ts";
 import { contentOf, type Ending, idOf, isFiring, newAlert, toJson } from "./alert.ts";

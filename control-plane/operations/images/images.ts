@@ -1,5 +1,5 @@
 import { fieldError, type Problem, type TswarmError } from "#base/errors.ts";
-import { listSome } from "#control-plane/operations/list-some.ts";
+import { someOf } from "#base/text/some-of.ts";
 import {
   currentImages,
   isCurrent,
@@ -354,7 +354,7 @@ export const allowMissingImages = (
   return { answers, warnings };
 };
 
-const namesOf = (nodes: readonly Node[]): string => listSome(nodes.map(nodeName).sort());
+const namesOf = (nodes: readonly Node[]): string => someOf(nodes.map(nodeName).sort());
 
 const warningsOf = (tx: ReadTx, { image, imageDigest, pullPolicy }: UsedImage, answers: RegistryAnswers): string[] => {
   const warnings: string[] = [];
@@ -371,7 +371,7 @@ const warningsOf = (tx: ReadTx, { image, imageDigest, pullPolicy }: UsedImage, a
     warnings.push(`${withoutDigest(image)} was loaded or built on a manager, so no registry was asked: ${used()}`);
   if (answers.loaded?.has(image) && answers.silentManagers?.length)
     warnings.push(
-      `${listSome(answers.silentManagers)} did not answer. If ${withoutDigest(image)} was built or tagged there without a leader, deploy again when it is back: ${used()}`,
+      `${someOf(answers.silentManagers)} did not answer. If ${withoutDigest(image)} was built or tagged there without a leader, deploy again when it is back: ${used()}`,
     );
   if (answer !== undefined && typeof answer !== "string")
     warnings.push(`failed to look for a newer version of ${image}, so ${used()}: ${answer.message}`);

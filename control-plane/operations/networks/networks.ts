@@ -1,8 +1,8 @@
 import { fieldError, type Issue, type TswarmError, throwIfInvalid } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
+import { someOf } from "#base/text/some-of.ts";
 import { subnetUsage } from "#control-plane/allocator/addresses.ts";
 import { addSubnets, allocateSubnets, allocateVni } from "#control-plane/allocator/subnets.ts";
-import { listSome } from "#control-plane/operations/list-some.ts";
 import { checkNetworkEnforceable } from "#control-plane/operations/policy/enforceable.ts";
 import { checkVersion, resolveNetwork, resolveNode, store } from "#control-plane/operations/references.ts";
 import { previousOnPresentNetworks } from "#control-plane/orchestrator/rollout/present-networks.ts";
@@ -197,7 +197,7 @@ export const removalInProgress = (tx: ReadTx, network: Network): TswarmError => 
   return fieldError(
     "name_conflict",
     "annotations.name",
-    `network ${objectName(network)} is being removed${tasks.length === 0 ? "" : ` and waits for task ${listSome(tasks)}`}`,
+    `network ${objectName(network)} is being removed${tasks.length === 0 ? "" : ` and waits for task ${someOf(tasks)}`}`,
     "Try again when it is gone (tsctl network ls), or choose another name",
   );
 };
@@ -247,7 +247,7 @@ const refuseUsed = (network: Network, users: readonly string[]): void => {
   throw fieldError(
     "conflict",
     "network",
-    `${objectName(network)} is in use by ${listSome(users)}`,
+    `${objectName(network)} is in use by ${someOf(users)}`,
     "Remove them or disconnect them from the network, and wait until their tasks have ended",
   );
 };

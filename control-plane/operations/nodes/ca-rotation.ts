@@ -2,7 +2,7 @@
 // certificate signed by the new CA and presents it when it opens its next session.
 
 import { fieldError } from "#base/errors.ts";
-import { listSome } from "#control-plane/operations/list-some.ts";
+import { someOf } from "#base/text/some-of.ts";
 import { existingCluster, store } from "#control-plane/operations/references.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { CaRotation, Cluster, Node } from "#proto/gen/types.ts";
@@ -24,7 +24,7 @@ export const nodesToRenew = (tx: Pick<ReadTx, "cluster" | "all">): Node[] => {
 };
 
 /** The nodes' names as text for a message: "a, b and 3 more". */
-export const listNodes = (nodes: readonly Node[]): string => listSome(nodes.map(nodeName));
+export const listNodes = (nodes: readonly Node[]): string => someOf(nodes.map(nodeName));
 
 /**
  * Begins a rotation: from this write on, the new CA signs all certificates. Join tokens are replaced too, because

@@ -2,7 +2,7 @@
 
 import { sameData } from "#base/same-data.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
-import { listSome } from "#control-plane/operations/list-some.ts";
+import { someOf } from "#base/text/some-of.ts";
 import { updateStateOf } from "#control-plane/orchestrator/rollout/status.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { StackAction } from "#proto/gen/control.ts";
@@ -34,7 +34,7 @@ const VERBS: Readonly<Record<string, string>> = { create: "added", remove: "remo
 /** Such as "web: image, environment". It has no values, because viewers read it. */
 const changeText = (stack: string, { kind, name, action, changes }: StackAction): string => {
   const short = name.startsWith(`${stack}_`) ? name.slice(stack.length + 1) : name;
-  const fields = listSome([...new Set(changes.map(({ field }) => field))]);
+  const fields = someOf([...new Set(changes.map(({ field }) => field))]);
   return `${kind === "service" ? short : `${kind} ${short}`}: ${VERBS[action] ?? (fields || "changed")}`;
 };
 

@@ -2,7 +2,7 @@
 
 import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
-import { listSome } from "#control-plane/operations/list-some.ts";
+import { someOf } from "#base/text/some-of.ts";
 import { pausedRotationWarnings } from "#control-plane/operations/services/rollback.ts";
 import {
   removedSecretOfService,
@@ -107,7 +107,7 @@ const secretWarnings = (tx: ReadTx, { number, services }: Release, deployed: rea
   );
   return [...Map.groupBy(newer, ({ name }) => name)].map(
     ([name, uses]) =>
-      `secret ${name} does not return to its value of release ${number} in ${listSome(uses.map(({ service }) => service))}. ` +
+      `secret ${name} does not return to its value of release ${number} in ${someOf(uses.map(({ service }) => service))}. ` +
       `To change it: tsctl secret rotate ${name} FILE`,
   );
 };
@@ -116,7 +116,7 @@ const manualChangeWarnings = (tx: ReadTx, latest: Release, restored: Release): s
   const changed = latest === restored || !isGood(latest) ? [] : changedSince(tx, latest).map(objectName);
   if (changed.length === 0) return [];
   return [
-    `the rollback also undoes a change of ${listSome(changed)} after release ${latest.number}. To undo only that, use --to ${latest.number}`,
+    `the rollback also undoes a change of ${someOf(changed)} after release ${latest.number}. To undo only that, use --to ${latest.number}`,
   ];
 };
 

@@ -1,6 +1,8 @@
 // The secrets from which routes have their certificates.
+
 import { fieldError, type Problem } from "#base/errors.ts";
 import { dnsNamesOf, readKeyAndChain } from "#base/node/key-and-chain.ts";
+import { someOf } from "#base/text/some-of.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { Route } from "#proto/gen/route.ts";
 import type { Service, ServiceSpec, SharedFile } from "#proto/gen/types.ts";
@@ -9,17 +11,14 @@ import { noSuch } from "#proto/model/reasons.ts";
 import { clientProblem } from "./client-verdict.ts";
 import { withNextUsers } from "./users.ts";
 
-const SHOWN_NAMES = 5;
-
 /** Why the secret is no certificate for the host. The reason completes "the secret …". */
 const problemOf = (secret: SharedFile, host: string, now: number): Problem | undefined => {
   const read = readKeyAndChain(secret.spec!.data);
   if ("reason" in read) return read;
   const names = dnsNamesOf(read.leaf);
   if (!names.includes(host) && !names.includes(host.replace(/^[^.]+/, "*"))) {
-    const listed = `${names.slice(0, SHOWN_NAMES).join(", ")}${names.length > SHOWN_NAMES ? " and others" : ""}`;
     return {
-      reason: `has a certificate for ${listed || "no DNS name"}, but not for ${host}`,
+      reason: `has a certificate for ${someOf(names) || "no DNS name"}, but not for ${host}`,
       remedy: "Use one with the host among its subject alternative names",
     };
   }

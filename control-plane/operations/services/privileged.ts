@@ -2,7 +2,7 @@
 // While it does not, neither services and containers have these settings, nor the specs that a rollback restores.
 
 import { fieldError } from "#base/errors.ts";
-import { listSome } from "#control-plane/operations/list-some.ts";
+import { someOf } from "#base/text/some-of.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { ContainerSpec, TaskSpec } from "#proto/gen/types.ts";
 import { showsSystemPaths } from "#proto/model/container.ts";
@@ -63,7 +63,7 @@ export const endPrivileged = (tx: Tx): void => {
     throw fieldError(
       "conflict",
       "allowPrivileged",
-      `there are privileged containers, or containers with devices: ${listSome([...users].sort())}`,
+      `there are privileged containers, or containers with devices: ${someOf([...users].sort())}`,
       "Update or remove them first, and wait until their tasks have ended",
     );
   for (const service of tx.all("service"))

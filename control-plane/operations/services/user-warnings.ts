@@ -1,6 +1,7 @@
 // What an admin should know about the rights that a user has just got.
+
+import { someOf } from "#base/text/some-of.ts";
 import { matchesWildcard } from "#base/text/wildcard.ts";
-import { listSome } from "#control-plane/operations/list-some.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Grant, UserSpec } from "#proto/gen/user.ts";
 import { stackOf } from "#proto/model/object-names.ts";
@@ -25,7 +26,7 @@ export const userWarnings = (state: ReadTx, stacks: UserSpec["stacks"], grants: 
   const existing = [...new Set([...state.all("service")].map(stackOf))].filter((stack) => stack !== "").sort();
   const ofPatterns = stacks.flatMap((pattern) => {
     const covered = pattern.includes("*") ? existing.filter((stack) => matchesWildcard(pattern, stack)) : [];
-    return covered.length === 0 ? [] : `${pattern} includes the existing stacks ${listSome(covered)}`;
+    return covered.length === 0 ? [] : `${pattern} includes the existing stacks ${someOf(covered)}`;
   });
   const ofGrants = grants.flatMap((grant) => {
     const risk = riskOf(state, grant);

@@ -2,7 +2,7 @@
 
 import { sameData } from "#base/same-data.ts";
 import { naturalOrder } from "#base/text/natural-order.ts";
-import { listSome } from "#control-plane/operations/list-some.ts";
+import { someOf } from "#base/text/some-of.ts";
 import { awaitedBy, awaitedOn } from "#control-plane/scheduler/awaited-copies.ts";
 import { restoresOf } from "#control-plane/scheduler/saved-volumes.ts";
 import { volumesOfService, volumesOn } from "#control-plane/scheduler/volumes.ts";
@@ -19,7 +19,7 @@ import { recordLoss, recordLosses } from "./volume-losses.ts";
 /** A message names at most this many volumes. */
 const MOST_NAMED = 20;
 
-const listed = (names: readonly string[]): string => listSome(names, MOST_NAMED);
+const listed = (names: readonly string[]): string => someOf(names, MOST_NAMED);
 
 /** The first report of a node has no `createdAt`. The first owner of a volume never changes either. */
 const isSameVolume = (former: VolumeRecord, { createdAt, owners }: VolumeRecord): boolean => {

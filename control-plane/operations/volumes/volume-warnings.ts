@@ -1,6 +1,6 @@
 // Warns about a service whose tasks will write to the same volume, or read an empty one. That may be intended, so it is accepted.
 
-import { listSome } from "#control-plane/operations/list-some.ts";
+import { someOf } from "#base/text/some-of.ts";
 import { volumesOfService } from "#control-plane/scheduler/volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Mount, ServiceMode, type ServiceSpec, type Task, UpdateOrder } from "#proto/gen/types.ts";
@@ -66,7 +66,7 @@ const leavesBindsBehind = (tx: ReadTx, spec: ServiceSpec): string[] => {
       ? "With start-first, an update moves it if its node has no room for two, which stop-first avoids. "
       : "";
   return [
-    `if ${specName(spec)} moves to another node, what it has written to ${listSome(paths)} stays behind. ${ofOrder}` +
+    `if ${specName(spec)} moves to another node, what it has written to ${someOf(paths)} stays behind. ${ofOrder}` +
       "Unless all nodes share that path, use a volume, a read-only mount, or a constraint such as node.hostname==NAME",
   ];
 };
@@ -77,7 +77,7 @@ const losesAnonymousVolumes = (spec: ServiceSpec): string[] => {
   const paths = (spec.task?.container?.mounts ?? []).filter(isAnonymous).map(({ target }) => target);
   if (paths.length === 0 || isJob(spec)) return [];
   return [
-    `whenever a task of ${specName(spec)} is replaced, it loses what it has written to ${listSome(paths)}. ` +
+    `whenever a task of ${specName(spec)} is replaced, it loses what it has written to ${someOf(paths)}. ` +
       "To keep these files, give the volume a name",
   ];
 };
@@ -94,7 +94,7 @@ const sharingWarnings = (tx: ReadTx, spec: ServiceSpec): string[] => {
   const nodes = new Set((service ? tx.tasksOfService(service.id) : []).filter(hasData).map(({ nodeId }) => nodeId));
   if (nodes.size > 1)
     return [
-      `the replicas of ${name} stay with their data on ${nodes.size} nodes, so they have separate copies of volume ${listSome(shared)}. ` +
+      `the replicas of ${name} stay with their data on ${nodes.size} nodes, so they have separate copies of volume ${someOf(shared)}. ` +
         "To share one, scale the service to 1, and then up again. The files of the other copies stay on their nodes",
     ];
   return writtenVolumes(spec.task)

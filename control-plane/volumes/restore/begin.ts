@@ -1,7 +1,7 @@
 // The requests of users: to restore a volume from a snapshot, and to cancel that.
 
 import { fieldError } from "#base/errors.ts";
-import { listSome } from "#control-plane/operations/list-some.ts";
+import { someOf } from "#base/text/some-of.ts";
 import { resolveNode } from "#control-plane/operations/references.ts";
 import { recordLosses } from "#control-plane/operations/volumes/volume-losses.ts";
 import { movesOf } from "#control-plane/scheduler/moving-volumes.ts";
@@ -54,7 +54,7 @@ const latestOf = (tx: ReadTx, name: string, all: readonly BackupSnapshot[], here
     throw fieldError("not_found", "snapshot", `the repository has none of volume ${name}`, "See `tsctl backup ls`");
   if (other === undefined) return found;
   const choices = latest.map(({ id, series }) => `${id} (${seriesText(series)})`);
-  throw fieldError("conflict", "snapshot", `several are the latest: ${listSome(choices, MOST_NAMED)}`, "Give one id");
+  throw fieldError("conflict", "snapshot", `several are the latest: ${someOf(choices, MOST_NAMED)}`, "Give one id");
 };
 
 /** Those that were made until `at`. Throws `not_found` if there are only later ones. */
@@ -124,7 +124,7 @@ const targetOf = (
   const strangers = copies.filter((copy) => !isSibling(copy));
   if (strangers.length <= 1 || node !== undefined)
     return strangers.find((copy) => copy === here || copies.length === 1);
-  const nodes = listSome(
+  const nodes = someOf(
     strangers.map((copy) => nodeName(copy.node)),
     MOST_NAMED,
   );

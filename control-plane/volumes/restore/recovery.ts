@@ -1,7 +1,7 @@
 // `cluster restore --repository`: what happens to the volumes and nodes of the restored state.
 
 import { fieldError } from "#base/errors.ts";
-import { listSome } from "#control-plane/operations/list-some.ts";
+import { someOf } from "#base/text/some-of.ts";
 import { removeNode } from "#control-plane/operations/nodes/nodes.ts";
 import { isPresent } from "#control-plane/scheduler/filters.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
@@ -32,11 +32,11 @@ export const stateSnapshot = (all: readonly BackupSnapshot[], ref: string, until
     );
   const text = ({ id, at, node }: BackupSnapshot): string => `${id} (${node}, ${new Date(at).toISOString()})`;
   if (ref !== "" && ref !== "latest" && ref !== BY_TIME)
-    return snapshotById(states, ref, `Choose one of these: ${listSome(states.toReversed().map(text), MOST_NAMED)}`);
+    return snapshotById(states, ref, `Choose one of these: ${someOf(states.toReversed().map(text), MOST_NAMED)}`);
   const candidates = ref === BY_TIME ? snapshotsUntil(states, until) : states;
   const latest = [...new Map(candidates.map((snapshot) => [snapshot.clusterId, snapshot])).values()];
   if (new Set(states.map(({ clusterId }) => clusterId)).size === 1) return latest[0]!;
-  const reason = `it has the states of several clusters: ${listSome(latest.map(text), MOST_NAMED)}`;
+  const reason = `it has the states of several clusters: ${someOf(latest.map(text), MOST_NAMED)}`;
   throw fieldError("conflict", "repository", reason, "Choose one with --snapshot");
 };
 

@@ -1,5 +1,5 @@
 // Risks that break nothing yet.
-import { someOf } from "#diagnosis/records/text.ts";
+import { someOf } from "#base/text/some-of.ts";
 import { commandLine } from "../command-line.ts";
 import { nameOf } from "../ends.ts";
 import { declareKind, joined, type Kind } from "../kind.ts";

@@ -1,6 +1,6 @@
+import { someOf } from "#base/text/some-of.ts";
 import type { Cluster } from "#diagnosis/records/cluster.ts";
 import type { ClusterRecord } from "#diagnosis/records/records.ts";
-import { someOf } from "#diagnosis/records/text.ts";
 import { seriesText } from "#proto/model/backup.ts";
 import { commandLine } from "../command-line.ts";
 import { declareKind, type Fault, type Kind } from "../kind.ts";

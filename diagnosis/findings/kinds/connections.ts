@@ -2,12 +2,13 @@
 
 import { socketText } from "#base/text/host-port.ts";
 import { naturalOrder } from "#base/text/natural-order.ts";
+import { someOf } from "#base/text/some-of.ts";
 import type { Cluster } from "#diagnosis/records/cluster.ts";
 import { showsDenial } from "#diagnosis/records/denied-flows.ts";
 import { wrongPings } from "#diagnosis/records/node-probes.ts";
 import type { FlowRecord } from "#diagnosis/records/records.ts";
 import { confirmsFailure } from "#diagnosis/records/suspected-flows.ts";
-import { count, someOf } from "#diagnosis/records/text.ts";
+import { count } from "#diagnosis/records/text.ts";
 import { commandLine } from "../command-line.ts";
 import { examined, isHarmless, nameOf, pathKey, tasksOf } from "../ends.ts";
 import { byCause, byCommonEnd, collected, declareKind, type Fault, type Kind, merged } from "../kind.ts";

@@ -1,6 +1,7 @@
 // Findings about DNS: names that don't exist, and upstream resolvers that fail.
+
+import { someOf } from "#base/text/some-of.ts";
 import type { Cluster } from "#diagnosis/records/cluster.ts";
-import { someOf } from "#diagnosis/records/text.ts";
 import { commandLine } from "../command-line.ts";
 import { examined, isHarmless, nameOf, tasksOf } from "../ends.ts";
 import { byCause, collected, declareKind, type Fault, joined, type Kind, merged } from "../kind.ts";

@@ -1,19 +1,14 @@
 import { MANAGER_PORT } from "#base/manager-port.ts";
+import { someOf } from "#base/text/some-of.ts";
 import type { Cluster, Node } from "#diagnosis/records/cluster.ts";
 import { isWithoutNode } from "#diagnosis/records/slots.ts";
-import { count, someOf } from "#diagnosis/records/text.ts";
 import { driftSentence } from "#proto/model/drift-sentence.ts";
 import { commandLine } from "../command-line.ts";
 import { collected, declareKind, type Fault, groupsOf, type Kind, merged } from "../kind.ts";
 import { restoresFor, restoresText } from "../stranded-volumes.ts";
 
-const MAX_NAMES = 5;
-
-const waitingText = (names: readonly string[]): string => {
-  if (names.length === 0) return "";
-  const more = names.length > MAX_NAMES ? ` and ${count(names.length - MAX_NAMES, "other service")}` : "";
-  return `. No other node can run its tasks of ${names.slice(0, MAX_NAMES).join(", ")}${more}`;
-};
+const waitingText = (names: readonly string[]): string =>
+  names.length === 0 ? "" : `. No other node can run its tasks of ${someOf(names)}`;
 
 export const warningsText = (warnings: readonly string[]): string =>
   warnings.map((text) => text.replace(/\.$/, "")).join("; ");

@@ -1,4 +1,6 @@
 // Routes, their certificates, and the proxies of the nodes.
+
+import { someOf } from "#base/text/some-of.ts";
 import type { Cluster } from "#diagnosis/records/cluster.ts";
 import {
   exampleUrl,
@@ -8,7 +10,7 @@ import {
   lacksBackends,
   type RouteRecord,
 } from "#diagnosis/records/routes.ts";
-import { duration, someOf } from "#diagnosis/records/text.ts";
+import { duration } from "#diagnosis/records/text.ts";
 import { routeKey } from "#proto/model/route.ts";
 import { commandLine } from "../command-line.ts";
 import { declareKind, type Fault, joined, type Kind } from "../kind.ts";

@@ -1,7 +1,8 @@
 // Nodes behind NAT, and the tunnels between nodes.
 
+import { someOf } from "#base/text/some-of.ts";
 import type { Cluster, Node } from "#diagnosis/records/cluster.ts";
-import { count, someOf } from "#diagnosis/records/text.ts";
+import { count } from "#diagnosis/records/text.ts";
 import { needsRelay } from "#proto/model/tunnel.ts";
 import { commandLine } from "../command-line.ts";
 import { pathKey } from "../ends.ts";

@@ -1,6 +1,7 @@
 // Adds what real traffic has left behind to the verdict of the probes. It explains a program that fails, and turns a path that works
 // into a warning. It changes neither the code nor the exit code, because it may be about another client, or about a fault that is over.
 
+import { someOf } from "#base/text/some-of.ts";
 import { isOfProgram } from "#diagnosis/paths/causes/cause.ts";
 import { advertisedLoopback } from "#diagnosis/paths/causes/traffic/advertised.ts";
 import {
@@ -18,7 +19,6 @@ import type { Path } from "#diagnosis/paths/model/path.ts";
 import type { Problem } from "#diagnosis/paths/model/problem.ts";
 import { targetOfFlow } from "#diagnosis/paths/model/upstreams.ts";
 import { targetText } from "#diagnosis/paths/model/words.ts";
-import { someOf } from "#diagnosis/records/text.ts";
 
 /** Of each kind. */
 const MOST_SHOWN = 3;

@@ -1,8 +1,9 @@
 // Why no route serves a URL.
+
+import { someOf } from "#base/text/some-of.ts";
 import { causesIn } from "#diagnosis/paths/causes/cause.ts";
 import type { Path } from "#diagnosis/paths/model/path.ts";
 import { hostOf, isSecure, matchRoute, nearestRoute, routesOfHost } from "#diagnosis/paths/model/route-request.ts";
-import { someOf } from "#diagnosis/records/text.ts";
 
 export const declareCause = causesIn("Routes");
 

@@ -1,5 +1,6 @@
 // Where the name of a route points.
 
+import { someOf } from "#base/text/some-of.ts";
 import { lookupDenied } from "#diagnosis/paths/causes/cluster/policy.ts";
 import { nodeDown } from "#diagnosis/paths/causes/cluster/tasks.ts";
 import { declareCause } from "#diagnosis/paths/causes/routes/match.ts";
@@ -9,7 +10,6 @@ import { nodeAt } from "#diagnosis/paths/model/path.ts";
 import type { Problem } from "#diagnosis/paths/model/problem.ts";
 import { portOf, type RouteExchange } from "#diagnosis/paths/model/route-request.ts";
 import { named, outcomeText } from "#diagnosis/paths/model/words.ts";
-import { someOf } from "#diagnosis/records/text.ts";
 import { isLoopback } from "#net/model/cidr.ts";
 import type { ProbeResult } from "#proto/gen/control.ts";
 import { isReady } from "#proto/model/node.ts";

@@ -1,5 +1,6 @@
 // Why the proxies don't pass a request on.
 
+import { someOf } from "#base/text/some-of.ts";
 import { declareCause } from "#diagnosis/paths/causes/routes/match.ts";
 import { proxyProtocol } from "#diagnosis/paths/causes/server/rejections.ts";
 import type { ProxyAnswer, TaskAnswer } from "#diagnosis/paths/model/evidence.ts";
@@ -15,7 +16,6 @@ import {
   routesOfHost,
 } from "#diagnosis/paths/model/route-request.ts";
 import { outcomeText } from "#diagnosis/paths/model/words.ts";
-import { someOf } from "#diagnosis/records/text.ts";
 import { contains } from "#net/model/cidr.ts";
 import type { Node } from "#proto/gen/types.ts";
 import { nodeName } from "#proto/model/object-names.ts";

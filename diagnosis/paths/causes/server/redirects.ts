@@ -1,12 +1,12 @@
 // Follows the redirects of a server. Another server to which they lead gets only a connection.
 
 import { printable } from "#base/text/printable.ts";
+import { someOf } from "#base/text/some-of.ts";
 import { causesIn } from "#diagnosis/paths/causes/cause.ts";
 import type { Exchange } from "#diagnosis/paths/causes/server/exchange.ts";
 import { type Cookie, cookieHeader, whyWithheld, withCookies } from "#diagnosis/paths/model/cookies.ts";
 import { portOf } from "#diagnosis/paths/model/route-request.ts";
 import { outcomeText } from "#diagnosis/paths/model/words.ts";
-import { someOf } from "#diagnosis/records/text.ts";
 import type { ProbeResult } from "#proto/gen/control.ts";
 
 const declareCause = causesIn("The server's answer");

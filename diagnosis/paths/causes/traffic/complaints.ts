@@ -1,6 +1,7 @@
 // What the programs at both ends have complained about before the probes.
 
 import { printable } from "#base/text/printable.ts";
+import { someOf } from "#base/text/some-of.ts";
 import { addressesOfTask } from "#diagnosis/paths/model/cluster-view.ts";
 import {
   isComplaint,
@@ -14,7 +15,7 @@ import {
 import type { LoggedLine, Traffic } from "#diagnosis/paths/model/evidence.ts";
 import type { Path } from "#diagnosis/paths/model/path.ts";
 import { isOfClient } from "#diagnosis/paths/model/traffic.ts";
-import { duration, someOf } from "#diagnosis/records/text.ts";
+import { duration } from "#diagnosis/records/text.ts";
 import type { LoggedRequest } from "#proto/gen/traffic.ts";
 
 /** `isSerious`: it is fresh, and seems to be about this connection. */
