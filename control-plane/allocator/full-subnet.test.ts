@@ -9,6 +9,7 @@ import { makeNetwork, makeNode, makeSpec, setSpec } from "#control-plane/orchest
 import { createRoom } from "#control-plane/scheduler/replacement.ts";
 import { withoutLength } from "#control-plane/state/keys.ts";
 import { createState } from "#control-plane/state/state.ts";
+import { putNode } from "#control-plane/state/testing/reported-records.ts";
 import type { Tx } from "#control-plane/state/types.ts";
 import type { Command } from "#proto/gen/store.ts";
 import {
@@ -69,7 +70,7 @@ const setup = (subnetsOfB: readonly Partial<Subnet>[] = [{ subnet: "10.2.0.0/29"
   };
   write((tx) => {
     tx.put("cluster", Cluster.fromPartial({ id: "c", spec: { taskHistory: 0 } }));
-    for (const id of ["n1", "n2"]) tx.put("node", makeNode(id));
+    for (const id of ["n1", "n2"]) putNode(tx, makeNode(id));
     for (const [id, subnets] of Object.entries({
       a: [{ subnet: "10.1.0.0/29" }, { subnet: "fd00:1::/64" }],
       b: subnetsOfB,

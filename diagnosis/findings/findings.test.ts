@@ -25,6 +25,12 @@ const node = (more: Partial<NodeRecord>): Changes => ({ node: { "node-3": sample
 const service = (more: Partial<ServiceRecord>): Changes => ({
   service: { "service-2": sampleService({ name: "service-2", running: 0, ...more }) },
 });
+const loss = (at: number): Changes => ({
+  ...service({}),
+  cluster: {
+    cluster: sampleAbout({ losses: [{ volume: "data", service: "service-2", node: "node-4", at, snapshot: "" }] }),
+  },
+});
 const task = (more: Partial<TaskRecord>): Changes => ({
   task: { "service-2.1": sampleTask({ name: "service-2.1", service: "service-2", error: "x", ...more }) },
 });
@@ -200,12 +206,12 @@ const FAULTS: Readonly<Record<string, Changes>> = {
   secret_removed: service({ removedSecret: "shop_key", stack: "shop" }),
   canary_undecided: service({ undecidedCanary: "node-1 sends no measurements" }),
   load_missing: service({ missingLoad: "node-1 sends no measurements" }),
-  data_lost: service({ lostData: { node: "node-4", volumes: ["data"], at: NOW } }),
+  data_lost: loss(NOW),
   volume_missing: {
     cluster: { cluster: sampleAbout({ missingVolumes: [{ name: "data", nodeId: "node-1", since: NOW }] }) },
   },
   volumes_unknown: { cluster: { cluster: sampleAbout({ nodesWithUnknownVolumes: ["node-1"] }) } },
-  data_lost_earlier: service({ lostData: { node: "node-4", volumes: ["data"], at: NOW - 3_600_000 } }),
+  data_lost_earlier: loss(NOW - 3_600_000),
   service_stuck: service({ hasFailed: true }),
   container_failing: { task: { box: sampleTask({ service: "", state: "unhealthy" }) } },
   service_updating: service({ update }),

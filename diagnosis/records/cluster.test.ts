@@ -177,7 +177,7 @@ describe("cluster of the dashboard", () => {
 
     it("has one finding with all consequences", () => {
       expect(read(SMALL, lost).findings.map(({ text }) => text)).to.deep.equal([
-        "no heartbeat. No other node can run its tasks of service-1, service-2. It is a manager: node-3 can't be reached",
+        "no heartbeat. No other node can run its tasks of service-1 and service-2. It is a manager: node-3 can't be reached",
       ]);
     });
 

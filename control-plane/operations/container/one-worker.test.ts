@@ -82,7 +82,7 @@ describe("false reports of one worker don't affect other nodes", () => {
       const web = deploy(state, "web");
       expect(web.spec!.task!.container!.imageDigest).to.equal("sha256:bbb");
       expect(ops.serviceWarnings(state, web)).to.deep.equal([
-        "localhost/web:1 is another image on liar: the service uses sha256:bbb of m1, w1, w2",
+        "localhost/web:1 is another image on liar: the service uses sha256:bbb of m1, w1 and w2",
       ]);
       reports(state, "m1", { images: [] });
       expect(deploy(state, "workers").spec!.task!.container!.imageDigest).to.equal("sha256:bbb");

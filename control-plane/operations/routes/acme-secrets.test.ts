@@ -21,7 +21,7 @@ describe("the secrets of ACME", () => {
     for (const [data, reason] of [
       ["A=1\nhunter2", "line 2"],
       ["A=hunter2\0", "line 1"],
-      [Buffer.from("\ufeffA=hunter2", "utf16le"), "line 1"],
+      [Buffer.from("A=hunter2", "utf16le"), "line 1"],
       ["hunter2=1\nhunter2=2", "repeats"],
       ["EXEC_PATH=hunter2", "absolute"],
       ["EXEC_PATH=/p\nTSWARM_hunter2=1", "unknown"],

@@ -83,7 +83,7 @@ describe("privileged containers and devices", () => {
     expect(refused(() => allow(state, false))).to.deep.equal({
       code: "conflict",
       field: "allowPrivileged",
-      reason: "there are privileged containers, or containers with devices: box, web",
+      reason: "there are privileged containers, or containers with devices: box and web",
       remedy: "Update or remove them first, and wait until their tasks have ended",
     });
     update(state, plain);

@@ -407,7 +407,7 @@ describe("the removal of a node", () => {
     const warnings = c.run((tx) =>
       giveUpVolumes(tx, c.ctx, ops.removeNode(tx, c.ctx, { ref: "n2", force: true, members: [] })),
     );
-    expect(warnings[0]).to.include("n2: data, old, unused");
+    expect(warnings[0]).to.include("n2: data, old and unused");
     expect(warnings.slice(1).map((text) => text.split(".")[0])).to.have.members([
       "db starts without the data of volume data",
       "stopped starts without the data of volume old",

@@ -174,7 +174,7 @@ describe("the restore of a volume", () => {
     c.update("db", using(["data"], { replicas: 2 }));
     c.settle();
     const snapshots = [snapshot("aaaa1111", "data", "db"), snapshot("bbbb2222", "data", "db", 2)];
-    expect(() => begin({}, snapshots)).to.throw(/aaaa1111 \(volume data of db.1\), bbbb2222/);
+    expect(() => begin({}, snapshots)).to.throw(/aaaa1111 \(volume data of db.1\) and bbbb2222/);
     expect(() => begin({ snapshot: "bbbb", node: "n1" }, snapshots)).to.throw("n1 has another volume data");
     expect(begin({ node: "n2" }, snapshots).snapshot).to.equal("bbbb2222");
     stop("data/db.2");

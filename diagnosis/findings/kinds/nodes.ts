@@ -96,7 +96,7 @@ export const nodeDown = declareKind({
   },
   text: ({ nodes, silence, firewall, reason, waiting, restores, warnings }) =>
     [
-      nodes.length > 1 ? `no heartbeat from ${someOf(nodes, MAX_NAMES)}` : reason,
+      nodes.length > 1 ? `no heartbeat from ${someOf(nodes)}` : reason,
       silenceText(silence, firewall, nodes.length === 1),
       waitingText(waiting),
       restoresText(restores),
@@ -148,7 +148,7 @@ export const nodesConnecting = declareKind({
   code: "nodes_connecting",
   severity: "change",
   example: { nodes: ["node2"] },
-  title: ({ nodes }) => `The new leader waits for ${someOf(nodes, MAX_NAMES)}`,
+  title: ({ nodes }) => `The new leader waits for ${someOf(nodes)}`,
   text: () => "Until an agent connects or counts as down, its node and its tasks are shown as they last were",
   remedy: () => "tsctl node ls",
   find({ about, nodes }) {
