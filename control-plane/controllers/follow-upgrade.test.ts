@@ -63,9 +63,10 @@ describe("the leader during an upgrade", () => {
 
   it("leads, but leaves the upgrade unfinished, if an object could not be migrated", async () => {
     const failing = { name: "failing", table: "node", rewrite: () => expect.fail("damaged") } as const;
-    const { report, lead, required } = await setup([...STEPS, failing]);
+    const { state, report, lead, required } = await setup([...STEPS, failing]);
     await lead();
     await report("b", CLUSTER_VERSION);
     expect(required()).to.equal(PREVIOUS_VERSION);
+    expect(versionWarnings(state)[0]).to.include("not all stored objects are migrated");
   });
 });

@@ -63,6 +63,12 @@ describe("a new leader of a cluster with outdated nodes", () => {
     expect(transfers).to.deep.equal([2]);
   });
 
+  it("hands the lead to a manager of the previous release if an outdated worker calls", async () => {
+    const { call, transfers } = lead({ own: PREVIOUS_VERSION, other: PREVIOUS_VERSION, worker: OUTDATED });
+    await call("worker", OUTDATED);
+    expect(transfers).to.deep.equal([2]);
+  });
+
   it("does not wait for itself, for the previous release, or for nodes that are refused already", async () => {
     expect(await lead({ own: OUTDATED, worker: PREVIOUS_VERSION }).servesAfter(0)).to.equal(true);
     expect(await lead({ worker: OUTDATED }, PREVIOUS_VERSION).servesAfter(0)).to.equal(true);

@@ -59,7 +59,10 @@ export const awaitOutdatedNodes = (options: OutdatedNodesOptions): OutdatedNodes
     listening.heard.add(nodeId);
     if (isKnown) return;
     logger.error("this manager can't lead the cluster", { reason: problem() });
-    const member = log.status().members.find((each) => each.nodeId === nodeId && !each.leader);
+    // The caller itself can serve such a cluster, and so can a manager of the previous release.
+    const canServe = (id: string): boolean =>
+      id === nodeId || versionOfNode(state.get("node", id)?.description) === PREVIOUS_VERSION;
+    const member = log.status().members.find((each) => !each.leader && canServe(each.nodeId));
     if (member === undefined) return;
     log.transferLeadership(member.raftId).catch((error) => logger.warn("failed to transfer leadership", { error }));
   };

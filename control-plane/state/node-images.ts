@@ -1,7 +1,7 @@
 // Which images a node has, according to the table `copy`.
 
-import type { Node, NodeImage } from "#proto/gen/types.ts";
-import { familiarName } from "#proto/model/image.ts";
+import { type Node, type NodeImage, TaggedImage } from "#proto/gen/types.ts";
+import { familiarName, pinOf } from "#proto/model/image.ts";
 import type { ReadTx } from "./types.ts";
 
 type Copies = Pick<ReadTx, "copiesOfNode">;
@@ -31,3 +31,13 @@ export const hasCopy = (tx: Copies, node: Node, digest: string): boolean => imag
 
 export const isOnAnyNode = (tx: ReadTx, digest: string): boolean =>
   Iterator.from(tx.all("node")).some((node) => hasCopy(tx, node, digest));
+
+/** The images that nodes have passed on under a name. What only one node has may be its own build. */
+export const passedOnCopies = (tx: ReadTx, name: string, architecture: string): TaggedImage[] => {
+  const nodes = [...tx.all("node")].filter(({ description }) => description?.arch === architecture);
+  const named = nodes.flatMap((node) => imagesOn(tx, node, canonicalName(name)));
+  const loaded = named.filter(({ names, pulledNames }) => names.includes(name) && !pulledNames.includes(name));
+  return [...new Set(loaded.map(pinOf))]
+    .filter((digest) => nodes.filter((node) => imagesOn(tx, node, digest).length > 0).length > 1)
+    .map((digest) => TaggedImage.fromPartial({ digest, architecture }));
+};

@@ -149,7 +149,7 @@ export interface ReadTx {
   userByCredential(credential: string): User | undefined;
   /** Secrets and configs without a name, which are deleted when nothing uses them. */
   retiredFiles(): readonly SharedFile[];
-  /** Only nodes with many images have such records, so use node-images.ts. `key` is one of `imageKeys`. */
+  /** `key` is one of `imageKeys`. */
   copiesOfNode(nodeId: string, key?: string): readonly ImageCopy[];
   /** Includes those of nodes that were just removed, so use node-volumes.ts. `key` is one of `volumeKey`. */
   volumeRecords(key: string): readonly VolumeRecord[];

@@ -3,7 +3,7 @@
 
 import { memberWarnings } from "#control-plane/api/quorum/datastore.ts";
 import { listNodes, nodesToRenew } from "#control-plane/operations/index.ts";
-import { nodesBehind } from "#control-plane/state/node-versions.ts";
+import { isUpgrading, nodesBehind } from "#control-plane/state/node-versions.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { majority } from "#control-plane/store/log/raft-algorithm/quorum.ts";
 import type { DatastoreStatus } from "#proto/gen/datastore.ts";
@@ -120,9 +120,14 @@ export const rotationWarnings = (state: Pick<ReadTx, "cluster" | "all" | "count"
 };
 
 /** During an upgrade: which nodes keep the cluster version below that of this manager. */
-export const versionWarnings = (state: Pick<ReadTx, "all">): string[] => {
+export const versionWarnings = (state: Pick<ReadTx, "all" | "cluster">): string[] => {
   const behind = nodesBehind(state);
-  if (behind.length === 0) return [];
+  if (behind.length === 0 && !isUpgrading(state)) return [];
+  if (behind.length === 0)
+    return [
+      "All nodes are upgraded, but not all stored objects are migrated yet. " +
+        'If this stays, search the log of the leader for "failed to migrate", and remove the object that it names.',
+    ];
   return [
     `${listNodes(behind)} ${isOrAre(behind.length)} behind cluster version ${CLUSTER_VERSION}. ` +
       "Finish the upgrade with `tsctl cluster upgrade`.",

@@ -41,7 +41,8 @@ export const recordCopies = (
   for (const id of removed.map((digest) => copyId(nodeId, digest))) if (tx.get("copy", id)) tx.delete("copy", id);
   for (const image of images.flatMap((given) => readImage(given) ?? [])) putCopy(tx, nodeId, image);
   const all = tx.copiesOfNode(nodeId).map(({ image }) => image!);
-  if (all.reduce((sum, image) => sum + reportedBytes(image), 0) > MOST_COPY_BYTES)
+  // A session can record more than the limit, and the agent must list the images before it removes some.
+  if (images.length > 0 && all.reduce((sum, image) => sum + reportedBytes(image), 0) > MOST_COPY_BYTES)
     throw fieldError(
       "exhausted",
       "images",

@@ -1,11 +1,10 @@
 // Records what happens to the names of images on managers, and which builds were deployed.
 import { sameData } from "#base/same-data.ts";
 import { nameKey } from "#base/text/same-name.ts";
-import { canonicalName, imagesOn } from "#control-plane/state/node-images.ts";
-import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
+import { canonicalName, passedOnCopies } from "#control-plane/state/node-images.ts";
+import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type RecordTagsRequest, TagAction, type TagChange } from "#proto/gen/dispatcher.ts";
 import { type ServiceSpec, TaggedImage } from "#proto/gen/types.ts";
-import { pinOf } from "#proto/model/image.ts";
 import { isManager, isReady } from "#proto/model/node.ts";
 import { usedImages } from "#proto/model/used-images.ts";
 import { tagOf } from "./read.ts";
@@ -29,21 +28,11 @@ export const putTag = (tx: Tx, id: string, images: TaggedImage[]): void => {
 const withStack = (stacks: string[], stack: string): string[] =>
   stack === "" || stacks.includes(stack) ? stacks : [...stacks, stack].slice(-MOST_STACKS_OF_IMAGE);
 
-/** The images that nodes have passed on under a name before it was recorded. What only one node has may be its own build. */
-const earlierCopies = (tx: ReadTx, { name, architecture }: TagChange): TaggedImage[] => {
-  const nodes = [...tx.all("node")].filter(({ description }) => description?.arch === architecture);
-  const named = nodes.flatMap((node) => imagesOn(tx, node, canonicalName(name)));
-  const loaded = named.filter(({ names, pulledNames }) => names.includes(name) && !pulledNames.includes(name));
-  return [...new Set(loaded.map(pinOf))]
-    .filter((digest) => nodes.filter((node) => imagesOn(tx, node, digest).length > 0).length > 1)
-    .map((digest) => TaggedImage.fromPartial({ digest, architecture }));
-};
-
 type Origin = Omit<RecordTagsRequest, "changes"> & { readonly nodeId: string };
 
 const giveName = (tx: Tx, now: number, change: TagChange, { nodeId, user, deployerId, stack }: Origin): void => {
   const { name, digest, architecture } = change;
-  const images = tx.get("tag", name)?.images ?? earlierCopies(tx, change);
+  const images = tx.get("tag", name)?.images ?? passedOnCopies(tx, name, architecture);
   const before = images.find((image) => image.digest === digest) ?? TaggedImage.fromPartial({});
   const stillAwaited = isAwaited(before, now) ? before.awaitedDeployments : 0;
   const latest = TaggedImage.fromPartial({

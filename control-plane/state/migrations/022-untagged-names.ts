@@ -1,6 +1,6 @@
 // Names that were given to images before 0.4.0 have no tag. The build of the user's manager won, or else the most common one.
 // Where nothing says which of several builds is meant, the name stays without a tag, and users are asked to choose.
-import { canonicalName, hasCopy, imagesOn } from "#control-plane/state/node-images.ts";
+import { canonicalName, hasCopy, imagesOn, passedOnCopies } from "#control-plane/state/node-images.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import { type Node, type NodeImage, TaggedImage } from "#proto/gen/types.ts";
 import { pinOf } from "#proto/model/image.ts";
@@ -44,13 +44,16 @@ const tagName = (tx: Tx, name: string): void => {
   const key = canonicalName(name);
   if ([name, key, `localhost/${key}`].some((id) => tx.get("tag", id) !== undefined)) return;
   const images: TaggedImage[] = [];
+  const superseded: TaggedImage[] = [];
   for (const [architecture, holders] of Map.groupBy(holdersOf(tx, key), ({ node }) => node.description!.arch)) {
     const digest = meaningOf(tx, key, holders);
     if (digest === undefined) return;
     const nodeIds = new Set(holders.filter((holder) => holder.digest === digest).map(({ node }) => node.id));
     images.push(TaggedImage.fromPartial({ digest, architecture, nodeIds: [...nodeIds] }));
+    const earlier = passedOnCopies(tx, name, architecture).filter((image) => image.digest !== digest);
+    superseded.push(...earlier.map((image) => ({ ...image, isSuperseded: true })));
   }
-  if (images.length > 0) tx.put("tag", { id: name, meta: undefined, images });
+  if (images.length > 0) tx.put("tag", { id: name, meta: undefined, images: [...images, ...superseded] });
 };
 
 export const untaggedNames: Migration<"copy"> = {

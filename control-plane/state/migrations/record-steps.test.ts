@@ -105,6 +105,14 @@ describe("the migration of volumes, images and losses", () => {
       expect([ids("tag"), tagged.sort()]).to.eql([[WEB], ["sha256:1 a,b", "sha256:2 c"]]);
     });
 
+    it("marks an earlier build that was passed on to workers as superseded", async () => {
+      await addManager("a", [named(2)]);
+      for (const id of ["w1", "w2"]) await addNode(id, { arch: "amd64", images: [named(1)] });
+      await run();
+      const tagged = c.state.get("tag", WEB).images.map(({ digest, isSuperseded }) => `${digest} ${isSuperseded}`);
+      expect([tagged, meaning()]).to.eql([["sha256:2 false", "sha256:1 true"], "sha256:2"]);
+    });
+
     it("takes the deployed build, although most managers have an earlier one", async () => {
       await addManager("a", [named(2)]);
       for (const id of ["b", "c"]) await addManager(id, [named(1)]);

@@ -60,6 +60,13 @@ describe("the steps of migrations", () => {
     expect(state.userByCredential("b2")).to.include({ hasCertificate: true });
   });
 
+  it("give a viewer another name if a user has its own in another case", async () => {
+    const viewers = ["Anna", "anna", "anna-2", "bob"].map((name) => ({ name, credential: `of ${name}` }));
+    const state = await migratedCluster({ viewers });
+    const names = viewers.map(({ credential }) => state.userByCredential(credential)?.spec?.name);
+    expect(names).to.deep.equal(["Anna", "anna-2", "anna-2-2", "bob"]);
+  });
+
   it("give nodes their listed addresses, unless they have one or somebody else has it now", async () => {
     const ingress = Network.fromPartial({ id: "i", spec: { ingress: true }, subnets: [{ subnet: "10.0.0.0/29" }] });
     const listed = { a: "10.0.0.4", b: "10.0.0.2", c: "10.0.0.5", removed: "10.0.0.6" };
