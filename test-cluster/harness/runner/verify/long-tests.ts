@@ -56,7 +56,7 @@ const COMMANDS: readonly LongTest[] = [
   always("raft", 1, `${SIMULATORS}/raft/main.ts --jobs 1 --first 101 --seeds 100`, COMPUTES),
   always("control", 2, `${SIMULATORS}/control-plane/main.ts --first 11 --seeds 30`, COMPUTES),
   always("operators", 2, `${SIMULATORS}/operators/main.ts --first 21 --seeds 40`, COMPUTES),
-  always("interruptions", 4, `${INTERRUPTIONS} --steps 10 --kills 1 --containers 30`, { lock: "interruptions" }),
+  always("interruptions", 8, `${INTERRUPTIONS} --steps 10 --kills 1 --containers 30`, { lock: "interruptions" }),
   always("upgrade:latest", 5, `${UPGRADE} --from c957b8e4`, { ...EARLIER_COMMITS, ...CALM }),
 
   beforeRelease("upgrade:0.3.0", 6, `${UPGRADE} --from 88d3740b`, { ...EARLIER_COMMITS, ...CALM }),
