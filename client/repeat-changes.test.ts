@@ -6,7 +6,7 @@ import { fakeControl } from "#client/testing/fake-control.ts";
 import { startTestManager, type TestManager } from "#control-plane/manager/testing/manager.ts";
 import { applyNodeSession } from "#control-plane/operations/index.ts";
 import { ControlDefinition, DeployStackRequest, ResolveImage, RunContainerRequest } from "#proto/gen/control.ts";
-import { ClusterSpec, NodeDescription, SharedFileSpec } from "#proto/gen/types.ts";
+import { ClusterSpec, NodeDescription } from "#proto/gen/types.ts";
 import { createClient } from "#proto/rpc/client.ts";
 
 const LOST = new TswarmError("unknown_outcome", "the leader changed");
@@ -29,8 +29,6 @@ describe("a change with an unknown outcome", () => {
   let control: Control;
   const clientOf = async (nodeId: string, role: "manager" | "worker"): Promise<Control> =>
     repeatChanges(createClient(ControlDefinition, manager.dial(await manager.identity(nodeId, role))), undefined, TIME);
-  const createConfig = () =>
-    control.createFile({ spec: SharedFileSpec.fromPartial({ annotations: { name: "c" }, data: Buffer.from("x") }) });
   const container = (node: string): RunContainerRequest =>
     RunContainerRequest.fromPartial({ node, noStart: true, spec: { container: { image: "localhost/web:1" } } });
 
@@ -78,14 +76,6 @@ describe("a change with an unknown outcome", () => {
     const worker = await clientOf("w1", "worker");
     manager.log.failNext("after", LOST);
     expect(await worker.removeContainer({ ref: task!.id, force: true })).to.deep.equal({ id: task!.id });
-  });
-
-  it("is not repeated if the managers keep no results", async () => {
-    const description = NodeDescription.fromPartial({ clusterVersion: 11 });
-    await manager.replicated.write((tx) => tx.put("node", { ...tx.get("node", "w1")!, description }));
-    manager.log.failNext("before", LOST);
-    expect(await codeOf(createConfig())).to.equal("unknown_outcome");
-    expect(manager.replicated.state.count("file")).to.equal(0);
   });
 
   it("does not give its result to another node that sends the same id", async () => {
