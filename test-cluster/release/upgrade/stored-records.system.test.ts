@@ -30,7 +30,9 @@ for (const name of ["release-0.3.0-then-0.4.0", "release-0.4.0"])
     it("has a tag for each built image, which the manager's store has", async () => {
       const images = await openImageStore({ dir: sample.path("manager/images"), logger: silentLogger });
       const digests = ["1", "2"].map((tag) => images.resolve(`team/app:${tag}`)!.digest);
-      expect([...state.all("tag")].flatMap((tag) => tag.images.map(({ digest }) => digest))).to.include.members(digests);
+      expect([...state.all("tag")].flatMap((tag) => tag.images.map(({ digest }) => digest))).to.include.members(
+        digests,
+      );
     });
 
     it("has the viewer as a user, with its token", () => {
