@@ -44,10 +44,10 @@ export class FakeCluster {
   }
 
   putTask(task: Task): void {
-    const stored = {
-      ...task,
-      meta: { createdAt: NOW - 3_600_000, updatedAt: NOW, ...task.meta, version: ++this.#version },
-    };
+    const meta = { createdAt: NOW - 3_600_000, updatedAt: NOW, ...task.meta, version: ++this.#version };
+    const isRunning = task.status?.state === TaskState.TASK_RUNNING;
+    const runningSince = isRunning ? (task.runningSince ?? meta.updatedAt) : undefined;
+    const stored = { ...task, meta, runningSince };
     this.tasks.set(task.id, stored);
     this.emit("update", { $case: "task", value: stored });
   }
