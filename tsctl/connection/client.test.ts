@@ -19,6 +19,7 @@ import {
   LogsRequest,
   RemoveNodeRequest,
 } from "#proto/gen/control.ts";
+import { LOST } from "#proto/rpc/lost-connection.ts";
 import { addService, type Handlers } from "#proto/rpc/server.ts";
 import { type Connection, connect, connectOver } from "#tsctl/connection/client.ts";
 
@@ -28,7 +29,7 @@ let elections = 2;
 let losses = 0;
 
 const unlessLost = <T>(answer: T): T => {
-  if (losses-- > 0) throw new TswarmError("unavailable", "the connection was lost");
+  if (losses-- > 0) throw new TswarmError("unavailable", LOST);
   return answer;
 };
 

@@ -293,7 +293,8 @@ describe("tsctl describe", () => {
       const node = Node.fromPartial({ id: `n${n}`, description: { hostname: `node-${n}` }, status });
       return { node, reachability: "", leader: false, reserved: undefined } as NodeView;
     });
-    const findings = [{ kind: "path", object: "node 192.0.2.3", found: "no answer from db.1" }];
+    const path = { scope: "node", node: "192.0.2.3" };
+    const findings = [{ kind: "path", path, found: "no answer from db.1" }];
     const answers = {
       listNodes: async () => ({ nodes }),
       getNode: async () => ({ node: nodes[0] }),
