@@ -3,6 +3,7 @@
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
+import type { NodeLayout } from "#test-cluster/harness/namespaces/layout.ts";
 import { startInNode } from "#test-cluster/harness/namespaces/namespace-hosts.ts";
 import { run } from "#test-cluster/harness/namespaces/system.ts";
 
@@ -32,6 +33,11 @@ cp "$2" "$root/root/.ssh/authorized_keys"
 chmod 700 "$root/root/.ssh"
 dropbearkey -t ed25519 -f "$root/etc/host-key"`;
 
+/** A script that moves its shell into the host's cgroups. The cluster ends only the processes in those. */
+export const joinHost = ({ cgroup }: NodeLayout): string =>
+  `for file in /sys/fs/cgroup/${cgroup}/host/cgroup.procs /sys/fs/cgroup/*/${cgroup}/host/cgroup.procs
+  do [ ! -e "$file" ] || echo $$ >"$file"; done`;
+
 /** @param publicKey file with the SSH key that may log in as root */
 export const makeDebianHost = (cluster: TestCluster, name: string, publicKey: string): DebianHost => {
   const node = cluster.node(name);
@@ -50,11 +56,8 @@ export const makeDebianHost = (cluster: TestCluster, name: string, publicKey: st
       // Without the last file, dpkg does not rebuild the index of manual pages.
       sh("mkdir -p /run/systemd/system; rm -f /var/lib/man-db/auto-update");
       writeProgram("/usr/bin/systemctl", "exit 0");
-      // The cluster ends the processes in its cgroups.
-      const joinHost = `for file in /sys/fs/cgroup/${node.cgroup}/host/cgroup.procs /sys/fs/cgroup/*/${node.cgroup}/host/cgroup.procs
-        do [ ! -e "$file" ] || echo $$ >"$file"; done`;
       const launch = `setsid -f ${agent} >/run/agent.log 2>&1 </dev/null`;
-      writeProgram("/usr/bin/deb-systemd-invoke", `[ $1 = start ] || exit 0\n${joinHost}\n${launch}`);
+      writeProgram("/usr/bin/deb-systemd-invoke", `[ $1 = start ] || exit 0\n${joinHost(node)}\n${launch}`);
     },
   };
 };

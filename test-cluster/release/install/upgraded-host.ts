@@ -4,10 +4,10 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { ROOT, type TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
 import type { NodeLayout } from "#test-cluster/harness/namespaces/layout.ts";
-import { type DebianHost, makeDebianHost } from "./debian-host.ts";
+import { type DebianHost, joinHost, makeDebianHost } from "./debian-host.ts";
 
 /** While its data folder has the file "hold", the agent is not restarted. So the test can act in the middle of an installation. */
-const systemctl = ({ name, cgroup }: NodeLayout): string => `#!/bin/sh
+const systemctl = (node: NodeLayout): string => `#!/bin/sh
 runs() { [ -e /run/agent.pid ] && grep -qs '^State:.[^Z]' "/proc/$(cat /run/agent.pid)/status"; }
 case " $* " in
   *" is-enabled "*) echo enabled ;;
@@ -18,8 +18,9 @@ case " $* " in
   *" start "* | *" restart "*)
     if runs; then kill "$(cat /run/agent.pid)"; fi
     while runs; do sleep 0.05; done
+    ${joinHost(node)}
     env -i PATH=/usr/sbin:/usr/bin setsid bash -c 'for fd in {3..255}; do exec {fd}>&-; done; exec "$@"' agent \\
-      tswarm-agent --cgroup-parent ${cgroup}/containers --hostname ${name} >>/var/lib/tswarm/agent.log 2>&1 </dev/null &
+      tswarm-agent --cgroup-parent ${node.cgroup}/containers --hostname ${node.name} >>/var/lib/tswarm/agent.log 2>&1 </dev/null &
     echo $! >/run/agent.pid
     echo started >>/run/starts ;;
 esac

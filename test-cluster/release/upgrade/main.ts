@@ -79,7 +79,7 @@ const testValues = async (from: Build): Promise<void> => {
 };
 
 const testWay = async (from: Build, way: Way): Promise<void> => {
-  const cluster = await createMixedCluster("tswup", 130, NODES.length);
+  const cluster = await createMixedCluster(`tswup-${from.name}`, 130, NODES.length);
   await withCluster(cluster, () => testUpgrade(cluster, from, way, reporter));
 };
 

@@ -1,6 +1,6 @@
 // The upgrade from the previous release: one node after the other, under traffic.
-import { deepStrictEqual, equal, match } from "node:assert/strict";
-import { writeFileSync } from "node:fs";
+import { deepStrictEqual, equal } from "node:assert/strict";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { PREVIOUS_VERSION } from "#proto/versions.ts";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
@@ -125,11 +125,10 @@ const checkWayBackIsClosed = async ({ cluster, tsctl, check }: Run, previous: Bu
     await cluster.stop(node);
     await cluster.start(previous, node);
     try {
-      const reason = await eventually("the agent knows the reason", 15_000, async () => {
-        const error = await cluster.client(previous, node)("info --format {{.error}}");
-        return error.includes("version") && error;
-      });
-      match(reason, /upgrade/i);
+      const log = join(cluster.hosts.node(node).dir, "agent.log");
+      await eventually("the agent logs the reason", 15_000, () =>
+        readFileSync(log, "utf8").includes("Upgrade tswarm on this node"),
+      );
     } finally {
       await cluster.stop(node);
       await cluster.start(WORKING_TREE, node);
