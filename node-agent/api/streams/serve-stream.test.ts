@@ -12,6 +12,7 @@ import { realClock } from "#base/node/system.ts";
 import { createQueue } from "#base/queue.ts";
 import { seededRandom } from "#base/random.ts";
 import { startTestManager, type TestManager } from "#control-plane/manager/testing/manager.ts";
+import { putNode } from "#control-plane/state/testing/reported-records.ts";
 import { serveStream } from "#node-agent/api/streams/serve-stream.ts";
 import type { Prober } from "#node-agent/api/streams/stream-context.ts";
 import { type Session, startSession } from "#node-agent/cluster/session/session.ts";
@@ -716,7 +717,7 @@ describe("logs and exec from client to container", () => {
     const digest = "sha256:7";
     await manager.replicated.write((tx) => {
       const description = NodeDescription.fromPartial({ images: [{ digest, names: ["a:1"], pulledNames: ["a:1"] }] });
-      tx.put("node", {
+      putNode(tx, {
         ...tx.get("node", "w1")!,
         description,
         status: { ...tx.get("node", "w1")!.status!, state: NodeState.NODE_READY },
