@@ -12,7 +12,9 @@ describe("a manager that is started before the node has its files", function () 
   it("can be stopped and continued, and ends without an error or a file if the agent gives up", async () => {
     const dir = mkdtempSync(join(tmpdir(), "tswarm-early-"));
     try {
-      const paths = ["data-dir", "identity-dir", "socket"].map((flag) => `--${flag}=${join(dir, flag)}`);
+      const paths = ["data-dir", "identity-dir", "agent-socket", "socket"].map(
+        (flag) => `--${flag}=${join(dir, flag)}`,
+      );
       const args = [...paths, "--listen=127.0.0.1:0", "--advertise=127.0.0.1:0", "--early"];
       const lock = { unlockKey: () => "", keep: () => false, removed() {}, silent() {} };
       // On a busy machine, loading the sources takes longer than `stop` waits.
