@@ -1,10 +1,13 @@
 // The view of format 1 has no checksum. Its leader has sent the backends inside of the services, endpoints without their service,
-// and published ports without their network. Later agents have saved such items too, while they had that leader.
+// published ports without their network, and no endpoint for the node itself. Later agents have saved such items too, while they had
+// that leader.
 import { readReplacedFile, replaceFile } from "#base/node/replaced-file.ts";
 import { messageIn, withChecksum } from "#node-agent/cluster/session/view.ts";
 import { viewPath } from "#node-agent/cluster/session/view-store.ts";
 import { type Assignment, Assignments, type Backend, Endpoint } from "#proto/gen/dispatcher.ts";
+import { addressesListedIn } from "#proto/model/earlier-shapes.ts";
 import { endpointKey, fullKey, publishKey } from "#proto/node-view/keys.ts";
+import { completeItem } from "#proto/node-view/network-items.ts";
 import type { Step } from "./step.ts";
 
 /** The kind COMPLETE, and the tag of the sequence number. */
@@ -49,6 +52,17 @@ const withBackendsAsEndpoints = (put: readonly Assignment[]): Assignment[] => {
   return [...items].map(([key, item]) => ({ key, item }));
 };
 
+/**
+ * Without its own endpoint, a node keeps its published ports closed until a leader sends a view. These have no VTEP, so only the
+ * node that one belongs to uses it.
+ */
+const listedEndpoints = ({ item }: Assignment): Assignment[] => {
+  if (item?.$case !== "network") return [];
+  return addressesListedIn(item.value).map((address) =>
+    completeItem(item.value.id, { key: "", item: { $case: "endpoint", value: Endpoint.fromPartial(address) } }),
+  );
+};
+
 export const savedView: Step = {
   name: "004-saved-view",
   // Without a usable view, containers keep running until the managers send one.
@@ -60,8 +74,10 @@ export const savedView: Step = {
     if (bytes === undefined) return;
     const message = Assignments.decode(bytes);
     const hasChecksum = bytes !== file;
-    if (hasChecksum && !message.put.some(isOld)) return;
-    const migrated = { ...message, put: withBackendsAsEndpoints(message.put) };
+    const keys = new Set(message.put.map(({ key }) => key));
+    const missing = message.put.flatMap(listedEndpoints).filter(({ key }) => !keys.has(key));
+    if (hasChecksum && missing.length === 0 && !message.put.some(isOld)) return;
+    const migrated = { ...message, put: [...withBackendsAsEndpoints(message.put), ...missing] };
     replaceFile(path, withChecksum(Assignments.encode(migrated).finish()));
   },
 };

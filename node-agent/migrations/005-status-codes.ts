@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { appendRecord } from "#base/node/last-record.ts";
 import { readTask, tasksDirOf } from "#node-agent/tasks/reconcile/task-files.ts";
 import { Task } from "#proto/gen/types.ts";
-import { infoOfEarlierStatus } from "#proto/model/earlier-texts.ts";
+import { withCodes } from "#proto/model/earlier-shapes.ts";
 import { pathsIn } from "./folder-paths.ts";
 import type { Step } from "./step.ts";
 
@@ -14,10 +14,8 @@ export const statusCodes: Step = {
   migrate(path) {
     const task = readTask(path);
     if (task?.status === undefined) return;
-    const { status } = task;
-    const errorInfo = status.errorInfo ?? infoOfEarlierStatus(status.error);
-    const restartInfo = status.restartInfo ?? infoOfEarlierStatus(status.restartReason);
-    if (errorInfo === status.errorInfo && restartInfo === status.restartInfo) return;
-    appendRecord(path, Task.encode({ ...task, status: { ...status, errorInfo, restartInfo } }).finish());
+    const status = withCodes(task.status);
+    if (status.errorInfo === task.status.errorInfo && status.restartInfo === task.status.restartInfo) return;
+    appendRecord(path, Task.encode({ ...task, status }).finish());
   },
 };

@@ -5,21 +5,11 @@ import { oomScores } from "./003-oom-scores.ts";
 import { savedView } from "./004-saved-view.ts";
 import { statusCodes } from "./005-status-codes.ts";
 import { buildBases } from "./006-build-bases.ts";
-import { ownEndpoint } from "./100-own-endpoint.ts";
-import { dnsPort } from "./101-dns-port.ts";
+import { dnsPort } from "./007-dns-port.ts";
 import { runSteps } from "./run-steps.ts";
 import type { Step, StepContext } from "./step.ts";
 
 /** `dnsPort` stays the last one: the sockets that it hands over are only kept for a short time. */
-const STEPS: readonly Step[] = [
-  imageLists,
-  containerRecords,
-  oomScores,
-  savedView,
-  statusCodes,
-  buildBases,
-  ownEndpoint,
-  dnsPort,
-];
+const STEPS: readonly Step[] = [imageLists, containerRecords, oomScores, savedView, statusCodes, buildBases, dnsPort];
 
 export const migrateFolders = (context: StepContext): Promise<void> => runSteps(STEPS, context);

@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import { Task, type TaskStatus } from "#proto/gen/types.ts";
-import { infoOfEarlierStatus } from "./earlier-texts.ts";
+import { infoOfEarlierStatus } from "./earlier-shapes.ts";
 import { errorFields, failedStep, isOomKilled, taskError, withoutTaskPrefix } from "./task-error.ts";
 
 const taskWith = (status: Partial<TaskStatus>): Task => Task.decode(Task.encode(Task.fromPartial({ status })).finish());

@@ -105,7 +105,7 @@ export const ALLOWED: Readonly<Record<string, readonly string[]>> = {
 export const ONLY_IMPORTERS: Readonly<Record<string, readonly string[]>> = {
   koffi: ["base/linux", "base/node/handshake.ts", "net/kernel/nft.ts"],
   // Only migrations know the shapes of earlier releases.
-  "proto/model/earlier-texts.ts": ["control-plane/state/migrations", "node-agent/migrations", "test-cluster"],
+  "proto/model/earlier-shapes.ts": ["control-plane/state/migrations", "node-agent/migrations", "test-cluster"],
   // Its native code does not load on the other systems where tsctl runs.
   "base/linux": ["net", "node-agent", "control-plane", "test-cluster", "bench"],
   dashboard: ["tsctl/dashboard.ts", "tsctl/cluster/viewer.ts", "scripts/reference/limits.ts", "bench"],

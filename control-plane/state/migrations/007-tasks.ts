@@ -1,8 +1,8 @@
 // Gives tasks the fields that releases before 0.3.0 have not written, and takes the arguments of commands out of their errors.
 import { sameData } from "#base/same-data.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { type ServiceTraits, type Task, TaskState, type TaskStatus } from "#proto/gen/types.ts";
-import { infoOfEarlierStatus } from "#proto/model/earlier-texts.ts";
+import { type ServiceTraits, type Task, TaskState } from "#proto/gen/types.ts";
+import { withCodes } from "#proto/model/earlier-shapes.ts";
 import { withoutArguments } from "#proto/model/hide-arguments.ts";
 import { isJob } from "#proto/model/service.ts";
 import { changedAt, isStandalone } from "#proto/model/task.ts";
@@ -12,12 +12,6 @@ const traitsOf = (tx: ReadTx, { serviceId }: Task): ServiceTraits => {
   const spec = tx.get("service", serviceId)?.spec;
   return { isJob: isJob(spec), dependsOn: spec?.dependsOn.map(({ service }) => service) ?? [] };
 };
-
-const withCodes = (status: TaskStatus): TaskStatus => ({
-  ...status,
-  errorInfo: status.errorInfo ?? infoOfEarlierStatus(status.error),
-  restartInfo: status.restartInfo ?? infoOfEarlierStatus(status.restartReason),
-});
 
 export const tasks: Migration<"task"> = {
   name: "tasks",

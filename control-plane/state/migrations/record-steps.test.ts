@@ -5,7 +5,7 @@ import { imagesOn } from "#control-plane/state/node-images.ts";
 import { hasUnknownVolumes } from "#control-plane/state/node-volumes.ts";
 import { ImageCopy, ImageTag, Node, NodeRole, NodeState, Service, VolumeRecord } from "#proto/gen/types.ts";
 import { migrate } from "./migrate.ts";
-import { RECORD_STEPS } from "./record-steps.ts";
+import { STEPS } from "./steps.ts";
 
 describe("the migration of volumes, images and losses", () => {
   let c: ReturnType<typeof createFakeCluster>;
@@ -23,9 +23,9 @@ describe("the migration of volumes, images and losses", () => {
     put("service", Service.fromPartial({ id: name, spec: makeSpec(name, 1, { container }), ...fields }));
   /** The second run must find nothing to write. */
   const run = async () => {
-    expect(await migrate(c.state, commit, RECORD_STEPS)).to.eql([]);
+    expect(await migrate(c.state, commit, STEPS)).to.eql([]);
     const { index } = c.state;
-    await migrate(c.state, commit, RECORD_STEPS);
+    await migrate(c.state, commit, STEPS);
     expect(c.state.index).to.equal(index);
   };
   const ids = (table) => [...c.state.all(table)].map(({ id }) => id).sort();

@@ -6,8 +6,11 @@ import { addressPools } from "./004-address-pools.ts";
 import { stableRevision } from "./005-stable-revision.ts";
 import { openPorts } from "./006-open-ports.ts";
 import { tasks } from "./007-tasks.ts";
+import { completeVolumeRecords, volumesOfDescriptions } from "./008-described-volumes.ts";
+import { imagesOfDescriptions } from "./009-described-images.ts";
+import { untaggedNames } from "./010-untagged-names.ts";
+import { lossesOfServices } from "./011-lost-data.ts";
 import type { Migration } from "./migration.ts";
-import { RECORD_STEPS } from "./record-steps.ts";
 
 export const STEPS: readonly Migration[] = [
   requiredVersion,
@@ -17,5 +20,9 @@ export const STEPS: readonly Migration[] = [
   stableRevision,
   openPorts,
   tasks,
-  ...RECORD_STEPS,
+  volumesOfDescriptions,
+  completeVolumeRecords,
+  imagesOfDescriptions,
+  untaggedNames,
+  lossesOfServices,
 ];

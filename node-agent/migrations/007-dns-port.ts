@@ -69,7 +69,7 @@ const untilAnswered = async (fds: readonly number[]): Promise<void> => {
 };
 
 export const dnsPort: Step = {
-  name: "101-dns-port",
+  name: "007-dns-port",
   canWait: true,
   items: ({ runDir }) => [dnsHandoverPath(runDir)],
   async migrate(path, context) {

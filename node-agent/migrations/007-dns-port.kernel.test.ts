@@ -12,7 +12,7 @@ import { DNS_ADDRESS, DNS_SOCKET_PORT } from "#net/model/dns.ts";
 import { containerNs } from "#net/model/ifname.ts";
 import { dnsHandoverPath } from "#node-agent/network/dns/dns-servers.ts";
 import { borrow, handOver, listenerName, type Sockets, takeOver } from "#node-agent/network/dns/handover.ts";
-import { dnsPort } from "./101-dns-port.ts";
+import { dnsPort } from "./007-dns-port.ts";
 
 describe("the migration of DNS sockets on port 253", () => {
   const PORTS = { blocked: 253, moved: 253, plain: 53, current: DNS_SOCKET_PORT };
