@@ -62,7 +62,7 @@ export const raftTransport = (world: World, ends: ReadonlyMap<number, RaftEnd>, 
       const later = (settle: () => void) => time.after(links.delay(end.host, from.host), from.actor, settle);
       time.after(ms, end.actor, () => {
         const id = { from: from.raft.raftId, index: meta.index, term: meta.term };
-        const receipt = end.raft.beginSnapshot(id, true);
+        const receipt = end.raft.beginSnapshot(id);
         receipt.receive(term, arriving(receipt.offset)).then(
           () => later(answer.resolve),
           (error) => later(() => answer.reject(error)),

@@ -158,7 +158,7 @@ export class Network {
     const answer = Promise.withResolvers<void>();
     const answerLater = (settle: () => void) => time.after(this.#travelMs(to, from) ?? 100, sender, settle);
     time.after(ms, receiver, () => {
-      const receipt = host.beginSnapshot({ from, index: meta.index, term: meta.term }, true);
+      const receipt = host.beginSnapshot({ from, index: meta.index, term: meta.term });
       receipt.receive(term, arriving(receipt.offset)).then(
         () => answerLater(answer.resolve),
         (error) => answerLater(() => answer.reject(error)),

@@ -614,10 +614,10 @@ export class RaftLoop {
   }
 
   /** See `TransportHost.beginSnapshot`. */
-  beginSnapshot(id: SnapshotId, resumes: boolean): SnapshotReceipt {
+  beginSnapshot(id: SnapshotId): SnapshotReceipt {
     const { stopped } = this;
     if (stopped !== null) return { offset: 0, receive: () => Promise.reject(stopped) };
-    const { offset, receive } = this.#snapshots.begin(id, resumes);
+    const { offset, receive } = this.#snapshots.begin(id);
     if (offset > 0) this.#options.logger.info("resuming an interrupted snapshot transfer", { ...id, offset });
     return { offset, receive: async (term, pieces) => this.#deliverSnapshot(id.from, term, await receive(pieces)) };
   }

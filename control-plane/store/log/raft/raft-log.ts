@@ -322,7 +322,7 @@ export const openRaftLog = async (options: RaftLogOptions): Promise<RaftLog> => 
       if (messages[0] !== undefined) heard.set(messages[0].from, clock.now());
       loop.receive(messages);
     },
-    beginSnapshot: (id, resumes) => loop.beginSnapshot(id, resumes),
+    beginSnapshot: (id) => loop.beginSnapshot(id),
     unreachable: (id) => loop.reportUnreachable(id),
     introduce: (peer) => loop.introduce(peer),
     peerConnected: (id) => loop.peerConnected(id),

@@ -42,11 +42,9 @@ export const raftServiceDefinition = {
 /** Metadata key of a PERMISSION_DENIED error: the caller was removed from the cluster. */
 export const REMOVED = "tswarm-removed";
 
-/**
- * Metadata keys of Snapshot. The sender sets the first one to say that it can resume a transfer, and the receiver
- * answers with the offset to start from.
- */
+/** Metadata key of Snapshot. It is always set, because a receiver of the previous release resumes no transfer without it. */
 export const SNAPSHOT_RESUMES = "tswarm-snapshot-resumes";
+/** Metadata key of the answer to Snapshot: the offset to start from. */
 export const SNAPSHOT_OFFSET = "tswarm-snapshot-offset";
 
 /**
@@ -151,8 +149,7 @@ export const raftServiceHandlers = <Caller>(
       checkCluster(clusterId);
       checkMember(caller, from);
       checkAddressed(to);
-      const resumes = call.metadata.get(SNAPSHOT_RESUMES).length > 0;
-      const receipt = host.beginSnapshot({ from, index, term: snapshotTerm }, resumes);
+      const receipt = host.beginSnapshot({ from, index, term: snapshotTerm });
       const metadata = new grpc.Metadata();
       metadata.set(SNAPSHOT_OFFSET, String(receipt.offset));
       call.sendMetadata(metadata);

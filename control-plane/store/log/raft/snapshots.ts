@@ -65,15 +65,11 @@ export class Snapshots {
 
   /**
    * Starts or resumes receiving a snapshot. Only one is received at a time: a different one replaces an incomplete
-   * transfer. `resumes`: the sender can start at an offset.
+   * transfer.
    */
-  begin(
-    id: SnapshotId,
-    resumes: boolean,
-  ): { offset: number; receive(pieces: AsyncIterable<Uint8Array>): Promise<Received> } {
+  begin(id: SnapshotId): { offset: number; receive(pieces: AsyncIterable<Uint8Array>): Promise<Received> } {
     const present = this.#incoming;
-    const continues =
-      resumes && present?.id.from === id.from && present.id.index === id.index && present.id.term === id.term;
+    const continues = present?.id.from === id.from && present.id.index === id.index && present.id.term === id.term;
     if (!continues) present?.abort();
     const incoming = continues ? present : new IncomingSnapshot(this.#disk, this.#files.snapDir, id, this.#files.keys);
     this.#incoming = incoming;

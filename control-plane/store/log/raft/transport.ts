@@ -35,8 +35,8 @@ export type TransportHost = {
   readonly raftId: number;
   readonly clusterId: string;
   receive(messages: readonly Message[]): void;
-  /** Begins to receive a snapshot. `resumes`: the sender can start at an offset. */
-  beginSnapshot(id: SnapshotId, resumes: boolean): SnapshotReceipt;
+  /** Begins to receive a snapshot. */
+  beginSnapshot(id: SnapshotId): SnapshotReceipt;
   /** Messages to that member could not be sent. */
   unreachable(id: number): void;
   /** Remembers a member whose addition is not in this member's log yet, so that it can be answered. */
