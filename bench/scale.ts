@@ -3,13 +3,21 @@
 // Usage: node bench/scale.ts [nodes = 1000] [tasks = 1000,10000,100000]
 import { spawnSync } from "node:child_process";
 import { setFlagsFromString } from "node:v8";
-import { LARGE_LEADER_HEAP_GROWTH, LARGE_LEADER_SESSIONS } from "#base/node/manager-heap.ts";
+import {
+  LARGE_LEADER_HEAP_GROWTH,
+  LARGE_LEADER_SESSIONS,
+  MANAGER_BUFFER_ACCOUNTING,
+  MANAGER_YOUNG_GENERATION,
+} from "#base/node/manager-heap.ts";
+import { OPTIMIZE_LATER } from "#base/node/optimize-later.ts";
 import { createNetwork, createService, updateService } from "#control-plane/operations/index.ts";
-import { MANAGER_HEAP } from "#node-agent/cluster/manager/manager-process.ts";
 import { NetworkSpec, PortConfig, ServiceSpec, type Task, TaskState } from "#proto/gen/types.ts";
 import { isLost } from "#proto/model/node.ts";
 import { type Cost, createLeader, IMAGE, type Leader } from "#test-cluster/release/scale/leader.ts";
 import { spread } from "./measure/figures.ts";
+
+/** All flags of V8 with which a manager works. */
+const MANAGER_HEAP = [MANAGER_YOUNG_GENERATION, MANAGER_BUFFER_ACCOUNTING, ...OPTIMIZE_LATER];
 
 // The longest turns depend on the settings of the garbage collector, so they must be those of a manager.
 if (!MANAGER_HEAP.every((flag) => process.execArgv.includes(flag))) {

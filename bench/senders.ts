@@ -9,7 +9,7 @@ import { Reconciler } from "#net/exec/reconciler.ts";
 import { scratchHost } from "#net/exec/testing/scratch-host.ts";
 import { runNft } from "#net/kernel/nft.ts";
 import { renderInterimElements } from "#net/plan/nat/ruleset.ts";
-import { planHost } from "#net/plan/plan-host.ts";
+import { planHost } from "#net/plan/testing/plans.ts";
 import { attach, container, emptyHost, host, overlayNetwork } from "#net/plan/testing/testdata.ts";
 import { sleep } from "#test-cluster/harness/namespaces/system.ts";
 import { printFigures, spread } from "./measure/figures.ts";

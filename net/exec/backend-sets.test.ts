@@ -15,7 +15,7 @@ import type { HostNetworks, PublishedPort, VirtualService } from "#net/model/hos
 import { renderDifference } from "#net/plan/differences.ts";
 import { renderInterimElements } from "#net/plan/nat/ruleset.ts";
 import type { Op } from "#net/plan/op.ts";
-import { planHost } from "#net/plan/plan-host.ts";
+import { planHost } from "#net/plan/testing/plans.ts";
 import {
   attach,
   bridgeNetwork,

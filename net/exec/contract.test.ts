@@ -13,7 +13,8 @@ import type { HostNetworks } from "#net/model/host-networks.ts";
 import { type EspPolicy, type HostState, MAIN_TABLE } from "#net/model/host-state.ts";
 import { makeRuleset } from "#net/plan/nat/ruleset.ts";
 import type { NetOp } from "#net/plan/op.ts";
-import { planHost, planTarget, targetOf } from "#net/plan/plan-host.ts";
+import { planTarget, targetOf } from "#net/plan/plan-host.ts";
+import { planHost } from "#net/plan/testing/plans.ts";
 import {
   attach,
   bridgeNetwork,

@@ -4,8 +4,8 @@ import { KernelModel } from "#net/exec/kernel-model.ts";
 import type { HostNetwork, HostNetworks } from "#net/model/host-networks.ts";
 import type { HostState } from "#net/model/host-state.ts";
 import { containerNs, overlayNs, peerNsOfMark } from "#net/model/ifname.ts";
-import { planHost } from "#net/plan/plan-host.ts";
 import { render } from "#net/plan/render.ts";
+import { planHost } from "#net/plan/testing/plans.ts";
 import {
   attach,
   bridgeNetwork,

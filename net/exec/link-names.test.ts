@@ -6,9 +6,8 @@ import { scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
 import { canonicalOptions } from "#net/model/driver-options.ts";
 import { withoutInvalid } from "#net/model/valid-networks.ts";
 import { quotedLink } from "#net/plan/nat/ruleset.ts";
-import { planHost } from "#net/plan/plan-host.ts";
-import { renderPlan } from "#net/plan/render.ts";
 import { EXAMPLES } from "#net/plan/testing/example-hosts.ts";
+import { planHost, renderPlan } from "#net/plan/testing/plans.ts";
 import { emptyHost } from "#net/plan/testing/testdata.ts";
 
 const NAME = "com.docker.network.bridge.name";

@@ -2,9 +2,8 @@ import { expect } from "chai";
 import type { HostNetworks } from "#net/model/host-networks.ts";
 import { withoutInvalid } from "#net/model/valid-networks.ts";
 import { renderInterimElements } from "#net/plan/nat/ruleset.ts";
-import { planHost } from "#net/plan/plan-host.ts";
-import { renderPlan } from "#net/plan/render.ts";
 import { EXAMPLES } from "#net/plan/testing/example-hosts.ts";
+import { planHost, renderPlan } from "#net/plan/testing/plans.ts";
 import { emptyHost } from "#net/plan/testing/testdata.ts";
 
 const ABSURD: Readonly<Record<string, readonly unknown[]>> = {

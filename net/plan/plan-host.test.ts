@@ -4,9 +4,8 @@ import { CIPHERS, POLICY_PRIORITY } from "#net/model/encryption.ts";
 import { INGRESS_ROUTES, MASKED_RULE_PROTOCOL, ROUTE_PROTOCOL } from "#net/model/host-state.ts";
 import { LINK_GROUP } from "#net/model/ifname.ts";
 import type { Op } from "#net/plan/op.ts";
-import { planHost } from "#net/plan/plan-host.ts";
-import { renderPlan } from "#net/plan/render.ts";
 import { EXAMPLES, type Example } from "#net/plan/testing/example-hosts.ts";
+import { planHost, renderPlan } from "#net/plan/testing/plans.ts";
 import { emptyHost } from "#net/plan/testing/testdata.ts";
 
 const GOLDEN = new URL("../../docs/reference/plans.md", import.meta.url);

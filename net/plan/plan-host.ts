@@ -46,10 +46,6 @@ const DRIVERS: { readonly [K in Driver]: PlanNetwork } = {
   ipvlan: planMacvlan,
 };
 
-/** The operations that give this host the desired networks, in the order of execution. */
-export const planHost = (desired: HostNetworks, observed: HostState, limits: Limits = LIMITS): readonly NetOp[] =>
-  planTarget(targetOf(desired, observed, limits), observed);
-
 /**
  * A bridge has at most 1,023 ports (linux/net/bridge/br_private.h, BR_PORT_BITS). Some are reserved for links other
  * than those of containers.

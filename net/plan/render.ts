@@ -95,8 +95,6 @@ export const render = (op: NetOp): string => {
   }
 };
 
-export const renderPlan = (ops: readonly NetOp[]): string => ops.map((op) => `${render(op)}\n`).join("");
-
 /** For example "vip_10_1_0_100 + 10.1.0.9 - 10.1.0.2". */
 const renderBackendChange = (change: BackendSetChange): string => {
   const { added, removed } = backendsOf(change);

@@ -64,9 +64,6 @@ export const fullKey = <Kind extends ItemKind>(networkId: string, key: ShortKey<
 /** The id of the network, if the item belongs to one. */
 export const networkOfKey = (key: ViewKey): string | undefined => key.split("/")[1];
 
-export const hasKind = <Kind extends ItemKind>(key: ViewKey, kind: Kind): key is ViewKey<Kind> =>
-  key.split("/", 1)[0] === kind;
-
 /** An item with a typed key. */
 export type ViewItem = Assignment & { readonly key: ViewKey };
 

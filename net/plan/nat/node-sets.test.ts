@@ -1,8 +1,8 @@
 import { expect } from "chai";
 import { KernelModel } from "#net/exec/kernel-model.ts";
 import type { HostNetworks } from "#net/model/host-networks.ts";
-import { planHost } from "#net/plan/plan-host.ts";
 import { meshHost } from "#net/plan/testing/mesh-host.ts";
+import { planHost } from "#net/plan/testing/plans.ts";
 import { emptyHost } from "#net/plan/testing/testdata.ts";
 
 const opsBetween = (from: HostNetworks, to: HostNetworks): string[] => {

@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import type { MeshMember } from "#net/model/host-networks.ts";
-import { planHost } from "#net/plan/plan-host.ts";
 import { meshHost } from "#net/plan/testing/mesh-host.ts";
+import { planHost } from "#net/plan/testing/plans.ts";
 import { attach, container, emptyHost, host, macOf, overlayNetwork } from "#net/plan/testing/testdata.ts";
 
 describe("routing mesh", () => {

@@ -2,7 +2,7 @@ import { expect } from "chai";
 import { KernelModel } from "#net/exec/kernel-model.ts";
 import type { HostNetworks } from "#net/model/host-networks.ts";
 import { transitsOf } from "#net/plan/overlay/transit.ts";
-import { planHost } from "#net/plan/plan-host.ts";
+import { planHost } from "#net/plan/testing/plans.ts";
 import { emptyHost, host, NODE, overlayNetwork } from "#net/plan/testing/testdata.ts";
 
 const withVnis = (transitRange: string, ...vnis: readonly number[]): HostNetworks =>

@@ -9,8 +9,7 @@ import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
 import { processStat } from "#base/linux/pidfd.ts";
 import type { Logger } from "#base/log.ts";
-import { MANAGER_BUFFER_ACCOUNTING, MANAGER_YOUNG_GENERATION } from "#base/node/manager-heap.ts";
-import { OPTIMIZE_LATER } from "#base/node/optimize-later.ts";
+import { MANAGER_YOUNG_GENERATION } from "#base/node/manager-heap.ts";
 import { mainThreadTimes } from "#base/node/thread-times.ts";
 import { type Condition, startWatchdog, type Watchdog } from "#base/watchdog.ts";
 
@@ -77,9 +76,6 @@ const serveKeys = (child: ChildProcess, lock: ManagerLock, logger: Logger, { sen
     send(keep(wanted) ? { kept: request } : { refused: request });
   });
 };
-
-/** All flags of V8 with which a manager works. */
-export const MANAGER_HEAP = [MANAGER_YOUNG_GENERATION, MANAGER_BUFFER_ACCOUNTING, ...OPTIMIZE_LATER];
 
 const end = (child: ChildProcess, clock: Clock): Promise<void> =>
   new Promise((resolve) => {

@@ -3,8 +3,8 @@ import { KernelModel } from "#net/exec/kernel-model.ts";
 import { contains } from "#net/model/cidr.ts";
 import { emptyHostNetworks } from "#net/model/host-networks.ts";
 import { freshNamespace } from "#net/model/host-state.ts";
-import { planHost } from "#net/plan/plan-host.ts";
 import { render } from "#net/plan/render.ts";
+import { planHost } from "#net/plan/testing/plans.ts";
 import { TunnelPeer } from "#proto/gen/tunnel.ts";
 import { dataPathIn, hasConnected } from "./desired.ts";
 

@@ -4,7 +4,7 @@ import { crc32 } from "node:zlib";
 import { nodeView } from "#control-plane/nodes/view/testing/node-view.ts";
 import type { View } from "#node-agent/cluster/session/view.ts";
 import { Assignment, Assignments_Kind, ManagerMessage } from "#proto/gen/dispatcher.ts";
-import { hasKind, type ViewKey } from "#proto/node-view/keys.ts";
+import type { ViewKey } from "#proto/node-view/keys.ts";
 import { changesOf } from "#proto/node-view/network-items.ts";
 import type { ServerEnd } from "#test-cluster/simulators/control-plane/grpc.ts";
 import type { ManagerInstance } from "#test-cluster/simulators/control-plane/manager.ts";
@@ -36,7 +36,7 @@ const total = (sums: Iterable<number>): number => {
 };
 
 /** Items that the dispatcher adds itself, which are not part of the computed view: docs/design/networking.md. */
-const isAddedByDispatcher = (key: ViewKey): boolean => hasKind(key, "drained");
+const isAddedByDispatcher = (key: ViewKey): boolean => key.startsWith("drained/");
 
 export class SentViews {
   readonly #world: World;
