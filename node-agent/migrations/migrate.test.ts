@@ -5,12 +5,14 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { expect } from "chai";
 import { silentLogger } from "#base/log.ts";
+import { readReplacedFile } from "#base/node/replaced-file.ts";
 import { baseName } from "#node-agent/build/build-configuration.ts";
-import { loadView, unknownView, withChecksum } from "#node-agent/cluster/session/view.ts";
+import { loadView, messageIn, unknownView, withChecksum } from "#node-agent/cluster/session/view.ts";
 import { readRecord } from "#node-agent/containers/runtime/container-record.ts";
 import { loadTasks, saveTask } from "#node-agent/tasks/reconcile/task-files.ts";
 import { Assignments, Assignments_Kind } from "#proto/gen/dispatcher.ts";
-import { Task } from "#proto/gen/types.ts";
+import { IngressAddress, Network, Task } from "#proto/gen/types.ts";
+import { ADDRESS_LIST_TAG } from "#proto/model/earlier-shapes.ts";
 import { DEFAULT_LIMITS } from "#specs/container/logging.ts";
 import { migrateFolders } from "./migrate.ts";
 
@@ -121,6 +123,21 @@ describe("old files of the agent", () => {
     const { services, published } = loadView(join(dataDir, "view.bin"));
     const addresses = [...services, ...published].map(([key, { backends }]) => `${key} ${backends[0]?.ipv4}`);
     expect(addresses).to.deep.equal(["service/n/web 10.0.0.5", "publish/in/web 10.0.0.5"]);
+  });
+
+  it("a view that lists the nodes' addresses in its network gets their endpoints, once", async () => {
+    const entry = IngressAddress.encode({ networkId: "node1", ipv4: "10.0.0.2", ipv6: "" }).finish();
+    const _unknownFields = { [ADDRESS_LIST_TAG]: [Uint8Array.of(entry.length, ...entry)] };
+    const value = { ...Network.fromPartial({ id: "in" }), _unknownFields };
+    const message = Assignments.fromPartial({ kind: Assignments_Kind.COMPLETE });
+    message.put.push({ key: "network/in", item: { $case: "network", value } });
+    write("view.bin", withChecksum(Assignments.encode(message).finish()));
+    await migrate();
+    rmSync(join(dataDir, "migrations"));
+    await migrate();
+    const [, ...added] = Assignments.decode(messageIn(readReplacedFile(join(dataDir, "view.bin"))!)!).put;
+    expect(added).to.have.length(1);
+    expect(added[0]!.item!.value).to.include({ networkId: "in", nodeId: "node1", ipv4: "10.0.0.2" });
   });
 
   it("a damaged view gets no checksum", async () => {
