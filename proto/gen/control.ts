@@ -2359,7 +2359,7 @@ export interface ProbeResult {
   page?:
     | HttpPage
     | undefined;
-  /** how long a request could take. Agents without this field wait at most 10 s */
+  /** how long a request could take */
   timeoutMs?:
     | number
     | undefined;
@@ -2489,7 +2489,7 @@ export interface GetRepeatWindowRequest {
 }
 
 export interface GetRepeatWindowResponse {
-  /** the first attempt must have begun less than this long ago; 0 while a node is too old */
+  /** the first attempt must have begun less than this long ago */
   windowMs: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }

@@ -145,7 +145,7 @@ const removeImages = async ({ access, broker, clock, stack, call, result }: Remo
   await Promise.all([...state.all("node")].map(removeOn));
 };
 
-/** Throws TswarmError: conflict (the stack has services), unsupported (a node is too old). */
+/** Throws TswarmError: conflict (the stack has services). */
 export const removeStackData = async (
   parts: Parts,
   { name: stack, volumes, images }: RemoveStackDataRequest,

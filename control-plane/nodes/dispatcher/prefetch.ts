@@ -5,10 +5,7 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import type { UsedImage } from "#proto/model/used-images.ts";
 
 export type Prefetch = {
-  /**
-   * Resolves when the node has the image. Rejects with the node's error, with `unsupported` if its version is too old, and
-   * with a retryable error if it has not answered.
-   */
+  /** Resolves when the node has the image. Rejects with the node's error, and with a retryable one if it has not answered. */
   fetch(nodeId: string, image: UsedImage, signal: AbortSignal): Promise<void>;
   /** Whether the node is getting this image at the leader's request, so that it may ask other nodes for it. */
   isRequested(nodeId: string, digest: string): boolean;

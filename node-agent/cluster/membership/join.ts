@@ -44,13 +44,6 @@ const registerAt = async (
   const request = { csrPem: Buffer.from(csrPem), token, nodeId, hostname, addr, addrIsDefault, tunnel, site, host };
   const issue = () => createClient(CaDefinition, channel).issueCertificate(request, { deadlineMs: DEADLINE_MS });
   const answer = await retryJoin(parts.clock, parts.logger, BUSY_MANAGER, issue).finally(() => channel.close());
-  if ((tunnel || site) && answer.spec === undefined)
-    throw fieldError(
-      "unsupported",
-      tunnel ? "tunnel" : "site",
-      "the managers are too old for it",
-      "Run `tsctl cluster upgrade`",
-    );
   return { identity: issuedIdentity(keyPem, answer), answer };
 };
 
