@@ -33,8 +33,8 @@ const decode = (bytes: Uint8Array): string => {
  * with the reason if the file is too large, or neither UTF-8 nor UTF-16 with this mark: unknown characters would be replaced
  * silently, for example in a password.
  */
-export const decodeText = (bytes: Uint8Array, maxBytes: number = MAX_TEXT_FILE_BYTES): string => {
-  if (bytes.length > maxBytes) throw new Error(`it has more than ${maxBytes / 2 ** 20} MiB`);
+export const decodeText = (bytes: Uint8Array): string => {
+  if (bytes.length > MAX_TEXT_FILE_BYTES) throw new Error(`it has more than ${MAX_TEXT_FILE_BYTES / 2 ** 20} MiB`);
   const text = decode(bytes);
   // UTF-16 without the mark is often valid UTF-8. PowerShell's `>>` appends it to files in any encoding.
   if (text.includes("\0")) throw new Error(`it is not a text in UTF-8 (line ${lineOf(text, "\0")} has a zero byte)`);

@@ -80,8 +80,8 @@ const LOOK_TEXTS: Readonly<Record<Look, string>> = {
   unknown: "its node is down",
 };
 
-export const taskTitle = ({ task, look, error }: Task, node = ""): string =>
-  [taskName(task.name), node, LOOK_TEXTS[look], shortImage(task.image), error].filter(Boolean).join(" · ");
+export const taskTitle = ({ task, look, error }: Task): string =>
+  [taskName(task.name), LOOK_TEXTS[look], shortImage(task.image), error].filter(Boolean).join(" · ");
 
 const MAX_SQUARES = 16;
 const PARTS: readonly Look[] = ["failed", "unknown", "starting", "new", "old", "running", "completed"];

@@ -69,14 +69,8 @@ export const matchesPort = (port: PortConfig, given: PortConfig): boolean =>
   (given.published === 0 || port.published === given.published) &&
   (given.hostIp === "" || hasHostIp(port, given));
 
-/** Adds and removes ports. An added port replaces an existing one with the same published port. */
-export const changePorts = (
-  current: readonly PortConfig[],
-  added: readonly PortConfig[],
-  removed: readonly PortConfig[],
-): PortConfig[] => [
-  ...current.filter(
-    (p) => !removed.some((given) => matchesPort(p, given)) && !added.some((other) => isSameBinding(p, other)),
-  ),
+/** An added port replaces an existing one with the same published port. */
+export const addPorts = (current: readonly PortConfig[], added: readonly PortConfig[]): PortConfig[] => [
+  ...current.filter((p) => !added.some((other) => isSameBinding(p, other))),
   ...added,
 ];

@@ -25,7 +25,7 @@ import { parseUlimit, readUlimit, renderUlimit } from "#specs/container/ulimits.
 import { type FlagReader, flagItems } from "#specs/flags/amounts.ts";
 import { parseMount, renderMount } from "#specs/flags/mounts.ts";
 import { parseNetwork, renderNetwork } from "#specs/flags/networks.ts";
-import { changePorts, matchesPort, parsePublish, renderPublish } from "#specs/flags/ports.ts";
+import { addPorts, matchesPort, parsePublish, renderPublish } from "#specs/flags/ports.ts";
 import { parseReservation, renderGenericResource } from "#specs/generic-resources.ts";
 import { formatSize, splitPair } from "#specs/quantities.ts";
 import { isRouteText } from "#specs/route/text.ts";
@@ -323,7 +323,7 @@ export const published: List<PortConfig[], PortConfig> = {
   ...arrayOf("<port>", "<target>"),
   accepts: (written) => !isRouteText(written),
   fromFlag: ({ issues }, flag, written) => parsePublish(flag, written, issues),
-  add: (current, added) => changePorts(current, added, []),
+  add: addPorts,
   removes: ({ issues }, flag, written) => {
     const given = parsePublish(flag, written, issues);
     return (port) => given.some((pattern) => matchesPort(port, pattern));

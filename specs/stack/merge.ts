@@ -83,9 +83,9 @@ const mergeAny: Rule = (base, over, path) => {
 };
 
 const after =
-  (convert: (node: Node) => Node, rule: Rule = mergeAny): Rule =>
+  (convert: (node: Node) => Node): Rule =>
   (base, over, path) =>
-    rule({ ...base, node: convert(base.node) }, { ...over, node: convert(over.node) }, path);
+    mergeAny({ ...base, node: convert(base.node) }, { ...over, node: convert(over.node) }, path);
 
 const pairs = after((node) => asMapping(node, pair));
 const names = after((node) => asMapping(node, (item) => [item.text, nothing(item)]));

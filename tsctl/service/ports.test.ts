@@ -2,7 +2,8 @@ import { expect } from "chai";
 import type { Issue } from "#base/errors.ts";
 import { PortConfig, PortMode, PortProtocol } from "#proto/gen/types.ts";
 import { splitFields } from "#specs/flags/csv.ts";
-import { changePorts, parsePublish } from "#specs/flags/ports.ts";
+import { parsePublish } from "#specs/flags/ports.ts";
+import { changedServiceSpec, newServiceSpec } from "#specs/flags/service.ts";
 import { portLines, servicePorts, taskPorts } from "#tsctl/service/ports.ts";
 import { FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
@@ -56,7 +57,7 @@ describe("flag --publish", () => {
       expect(issues[0]!.remedy).not.to.equal("");
     });
 
-  const current = [...parse("8080:80"), ...parse("8081:80"), ...parse("8080:80/udp"), ...parse("443")];
+  const current = newServiceSpec("i", [], { publish: ["8080:80", "8081:80", "8080:80/udp", "443"] }, { env: {} });
   const changed: [string[], string[], string][] = [
     [[], ["80"], "*:0->443/tcp, *:8080->80/udp"],
     [[], ["8081:80"], "*:0->443/tcp, *:8080->80/tcp, *:8080->80/udp"],
@@ -65,8 +66,10 @@ describe("flag --publish", () => {
     [["9090:80"], ["80"], "*:0->443/tcp, *:9090->80/tcp, *:8080->80/udp"],
   ];
   for (const [add, remove, expected] of changed)
-    it(`adds ${JSON.stringify(add)} and removes ${JSON.stringify(remove)}`, () =>
-      expect(servicePorts(changePorts(current, add.flatMap(parse), remove.flatMap(parse)))).to.equal(expected));
+    it(`adds ${JSON.stringify(add)} and removes ${JSON.stringify(remove)}`, () => {
+      const { ports } = changedServiceSpec(current, { publishAdd: add, publishRm: remove }, { env: {} });
+      expect(servicePorts(ports)).to.equal(expected);
+    });
 
   it("reads quoted fields", () =>
     expect(splitFields('name=a,"driver-opt=k=1,2","say ""x""",')).to.deep.equal([

@@ -19,7 +19,7 @@ import {
   UpdateOrder,
 } from "#proto/gen/types.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
-import { changePorts, parsePublish } from "#specs/flags/ports.ts";
+import { addPorts, parsePublish } from "#specs/flags/ports.ts";
 
 let ids = 0;
 const ctx: WriteContext = { now: 1_000, newId: () => `id${String(ids++).padStart(4, "0")}` };
@@ -397,7 +397,7 @@ describe("ports on a bridge with host_binding_ipv4", () => {
       ["", LOCAL],
     ]) {
       const added = parsePublish("--publish-add", `published=81,target=90,mode=host${field}`, []);
-      const next = update(state, (before) => ({ ...before, ports: changePorts(before.ports, added, []) }));
+      const next = update(state, (before) => ({ ...before, ports: addPorts(before.ports, added) }));
       expect(addresses(next)).to.eql([address]);
     }
   });
