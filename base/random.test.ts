@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { newId } from "#base/ids.ts";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 
 describe("seeded random", () => {
   it("gives the same numbers for the same seed, and different ones for similar seeds", () => {

@@ -4,14 +4,6 @@
  */
 export type Steps<T> = Generator<void, T>;
 
-/** Runs all remaining steps at once. */
-export const finish = <T>(steps: Steps<T>): T => {
-  for (;;) {
-    const step = steps.next();
-    if (step.done) return step.value;
-  }
-};
-
 /** A step of an operation that changes many objects has this many. It takes some 10 ms. */
 const OBJECTS_PER_STEP = 20;
 

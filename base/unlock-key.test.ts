@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { newUnlockKey, parseUnlockKey } from "#base/unlock-key.ts";
 
 describe("unlock key", () => {

@@ -5,7 +5,7 @@
 // Usage, as root: node bench/https.ts [seconds for each comparison = 30] [number of the first of three clusters = 81]
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import type { Route } from "#proto/gen/route.ts";
 import { RequestLogsRequest } from "#proto/gen/traffic.ts";
 import { tsctl } from "#test-cluster/harness/namespaces/cluster.ts";

@@ -5,7 +5,7 @@ import { expect } from "chai";
 import { writeFileDurably } from "#base/node/files.ts";
 import { deleteIdentity, loadIdentity, lockedSubject, saveIdentity } from "#base/node/identity-files.ts";
 import { createCa, createKeyAndRequest, issueCertificate } from "#base/node/x509.ts";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { newUnlockKey } from "#base/unlock-key.ts";
 
 describe("files of a node", () => {

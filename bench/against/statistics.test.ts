@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
-import { type Random, seededRandom } from "#base/random.ts";
+import type { Random } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { criticalT, differenceOf, type Pair } from "./statistics.ts";
 
 const FIGURES = 15;

@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { silentLogger as logger } from "#base/log.ts";
-import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { versionWarnings } from "#control-plane/api/quorum/status.ts";
 import { STEPS } from "#control-plane/state/migrations/steps.ts";
 import { createState } from "#control-plane/state/state.ts";

@@ -1,8 +1,8 @@
 // Runs the change of keys with simulated nodes, which apply the state and publish their keys after random delays.
 import { expect } from "chai";
 import { silentLogger } from "#base/log.ts";
-import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { beginRekey, encryptionOf } from "#control-plane/operations/networks/encryption.ts";
 import { createFakeCluster, makeKey, makeNetwork } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { type Encryption, NodeState } from "#proto/gen/types.ts";

@@ -3,8 +3,9 @@
 import { expect } from "chai";
 import fc from "fast-check";
 import { realClock } from "#base/node/system.ts";
-import { type Random, seededRandom } from "#base/random.ts";
+import type { Random } from "#base/random.ts";
 import { repetitions } from "#base/testing/repetitions.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { createState } from "#control-plane/state/state.ts";
 import { TABLE_NAMES } from "#control-plane/state/tables.ts";
 import { hashState } from "#control-plane/state/testing/hash.ts";

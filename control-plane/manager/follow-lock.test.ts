@@ -7,7 +7,7 @@ import { expect } from "chai";
 import { silentLogger } from "#base/log.ts";
 import { digestOfKey, loadIdentity, lockedSubject, type Membership, saveIdentity } from "#base/node/identity-files.ts";
 import { createCa, createKeyAndRequest, issueCertificate } from "#base/node/x509.ts";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { newUnlockKey } from "#base/unlock-key.ts";
 import { followLock } from "#control-plane/manager/follow-lock.ts";
 import type { State } from "#control-plane/state/types.ts";

@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import fc from "fast-check";
-import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { encodeCommand } from "#control-plane/state/codec.ts";
 import { createState } from "#control-plane/state/state.ts";
 import { createMemoryLog } from "#control-plane/store/log/testing/memory-log.ts";

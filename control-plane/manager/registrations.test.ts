@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { silentLogger } from "#base/log.ts";
-import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { applyNodeSession, joinNode } from "#control-plane/operations/index.ts";
 import { createState } from "#control-plane/state/state.ts";
 import { createMemoryLog, member } from "#control-plane/store/log/testing/memory-log.ts";

@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
-import { finish } from "#base/steps.ts";
+import { finish } from "#base/testing/finish-steps.ts";
 import { allocate } from "#control-plane/allocator/allocate.ts";
 import { orchestrate } from "#control-plane/orchestrator/orchestrate.ts";
 import { createState } from "#control-plane/state/state.ts";
@@ -23,7 +23,7 @@ import {
 } from "#proto/gen/types.ts";
 import { selectVolumes } from "#specs/filters.ts";
 import { locateInFile } from "#specs/stack/locate.ts";
-import { parseStack } from "#specs/stack/parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 import * as ops from "./index.ts";
 
 let ids = 0;

@@ -4,7 +4,7 @@ import { createFakeCluster, type FakeCluster, setSpec } from "#control-plane/orc
 import { Network, NodeAvailability } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { isRunning } from "#proto/model/task.ts";
-import { parseStack } from "#specs/stack/parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 
 /** The proxy and the database have no network in common. */
 const deploy = (cluster: FakeCluster, { db = "", proxy = "", network = "" } = {}): void => {

@@ -1,6 +1,6 @@
 import { expect } from "chai";
-import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { createState } from "#control-plane/state/state.ts";
 import type { Tx } from "#control-plane/state/types.ts";
 import { MAX_PROPOSAL_BYTES } from "#control-plane/store/log/limits.ts";

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { dhcpClient, type Identity } from "./client.ts";
 import { type ClientState, newClient, type Step } from "./client-state.ts";
 import { OPTION } from "./message.ts";

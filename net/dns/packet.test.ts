@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { decode, encode } from "dns-packet";
 import fc from "fast-check";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { parseQuery, RCODE, response, upstreamQuery } from "./packet.ts";
 import { fitted, lifetimesOf, questionOf } from "./wire.ts";
 import { resolve } from "./zone.ts";

@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import fc from "fast-check";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { familyOf, parseAddress } from "#net/model/cidr.ts";
 import type { DnsBackend, DnsService } from "#net/model/dns.ts";
 import { NetworkNames } from "./network-names.ts";

@@ -4,7 +4,8 @@
 
 import { once } from "node:events";
 import { expect } from "chai";
-import { type Random, seededRandom } from "#base/random.ts";
+import type { Random } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { execute } from "#net/exec/executor.ts";
 import { Kernel } from "#net/exec/kernel.ts";
 import { learnSysctls, observe } from "#net/exec/observe.ts";

@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import type { TswarmError } from "#base/errors.ts";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { newJoinToken, parseJoinToken } from "#proto/model/join-token.ts";
 
 describe("join token", () => {

@@ -11,7 +11,7 @@ import {
 } from "#proto/gen/types.ts";
 import { changedServiceSpec, type Flags, newServiceSpec } from "#specs/flags/service.ts";
 import { checkServiceSpec } from "#specs/service.ts";
-import { parseStack } from "#specs/stack/parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 
 const context = { env: { HERE: "yes" }, networkId: (name: string) => (name === "backend" ? "id1" : name) };
 const attached = NetworkAttachmentConfig.fromPartial;

@@ -6,8 +6,9 @@ import { changedServiceSpec, type Flags, newServiceSpec } from "#specs/flags/ser
 import { checkNetworkSpec } from "#specs/network/network.ts";
 import { checkServiceSpec } from "#specs/service.ts";
 import { serviceChanges } from "#specs/spec-changes.ts";
-import { parseStack, type Stack } from "#specs/stack/parse.ts";
+import type { Stack } from "#specs/stack/parse.ts";
 import { renderStack } from "#specs/stack/render.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 import { lineToAdd } from "./remedy.ts";
 import { ruleTexts } from "./rule-text.ts";
 import { MAX_PEER_LENGTH, MAX_POLICY_PORTS } from "./rules.ts";

@@ -8,7 +8,7 @@ import { runRequest } from "#specs/flags/container.ts";
 import { renderPublish } from "#specs/flags/ports.ts";
 import { changedServiceSpec, newServiceSpec } from "#specs/flags/service.ts";
 import { checkServiceSpec } from "#specs/service.ts";
-import { parseStack } from "#specs/stack/parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 import { renderRoute } from "./text.ts";
 
 const create = (...publish: string[]): ServiceSpec =>

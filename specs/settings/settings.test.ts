@@ -10,7 +10,7 @@ import { flagsOf, type SettingCommand } from "#specs/settings/flags.ts";
 import type { Setting } from "#specs/settings/setting.ts";
 import { valueAt } from "#specs/settings/spec-path.ts";
 import { SETTINGS } from "#specs/settings/table.ts";
-import { parseStack } from "#specs/stack/parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 
 const word = fc.stringMatching(/^[a-z][a-z0-9]{0,8}$/);
 const path = word.map((name) => `/${name}`);

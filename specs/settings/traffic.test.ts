@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { changedServiceSpec } from "#specs/flags/service.ts";
 import { withDefaults } from "#specs/service.ts";
-import { parseStack } from "#specs/stack/parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 
 const specOf = (keys) =>
   parseStack(`volumes: { data: {} }\nservices:\n  web: { image: web, ${keys} }`, { name: "shop" }).services[0];

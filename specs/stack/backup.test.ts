@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { checkServiceSpec } from "#specs/service.ts";
 import { serviceChanges } from "#specs/spec-changes.ts";
-import { parseStack } from "./parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 
 const parse = (volume, mounts = "[data:/data]") =>
   parseStack(`services:\n  db: { image: db, volumes: ${mounts} }\nvolumes:\n  data: ${volume}\n`, { name: "s" });

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { parseStack } from "#specs/stack/parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 
 const list = (length: number, item: (i: number) => string): string => Array.from({ length }, (_, i) => item(i)).join();
 const service = (keys: string): string => `services: {a: {image: i, ${keys}}}`;

@@ -1,6 +1,7 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: the files have variables with this syntax
 import { expect } from "chai";
-import { parseStack, type Stack } from "#specs/stack/parse.ts";
+import type { Stack } from "#specs/stack/parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 
 for (const [path, keys] of [
   ["/d/.env", "environment: [A]"],

@@ -1,8 +1,9 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: stack files have variables with this syntax
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
-import { parseStack, type Stack } from "#specs/stack/parse.ts";
+import type { Stack } from "#specs/stack/parse.ts";
 import { renderStack } from "#specs/stack/render.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 
 type Files = Readonly<Record<string, string>>;
 

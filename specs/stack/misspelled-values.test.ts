@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { parseStack } from "#specs/stack/parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 
 const parse = (service: string, network = ""): ReturnType<typeof parseStack> =>
   parseStack(`services: { a: { image: i, ${service} } }\nnetworks: { default: { ${network} } }`, { name: "s" });

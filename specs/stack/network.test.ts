@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import { NetworkSpec } from "#proto/gen/types.ts";
-import { parseStack } from "#specs/stack/parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 
 const parse = (network: string) =>
   parseStack(`services: { a: { image: i, networks: [n] } }\nnetworks:\n  n: ${network}`, { name: "s" }).networks[0];

@@ -16,7 +16,7 @@ import {
   ServiceMode,
   UpdateOrder,
 } from "#proto/gen/types.ts";
-import { parseStack } from "#specs/stack/parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 
 /** Without columns, which one test checks for all. */
 const refusals = (yaml: string, env: Record<string, string> = {}): string[] => {

@@ -175,12 +175,14 @@ export type Draft = Pick<Stack, "name" | "env" | "directory"> & {
   readonly shipsFiles: boolean;
 };
 
-/** The first half of `parseStack`. */
-export const draftStack = (files: string | readonly StackText[], options: StackOptions): Draft => {
+/**
+ * Merges stack files, and converts them to a draft for `finishStack`. Adds the overlay network `default` if a service specifies
+ * no network.
+ */
+export const draftStack = (texts: readonly StackText[], options: StackOptions): Draft => {
   const { env: shell = {}, directory, profiles = [] } = options;
   const readFile = withReadLimit(options.readFile ?? noFiles);
   const found = noFindings();
-  const texts = typeof files === "string" ? [{ name: "", text: files }] : files;
   const env = withStackName(withDotenv({ env: shell, directory, readFile }, found), texts, options, found.budget);
   const scope = { env, directory, readFile };
   const loaded = loadStack(texts, { ...scope, found });
@@ -230,7 +232,7 @@ export const draftStack = (files: string | readonly StackText[], options: StackO
   };
 };
 
-/** The second half of `parseStack`. With a project, its files are shipped. */
+/** Converts a draft to specs. With a project, its files are shipped. Throws `invalid` with an issue for each problem. */
 export const finishStack = (draft: Draft, project?: Project, deployed: Deployed = new Map()): Stack => {
   const { name: stack, env, directory, root, networks, volumes, sources } = draft;
   const { found } = root;
@@ -277,11 +279,3 @@ export const finishStack = (draft: Draft, project?: Project, deployed: Deployed 
     merged: project && directory ? withRelativeMounts(root.node, directory) : root.node,
   };
 };
-
-/**
- * Converts stack files to specs. Adds the overlay network `default` if a service specifies no network. Throws `invalid`
- * with an issue for each problem.
- * @param files the text of a single file, or several files, which are merged
- */
-export const parseStack = (files: string | readonly StackText[], options: StackOptions): Stack =>
-  finishStack(draftStack(files, options));

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { parseStack } from "./parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 
 describe("names in a stack file that differ only in case", () => {
   it("cause a warning if they are of one kind", () => {

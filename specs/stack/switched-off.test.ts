@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { parseStack } from "./parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 
 const parse = (service, volume) =>
   parseStack(`services: { db: { image: db, volumes: [data:/d], ${service} } }\nvolumes: { data: { ${volume} } }`, {

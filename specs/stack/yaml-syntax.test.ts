@@ -2,7 +2,7 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: stack files have variables with this syntax
 import { expect } from "chai";
 import type { ContainerSpec } from "#proto/gen/types.ts";
-import { parseStack } from "#specs/stack/parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 
 const read = (keys: string): ContainerSpec =>
   parseStack(`services:\n  a:\n    image: i\n    ${keys}\n`, { name: "s", directory: "/d", env: { V: "v" } })

@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { fieldError } from "#base/errors.ts";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { newUnlockKey } from "#base/unlock-key.ts";
 import { fakeControl } from "#client/testing/fake-control.ts";
 import { Cluster, type ClusterSpec } from "#proto/gen/types.ts";

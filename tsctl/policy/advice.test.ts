@@ -3,7 +3,7 @@ import { parse } from "yaml";
 import { fakeControl } from "#client/testing/fake-control.ts";
 import { DeployStackResponse, FlowsResponse } from "#proto/gen/control.ts";
 import { Network, Node, Service, Task, TaskState } from "#proto/gen/types.ts";
-import { parseStack } from "#specs/stack/parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 import { FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 const OPEN = `services:

@@ -2,7 +2,7 @@ import { expect } from "chai";
 import { fakeControl } from "#client/testing/fake-control.ts";
 import { FlowsResponse } from "#proto/gen/control.ts";
 import { Network, Node, Service } from "#proto/gen/types.ts";
-import { parseStack } from "#specs/stack/parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 import { plain } from "#tsctl/output/plain.ts";
 import { FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";
 

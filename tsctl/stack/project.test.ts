@@ -21,7 +21,7 @@ describe("shipping the files of a stack", () => {
     mkdirSync(directory);
     writeProject(directory, files);
     const deployed = new Map(before?.services.map((spec) => [spec.annotations.name, spec]));
-    const draft = draftStack(text, { name: "s", directory, env: { HOME: "/home/a", PWD: directory } });
+    const draft = draftStack([{ name: "", text }], { name: "s", directory, env: { HOME: "/home/a", PWD: directory } });
     return finishStack(draft, ships ? projectIn(directory) : undefined, deployed);
   };
   const ship = (volumes, files = {}, { more, services, ...options } = {}) =>

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { parseStack } from "#specs/stack/parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 import { stackBuilds } from "#tsctl/stack/read-builds.ts";
 
 const read = (text: string): ReturnType<typeof stackBuilds> => {

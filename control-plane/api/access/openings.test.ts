@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { twoStacks } from "#control-plane/api/access/testing/two-stacks.ts";
 import { haltOrRollBack } from "#control-plane/orchestrator/rollout/failure.ts";
-import { parseStack } from "#specs/stack/parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 
 const allows = (peer: string): string => `x-policy: { allow_from: [{ from: "${peer}" }] }`;
 const CLOSED = "x-policy: { allow_from: [] }";

@@ -1,6 +1,6 @@
 import { expect } from "chai";
-import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { createControlService } from "#control-plane/api/control/control-service.ts";
 import { registerNode } from "#control-plane/operations/index.ts";
 import { createState } from "#control-plane/state/state.ts";

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { finish } from "#base/steps.ts";
+import { finish } from "#base/testing/finish-steps.ts";
 import { deployStack } from "#control-plane/operations/index.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
 import { createFakeCluster, makeSpec, setSpec } from "#control-plane/orchestrator/testing/fake-cluster.ts";

@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import type { TswarmError } from "#base/errors.ts";
-import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { nodeHandlers } from "#control-plane/api/control/handlers/nodes.ts";
 import { createStateAccess } from "#control-plane/api/control/handlers/state-access.ts";
 import { registerNode } from "#control-plane/operations/index.ts";

@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import { realClock } from "#base/node/system.ts";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { createControlService } from "#control-plane/api/control/control-service.ts";
 import { startTestManager, type TestManager } from "#control-plane/manager/testing/manager.ts";
 import { type ControlDefinition, DeployStackRequest } from "#proto/gen/control.ts";

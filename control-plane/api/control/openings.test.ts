@@ -1,11 +1,11 @@
 import { expect } from "chai";
 import { realClock } from "#base/node/system.ts";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { createControlService } from "#control-plane/api/control/control-service.ts";
 import { startTestManager, type TestManager } from "#control-plane/manager/testing/manager.ts";
 import { DeployStackRequest, UpdateServiceRequest } from "#proto/gen/control.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
-import { parseStack } from "#specs/stack/parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 
 const NETWORKS = "networks: { default: {}, shut: { x-policy: { default: deny } }, inner: { internal: true } }";
 const policy = (text: string): string => `x-policy: { ${text} }`;

@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
-import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { APP, withBuilds } from "#control-plane/api/access/testing/built-images.ts";
 import { digestOf, stackOf, webOf } from "#control-plane/api/access/testing/two-stacks.ts";
 import { serveImage } from "#node-agent/api/streams/images.ts";

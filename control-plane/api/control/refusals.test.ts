@@ -4,7 +4,7 @@ import { TswarmError } from "#base/errors.ts";
 import { newId } from "#base/ids.ts";
 import { readCertificate } from "#base/node/pki.ts";
 import { createKeyAndRequest } from "#base/node/x509.ts";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { parseUnlockKey } from "#base/unlock-key.ts";
 import { startTestManager, type TestManager } from "#control-plane/manager/testing/manager.ts";
 import { CaDefinition } from "#proto/gen/ca.ts";

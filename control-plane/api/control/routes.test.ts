@@ -1,12 +1,12 @@
 import { expect } from "chai";
 import { realClock } from "#base/node/system.ts";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { createControlService } from "#control-plane/api/control/control-service.ts";
 import { startTestManager, type TestManager } from "#control-plane/manager/testing/manager.ts";
 import { DeployStackRequest } from "#proto/gen/control.ts";
 import { HostCertificate } from "#proto/gen/types.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
-import { parseStack } from "#specs/stack/parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 
 describe("the list of routes", () => {
   let manager: TestManager;

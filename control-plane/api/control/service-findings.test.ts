@@ -1,6 +1,6 @@
 // From the calls for services to what `tsctl status` says about them.
 import { expect } from "chai";
-import { finish } from "#base/steps.ts";
+import { finish } from "#base/testing/finish-steps.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
 import { findingsOf } from "#diagnosis/findings/findings.ts";

@@ -2,7 +2,7 @@
 import { type Client, Server, ServerCredentials } from "@grpc/grpc-js";
 import { expect } from "chai";
 import { realClock } from "#base/node/system.ts";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { createQuorumService } from "#control-plane/api/quorum/quorum-service.ts";
 import { createState } from "#control-plane/state/state.ts";
 import { createMemoryLog, type MemoryLog, member } from "#control-plane/store/log/testing/memory-log.ts";

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { ServiceSpec } from "#proto/gen/types.ts";
 import { decideReplicas } from "./decide-replicas.ts";
 

@@ -6,7 +6,7 @@ import { silentLogger } from "#base/log.ts";
 import { type CertificateRole, certificateDigest } from "#base/node/pki.ts";
 import { realClock } from "#base/node/system.ts";
 import { createCa, createKeyAndRequest, issueCertificate } from "#base/node/x509.ts";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { createUserServices } from "#control-plane/api/access/user-services.ts";
 import { addClusterServices } from "#control-plane/api/cluster-services.ts";
 import { createControlService } from "#control-plane/api/control/control-service.ts";

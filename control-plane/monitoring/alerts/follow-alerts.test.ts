@@ -2,8 +2,8 @@
 
 import { expect } from "chai";
 import { silentLogger } from "#base/log.ts";
-import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { addReceiver, removeReceiver } from "#control-plane/operations/cluster/alerts.ts";
 import { createState } from "#control-plane/state/state.ts";
 import { createMemoryLog } from "#control-plane/store/log/testing/memory-log.ts";

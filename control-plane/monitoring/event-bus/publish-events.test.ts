@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { createState } from "#control-plane/state/state.ts";
 import type { StateBatch, StateEvent } from "#control-plane/state/types.ts";
 import { createEventLog } from "#control-plane/store/events/event-log.ts";

@@ -1,8 +1,8 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import { silentLogger } from "#base/log.ts";
-import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { makeNode } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { createState } from "#control-plane/state/state.ts";
 import { createMemoryLog } from "#control-plane/store/log/testing/memory-log.ts";

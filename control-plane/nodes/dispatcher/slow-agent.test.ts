@@ -1,8 +1,8 @@
 import { expect } from "chai";
 import { silentLogger } from "#base/log.ts";
 import { createQueue } from "#base/queue.ts";
-import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { createDispatcher } from "#control-plane/nodes/dispatcher/dispatcher.ts";
 import { createRefusals } from "#control-plane/nodes/identity/refusals.ts";
 import { initCluster, registerNode } from "#control-plane/operations/index.ts";

@@ -1,6 +1,6 @@
 import { expect } from "chai";
-import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { createState } from "#control-plane/state/state.ts";
 import { createMemoryLog } from "#control-plane/store/log/testing/memory-log.ts";
 import { createReplicatedState } from "#control-plane/store/replicated-state.ts";

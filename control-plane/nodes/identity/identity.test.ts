@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
-import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { becomeOnlyManager } from "#control-plane/manager/recovery/only-manager.ts";
 import { isVoid, presentPeer, renewingPeer } from "#control-plane/nodes/identity/present-peer.ts";
 import { raftAuthority } from "#control-plane/nodes/identity/raft-authority.ts";

@@ -1,6 +1,6 @@
 import { expect } from "chai";
-import { seededRandom } from "#base/random.ts";
 import { repetitions } from "#base/testing/repetitions.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { completeNodes } from "#control-plane/allocator/node-addresses.ts";
 import { createFakeCluster, makeNetwork, makeSpec, setSpec } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { createWalk } from "#control-plane/orchestrator/testing/random-walk.ts";

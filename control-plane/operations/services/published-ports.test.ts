@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
-import { finish } from "#base/steps.ts";
+import { finish } from "#base/testing/finish-steps.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { claimsOf } from "#control-plane/state/keys.ts";
 import { createState } from "#control-plane/state/state.ts";

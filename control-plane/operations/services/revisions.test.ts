@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { finish } from "#base/steps.ts";
+import { finish } from "#base/testing/finish-steps.ts";
 import { runInService } from "#control-plane/operations/container/run-in-service.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { deleteRetiredFiles } from "#control-plane/operations/secrets/files.ts";

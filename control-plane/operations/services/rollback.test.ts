@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { finish } from "#base/steps.ts";
+import { finish } from "#base/testing/finish-steps.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { rolloutOf } from "#control-plane/orchestrator/rollout/progress.ts";
 import { createFakeCluster, type FakeCluster } from "#control-plane/orchestrator/testing/fake-cluster.ts";

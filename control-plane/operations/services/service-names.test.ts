@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { finish } from "#base/steps.ts";
+import { finish } from "#base/testing/finish-steps.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { resolveTask, resolveWriter } from "#control-plane/operations/references.ts";
 import { cluster, commit, ctx, network, service } from "#control-plane/operations/testing/network-fixture.ts";

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { finish } from "#base/steps.ts";
+import { finish } from "#base/testing/finish-steps.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { deleteRetiredNetworks } from "#control-plane/operations/networks/networks.ts";
 import {

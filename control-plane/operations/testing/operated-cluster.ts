@@ -1,5 +1,5 @@
 // A fake cluster that tests change with the operations of users.
-import { finish } from "#base/steps.ts";
+import { finish } from "#base/testing/finish-steps.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { createFakeCluster } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import type { Tx } from "#control-plane/state/types.ts";

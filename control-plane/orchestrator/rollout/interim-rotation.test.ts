@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { finish } from "#base/steps.ts";
+import { finish } from "#base/testing/finish-steps.ts";
 import { WorkQueue } from "#control-plane/controllers/work-queue.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { rollbackWarnings } from "#control-plane/operations/services/rollback.ts";

@@ -2,7 +2,8 @@
 // manual clock. It checks after every command that no state of a task goes backwards.
 
 import { assert } from "#base/assert.ts";
-import { type Random, seededRandom } from "#base/random.ts";
+import type { Random } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { schedule } from "#control-plane/scheduler/schedule.ts";
 import { createState } from "#control-plane/state/state.ts";
 import { reportRecords } from "#control-plane/state/testing/reported-records.ts";

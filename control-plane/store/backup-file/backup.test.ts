@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { newUnlockKey } from "#base/unlock-key.ts";
 import { CLUSTER, oldState } from "#control-plane/manager/recovery/testing/old-manager.ts";
 import { contentsOf, stateOf } from "#control-plane/store/backup-file/contents.ts";

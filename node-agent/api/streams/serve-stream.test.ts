@@ -10,7 +10,7 @@ import { fieldError } from "#base/errors.ts";
 import { silentLogger } from "#base/log.ts";
 import { realClock } from "#base/node/system.ts";
 import { createQueue } from "#base/queue.ts";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { startTestManager, type TestManager } from "#control-plane/manager/testing/manager.ts";
 import { putNode } from "#control-plane/state/testing/reported-records.ts";
 import { serveStream } from "#node-agent/api/streams/serve-stream.ts";

@@ -1,6 +1,6 @@
 import { expect } from "chai";
-import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { createHeartbeat } from "#node-agent/cluster/session/heartbeat.ts";
 
 describe("heartbeats of agents", () => {

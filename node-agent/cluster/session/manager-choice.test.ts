@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
-import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { createManagerChoice } from "#node-agent/cluster/session/manager-choice.ts";
 
 const namesLeader = new TswarmError("not_leader", "this manager is not the leader", { leaderAddr: "leader" });

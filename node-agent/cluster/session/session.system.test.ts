@@ -3,7 +3,7 @@ import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import { silentLogger } from "#base/log.ts";
 import { realClock } from "#base/node/system.ts";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { createSkippingClock } from "#base/testing/skipping-clock.ts";
 import { startTestManager, type TestManager } from "#control-plane/manager/testing/manager.ts";
 import { registerNode, removeNode, resolveNode, updateNode } from "#control-plane/operations/index.ts";

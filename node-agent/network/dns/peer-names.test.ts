@@ -1,6 +1,6 @@
 // The names of tasks that are not healthy, from the state of the managers to the answers on a node.
 import { expect } from "chai";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { nodeView } from "#control-plane/nodes/view/testing/node-view.ts";
 import { createFakeCluster, makeNetwork, makeSpec, setSpec } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { resolve } from "#net/dns/zone.ts";

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { resolve, type Zone } from "#net/dns/zone.ts";
 import { Zones } from "#node-agent/network/dns/zones.ts";
 import { ServiceEndpoint } from "#proto/gen/dispatcher.ts";

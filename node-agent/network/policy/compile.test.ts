@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { contains, familyOf, hostPrefix, splitPrefix } from "#net/model/cidr.ts";
 import { Workload } from "#proto/gen/policy.ts";
 import { verdictOf } from "#specs/policy/verdict.ts";

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { parseStack } from "#specs/stack/parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 
 const warningsOf = (service: string, top = ""): string =>
   parseStack(`${top}\nservices: { a: { image: i, ${service} } }`, { name: "s" }).warnings.join();

@@ -3,7 +3,7 @@ import { TswarmError } from "#base/errors.ts";
 import { SETTINGS } from "#specs/settings/table.ts";
 import * as tables from "#specs/stack/keys.ts";
 import { networkTestWarnings } from "#specs/stack/network-tests.ts";
-import { parseStack } from "#specs/stack/parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 import { EXTENSIONS, pathBelow } from "./table.ts";
 
 /** A correct file with many kinds of mappings. Each object is named "a". */

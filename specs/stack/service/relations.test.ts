@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import { RestartCondition } from "#proto/gen/types.ts";
-import { parseStack } from "#specs/stack/parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 
 /** The specs of the services a, b, … with these keys. */
 const specs = (...keys: string[]) => {

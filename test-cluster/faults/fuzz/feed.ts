@@ -1,5 +1,5 @@
 // Feeds one decoder a fixed number of inputs.
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { mutate } from "#test-cluster/faults/fuzz/mutate.ts";
 import { isClear, type OpenTarget, type Target } from "#test-cluster/faults/fuzz/target.ts";
 

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { closeFd } from "#base/linux/descriptors.ts";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { addressBytes } from "#net/codec/address.ts";
 import { entriesOf } from "#net/kernel/bpf.ts";
 import { writeEntry } from "#net/kernel/bpf-entries.ts";

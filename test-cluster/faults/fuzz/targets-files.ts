@@ -8,7 +8,7 @@ import { appendRecord, readLastRecord } from "#base/node/last-record.ts";
 import { boxKey } from "#base/node/sealed-box.ts";
 import { realClock } from "#base/node/system.ts";
 import { createCa, createKeyAndRequest, issueCertificate } from "#base/node/x509.ts";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { newUnlockKey, parseUnlockKey } from "#base/unlock-key.ts";
 import { bootstrapCluster } from "#control-plane/manager/bootstrap.ts";
 import { createState } from "#control-plane/state/state.ts";
@@ -22,8 +22,8 @@ import { fitted, lifetimesOf, optOf, questionOf } from "#net/dns/wire.ts";
 import { loadView, withChecksum } from "#node-agent/cluster/session/view.ts";
 import { Assignments } from "#proto/gen/dispatcher.ts";
 import { newJoinToken, parseJoinToken } from "#proto/model/join-token.ts";
-import { parseStack } from "#specs/stack/parse.ts";
 import { renderStack } from "#specs/stack/render.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 import type { OpenTarget, Target } from "#test-cluster/faults/fuzz/target.ts";
 
 const text = (dictionary: readonly string[], samples: readonly string[], run: (input: string) => unknown) => ({

@@ -1,5 +1,5 @@
 // Fuzz targets for packets from the network.
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { dhcpClient } from "#net/dhcp/client.ts";
 import { newClient } from "#net/dhcp/client-state.ts";
 import { dhcp6Client } from "#net/dhcp/client6.ts";

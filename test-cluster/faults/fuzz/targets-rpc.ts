@@ -18,7 +18,7 @@ import { NodeAvailability, NodeRole } from "#proto/gen/types.ts";
 import { openChannel } from "#proto/rpc/client.ts";
 import { type MethodDefinition, methodPath, type RpcDefinition } from "#proto/rpc/definition.ts";
 import { fromServiceError } from "#proto/rpc/status.ts";
-import { parseStack } from "#specs/stack/parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 import type { Target } from "#test-cluster/faults/fuzz/target.ts";
 
 const raw = (bytes: Buffer): Buffer => bytes;

@@ -4,7 +4,7 @@ import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { realClock } from "#base/node/system.ts";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { newUnlockKey } from "#base/unlock-key.ts";
 import { CLUSTER, oldState } from "#control-plane/manager/recovery/testing/old-manager.ts";
 import { createState } from "#control-plane/state/state.ts";

@@ -1,5 +1,5 @@
 // Draws the faults of etcd's members. They form one more lane beside those of the managers.
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { drawTimes, type Fault } from "#test-cluster/faults/nemesis/plan.ts";
 
 export type EtcdFault = Pick<Fault, "node" | "pauseMs" | "durationMs"> & {

@@ -2,7 +2,7 @@
 // linearizable, no acknowledged write may be lost, watch streams must be complete, every call must be answered, and the
 // cluster must work after the faults. If the state is in etcd, its members get faults too.
 import { TswarmError } from "#base/errors.ts";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { ControlDefinition, type NodeView } from "#proto/gen/control.ts";
 import { NodeRole, NodeState } from "#proto/gen/types.ts";
 import { createClient, openChannel, type RpcClient } from "#proto/rpc/client.ts";

@@ -1,6 +1,7 @@
 // Draws the faults of a run from its seed before the run starts. Each run draws its own mix of faults, because a fixed
 // mix finds fewer bugs.
-import { type Random, seededRandom } from "#base/random.ts";
+import type { Random } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 
 export const KINDS = [
   /** SIGKILL to the manager. Its agent restarts it. */

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { DATA, SPEC, type VolumeSpec } from "#node-agent/storage/volumes/volume-folder.ts";
 import { ControlDefinition, DeployStackRequest, RemoveStackRequest } from "#proto/gen/control.ts";
 import { createClient, openChannel } from "#proto/rpc/client.ts";
-import { parseStack } from "#specs/stack/parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 import { eventually, list } from "#test-cluster/e2e/fixture.ts";
 import { sha256, tar } from "#test-cluster/harness/images/image-archives.ts";
 import { type TestCluster, tsctl } from "#test-cluster/harness/namespaces/cluster.ts";

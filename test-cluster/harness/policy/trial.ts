@@ -1,7 +1,7 @@
 // Tries all connections of a site, and compares the results with the oracle.
 import { isIP } from "node:net";
 import { join } from "node:path";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { tsctl } from "#test-cluster/e2e/fixture.ts";
 import { run } from "#test-cluster/harness/namespaces/system.ts";
 import { type End, isAllowed, type Policy } from "#test-cluster/harness/policy/oracle.ts";

@@ -5,7 +5,7 @@ import { TswarmError } from "#base/errors.ts";
 import { newId } from "#base/ids.ts";
 import { silentLogger } from "#base/log.ts";
 import { createQueue, type Queue } from "#base/queue.ts";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { createLeaderLoop } from "#control-plane/controllers/leader-loop.ts";
 import { createDispatcher } from "#control-plane/nodes/dispatcher/dispatcher.ts";
 import { encodeManagerMessage } from "#control-plane/nodes/dispatcher/encode-views.ts";

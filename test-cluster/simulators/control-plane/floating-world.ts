@@ -1,6 +1,7 @@
 // Simulates the lease of a floating address: real grantors and candidates, with simulated clocks and connections.
 import type { Clock } from "#base/clock.ts";
-import { type Random, seededRandom } from "#base/random.ts";
+import type { Random } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { type CandidateStream, createGrantor, type Grantor } from "#control-plane/api/floating/grantor.ts";
 import { createVoting, type Voting } from "#control-plane/api/floating/voting.ts";
 import { Candidate } from "#node-agent/ingress/floating/candidate.ts";

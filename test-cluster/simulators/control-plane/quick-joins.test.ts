@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { updateNode } from "#control-plane/operations/nodes/nodes.ts";
 import { NodeRole } from "#proto/gen/types.ts";
 import { isReady } from "#proto/model/node.ts";

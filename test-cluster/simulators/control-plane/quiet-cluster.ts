@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { createNetwork } from "#control-plane/operations/networks/networks.ts";
 import { createService } from "#control-plane/operations/services/services.ts";
 import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";

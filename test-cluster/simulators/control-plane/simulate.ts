@@ -4,7 +4,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { registerNode } from "#control-plane/operations/index.ts";
 import type { StateMachine } from "#control-plane/store/log/log.ts";
 import type { Peer } from "#control-plane/store/log/raft/peers.ts";

@@ -1,5 +1,6 @@
 // Random choices drawn from a seeded generator.
-import { type Random, seededRandom } from "#base/random.ts";
+import type { Random } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 
 export const chance = (random: Random, probability: number): boolean => random.float() < probability;
 

@@ -1,5 +1,6 @@
 import { expect } from "chai";
-import { type Random, seededRandom } from "#base/random.ts";
+import type { Random } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { type Apply, linearizableByBruteForce } from "#test-cluster/simulators/linearizability/brute-force.ts";
 import { checkLinearizable } from "#test-cluster/simulators/linearizability/check.ts";
 import type { Model, Operation } from "#test-cluster/simulators/linearizability/model.ts";

@@ -3,7 +3,8 @@
 // of the operators' rules, so that one broken guarantee does not hide the others.
 
 import { crc32 } from "node:zlib";
-import { type Random, seededRandom } from "#base/random.ts";
+import type { Random } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { WITHIN_BUDGET } from "#test-cluster/simulators/control-plane/budget/rule.ts";
 import { QuietCluster } from "#test-cluster/simulators/control-plane/quiet-cluster.ts";
 import { KEEP_WORKING } from "#test-cluster/simulators/control-plane/working-containers.ts";

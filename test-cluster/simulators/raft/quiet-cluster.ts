@@ -1,5 +1,5 @@
 // A simulated cluster with the managers' timeouts and without random faults, for tests that inject their own.
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import type { FaultMix } from "#test-cluster/simulators/raft/fault-mix.ts";
 import type { SimMember } from "#test-cluster/simulators/raft/member.ts";
 import { simulate } from "#test-cluster/simulators/raft/simulate.ts";

@@ -1,6 +1,7 @@
 // One run of the simulator: a cluster with the faults that its seed draws, followed by a phase without faults. All
 // randomness comes from the seed, so the same seed produces the same trace, byte for byte.
-import { type Random, seededRandom } from "#base/random.ts";
+import type { Random } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import type { Disk } from "#control-plane/store/log/raft/disk.ts";
 import type { Peer } from "#control-plane/store/log/raft/peers.ts";
 import { exponential, fork } from "#test-cluster/simulators/kit/draw.ts";

@@ -4,7 +4,7 @@ import { silentLogger } from "#base/log.ts";
 import { credentialOf } from "#base/node/credential.ts";
 import { certificateDigest } from "#base/node/pki.ts";
 import { createCa } from "#base/node/x509.ts";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { createSkippingClock } from "#base/testing/skipping-clock.ts";
 import { createUserServices } from "#control-plane/api/access/user-services.ts";
 import { createControlService } from "#control-plane/api/control/control-service.ts";

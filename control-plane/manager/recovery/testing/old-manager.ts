@@ -3,8 +3,8 @@
 import { join } from "node:path";
 import { newId } from "#base/ids.ts";
 import { silentLogger } from "#base/log.ts";
-import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { initCluster, registerNode } from "#control-plane/operations/index.ts";
 import { createState } from "#control-plane/state/state.ts";
 import type { State, Tx, WriteContext } from "#control-plane/state/types.ts";

@@ -1,6 +1,7 @@
 import { expect } from "chai";
-import { type Random, seededRandom } from "#base/random.ts";
+import type { Random } from "#base/random.ts";
 import { repetitions } from "#base/testing/repetitions.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { bootstrapDisk, FakeMember } from "#control-plane/store/log/raft-algorithm/testing/fake-member.ts";
 import type { Message } from "#control-plane/store/log/raft-algorithm/types.ts";
 

@@ -1,7 +1,7 @@
 // One test for each rule of the dissertation (Ongaro, "Consensus: Bridging Theory and Practice"; its Figure 3.1 is
 // Figure 2 of the Raft paper). Most of them use a single core, and the test plays the other members.
 import { expect } from "chai";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import { decodeConfChange } from "#control-plane/store/log/raft-algorithm/conf-change.ts";
 import { createRaftNode, type RaftNode } from "#control-plane/store/log/raft-algorithm/node.ts";
 import type {

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import type { Answers } from "./counters.ts";
 import { RequestWatch, verdictOf } from "./failing-requests.ts";
 

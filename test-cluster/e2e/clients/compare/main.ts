@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
 import { text } from "node:stream/consumers";
 import { TswarmError } from "#base/errors.ts";
-import { parseStack } from "#specs/stack/parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 import { dockerSpec } from "#test-cluster/e2e/clients/compare/docker-spec.ts";
 import { type RecordingDaemon, startRecordingDaemon } from "#test-cluster/e2e/clients/compare/recording-daemon.ts";
 

@@ -4,7 +4,7 @@
 import { existsSync, readFileSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
 import { TswarmError } from "#base/errors.ts";
-import { parseStack } from "#specs/stack/parse.ts";
+import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 
 /** $NAME, ${NAME} and ${NAME:?message}. */
 const WITHOUT_DEFAULT = /\$(?:\{(\w+)(?::?\?[^}]*)?\}|(\w+))/g;

@@ -2,7 +2,7 @@
 // deployment fails and is repeated, and the secret is rotated. Then the rules judge all that has happened.
 import { execFile } from "node:child_process";
 import { join } from "node:path";
-import { seededRandom } from "#base/random.ts";
+import { seededRandom } from "#base/testing/seeded-random.ts";
 import type { Command, Evidence, Request } from "#test-cluster/faults/nemesis/operators/evidence.ts";
 import { type Desk, deploy, drawRoutines, PATIENT, rotate } from "#test-cluster/faults/nemesis/operators/routines.ts";
 import { Sampler } from "#test-cluster/faults/nemesis/operators/samples.ts";
