@@ -7,7 +7,7 @@ export const RELEASE: string = "0.5.0";
 declare const BUILD_VERSION: string | undefined;
 
 /**
- * The version of this program, such as 0.3.0+20261226231800.90c8ec4a: the release, the time of the commit in UTC, and the
+ * The version of this program, such as 0.5.0+20261226231800.90c8ec4a: the release, the time of the commit in UTC, and the
  * commit. ".dirty" and a hash of uncommitted changes follow, if there are any. It is only the release if the commit is unknown,
  * as in sources that run without a bundle. During an upgrade, the nodes of a cluster have different versions.
  */
