@@ -35,7 +35,9 @@ describe("an unanswered ping", () => {
       const tried: number[] = [];
       const control = fakeControl({
         async *probe({ probes }: ProbeRequest) {
-          for (const [index, { kind, port }] of probes.entries()) {
+          for (const [index, { kind, port, sourcePort }] of probes.entries()) {
+            // Agents refuse a series with the source port 0.
+            if (kind === ProbeKind.PROBE_SERIES) expect(sourcePort).to.equal(undefined);
             if (kind !== ProbeKind.PROBE_SOCKETS) tried.push(port);
             const sockets = [{ protocol: PortProtocol.TCP, port: 80 }];
             const series = { rttUs: [open === "timeout" ? 0 : 300], refused: open === "refused" ? [0] : [] };

@@ -34,14 +34,13 @@ export const listeningPorts = async (control: Control, tasks: readonly string[])
   });
 };
 
-const connectTo = ({ client, address }: UnansweredPing, port: number): Partial<Probe> =>
-  uncounted({
-    taskId: client,
-    kind: ProbeKind.PROBE_TCP,
-    target: address,
-    port,
-    timeoutMs: TIMEOUT_MS,
-  });
+const connectTo = ({ client, address }: UnansweredPing, port: number): Partial<Probe> => ({
+  taskId: client,
+  kind: ProbeKind.PROBE_TCP,
+  target: address,
+  port,
+  timeoutMs: TIMEOUT_MS,
+});
 
 /**
  * Whether each connection would open. Only its SYN is sent, because servers such as MySQL block a client after many connections
@@ -66,7 +65,7 @@ export const ignoredPings = async <P extends UnansweredPing>(
   const [closed, ports] = await Promise.all([
     sendProbes(
       control,
-      pings.map((ping) => connectTo(ping, CLOSED_PORT)),
+      pings.map((ping) => uncounted(connectTo(ping, CLOSED_PORT))),
     ),
     listeningPorts(
       control,
