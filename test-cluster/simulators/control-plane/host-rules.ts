@@ -12,6 +12,8 @@ export class HostRules implements Omit<HostWatch, "viewReceived" | "stopping"> {
   readonly #states: StateRules;
   readonly #violate: (property: string, detail: string) => void;
   readonly #reported = new Map<string, number>();
+  /** The tasks whose agents have last reported a final state. */
+  readonly #ended = new Set<string>();
 
   constructor(reference: Reference, states: StateRules, violate: (property: string, detail: string) => void) {
     this.#reference = reference;
@@ -29,6 +31,8 @@ export class HostRules implements Omit<HostWatch, "viewReceived" | "stopping"> {
 
   #uses(host: SimHost, task: Task): boolean {
     const container = host.containers.get(task.id);
+    // An agent ends a task before it releases its networks. A container that has not started by then never will.
+    if (container?.state === "created") return !this.#ended.has(task.id);
     if (container !== undefined) return container.state !== "exited";
     const known = this.#reference.state.get("task", task.id);
     return known !== undefined && (known.status?.state ?? 0) <= TaskState.TASK_RUNNING;
@@ -62,6 +66,7 @@ export class HostRules implements Omit<HostWatch, "viewReceived" | "stopping"> {
     if (task === undefined)
       this.#violate("a container starts after its networks are attached", `${taskId} on ${host.name}`);
     if (task === undefined || !this.#counts(host)) return;
+    this.attached(host, task);
     for (const other of this.hosts) {
       if (!this.#counts(other)) continue;
       for (const container of other.containers.values()) {
@@ -96,6 +101,8 @@ export class HostRules implements Omit<HostWatch, "viewReceived" | "stopping"> {
         `${taskId} on ${host.name}: ${this.#reported.get(taskId)} to ${order}`,
       );
     this.#reported.set(taskId, order);
+    if (state > TaskState.TASK_RUNNING) this.#ended.add(taskId);
+    else this.#ended.delete(taskId);
   }
 
   viewApplied(host: SimHost, view: View): void {
