@@ -57,9 +57,9 @@ const COMMANDS: readonly LongTest[] = [
   always("control", 2, `${SIMULATORS}/control-plane/main.ts --first 11 --seeds 30`, COMPUTES),
   always("operators", 2, `${SIMULATORS}/operators/main.ts --first 21 --seeds 40`, COMPUTES),
   always("interruptions", 8, `${INTERRUPTIONS} --steps 10 --kills 1 --containers 30`, { lock: "interruptions" }),
-  always("upgrade:latest", 5, `${UPGRADE} --from c957b8e4`, { ...EARLIER_COMMITS, ...CALM }),
+  always("upgrade:latest", 12, `${UPGRADE} --from c957b8e4`, { ...EARLIER_COMMITS, ...CALM, ...COMPUTES }),
 
-  beforeRelease("upgrade:0.3.0", 6, `${UPGRADE} --from 88d3740b`, { ...EARLIER_COMMITS, ...CALM }),
+  beforeRelease("upgrade:0.3.0", 15, `${UPGRADE} --from 88d3740b`, { ...EARLIER_COMMITS, ...ALONE }),
   beforeRelease("upgrade:0.2.0", 2, `${UPGRADE} --from 57c607c2`, EARLIER_COMMITS),
   beforeRelease("upgrade:format-2", 2, `${UPGRADE} --from b30b4d39`, EARLIER_COMMITS),
   beforeRelease("upgrade:format-1", 2, `${UPGRADE} --from f043f2a0`, EARLIER_COMMITS),
