@@ -52,7 +52,9 @@ describe("the builds of a stack, on a manager with more images than its descript
 
   it("get a second copy without any replica", async () => {
     release("one", 0);
-    await eventually("the worker has the image", 60_000, () => imagesOn("node2").includes(digests[0]!));
+    // The worker names the image after it has stored it.
+    const isNamedCopy = (row: string): boolean => row.includes(IMAGE) && row.includes(digests[0]!);
+    await eventually("the worker has the image", 60_000, () => imagesOn("node2").split("\n").some(isNamedCopy));
   });
 
   it("run on the worker in their latest version", () => {
