@@ -65,8 +65,7 @@ const listedEndpoints = ({ item }: Assignment): Assignment[] => {
 
 export const savedView: Step = {
   name: "004-saved-view",
-  // Without a usable view, containers keep running until the managers send one.
-  canWait: true,
+  canWait: false,
   items: ({ dataDir }) => [viewPath(dataDir)],
   migrate(path) {
     const file = readReplacedFile(path);

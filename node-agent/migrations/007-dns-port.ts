@@ -83,7 +83,7 @@ const untilAnswered = async (fds: readonly number[]): Promise<void> => {
 
 export const dnsPort: Step = {
   name: "007-dns-port",
-  canWait: true,
+  canWait: false,
   items: ({ runDir }) => [dnsHandoverPath(runDir)],
   async migrate(path, context) {
     using cleanup = new DisposableStack();

@@ -9,6 +9,7 @@ import { readReplacedFile } from "#base/node/replaced-file.ts";
 import { baseName } from "#node-agent/build/build-configuration.ts";
 import { loadView, messageIn, unknownView, withChecksum } from "#node-agent/cluster/session/view.ts";
 import { readRecord } from "#node-agent/containers/runtime/container-record.ts";
+import { dnsHandoverPath } from "#node-agent/network/dns/dns-servers.ts";
 import { loadTasks, saveTask } from "#node-agent/tasks/reconcile/task-files.ts";
 import { Assignments, Assignments_Kind } from "#proto/gen/dispatcher.ts";
 import { IngressAddress, Network, Task } from "#proto/gen/types.ts";
@@ -43,12 +44,19 @@ describe("old files of the agent", () => {
   const writeTask = (task: Parameters<typeof Task.fromPartial>[0]): void =>
     saveTask(join(dataDir, "tasks"), Task.fromPartial({ status: {}, spec: { container: {} }, ...task }));
 
-  it("keep the agent from starting if the index of images can't be read, and name it", async () => {
-    const path = join(dataDir, "images/index.json");
-    mkdirSync(dirname(path));
+  /** Reading it fails with EIO. */
+  const makeUnreadable = (name: string): string => {
+    const path = join(dataDir, name);
+    mkdirSync(dirname(path), { recursive: true });
     symlinkSync("/proc/self/mem", path);
-    expect(String(await migrate().catch(String))).to.include(`${path}: failed to migrate`);
-  });
+    return path;
+  };
+
+  for (const name of ["images/index.json", "view.bin", dnsHandoverPath("run")])
+    it(`keep the agent from starting if ${name} can't be read, and name it`, async () => {
+      const path = makeUnreadable(name);
+      expect(String(await migrate().catch(String))).to.include(`${path}: failed to migrate`);
+    });
 
   describe("containers", () => {
     const processes = { bootId: "b", container: { pid: 2 }, conmon: { pid: 3 }, logPath: "/log", labels: {} };
@@ -70,6 +78,13 @@ describe("old files of the agent", () => {
       await migrate();
       expect(ids.map((id) => recordOf(id)?.stopSignal)).to.deep.equal(["SIGINT", "SIGQUIT", "SIGTERM"]);
       expect(recordOf("own")).to.deep.include({ ...processes, logLimits: DEFAULT_LIMITS, hasExitInBundle: true });
+    });
+
+    it("of format 1 get no guessed signal while their task can't be read", async () => {
+      writeContainer("a");
+      makeUnreadable("tasks/a/task.bin");
+      expect(String(await migrate().catch(String))).to.include("002-container-records");
+      expect(recordOf("a")).to.deep.equal(processes);
     });
 
     it("of format 2 keep their settings, and get the hooks of their configuration", async () => {

@@ -4,6 +4,7 @@
 import { mkdirSync, readdirSync, renameSync, rmSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { attempt } from "#base/attempt.ts";
+import { unlessMissing } from "#base/node/files.ts";
 import { appendRecord, readLastRecord } from "#base/node/last-record.ts";
 import { Task } from "#proto/gen/types.ts";
 
@@ -78,19 +79,18 @@ export const loadTasks = (tasksDir: string): { readonly tasks: Task[]; readonly 
   const tasks: Task[] = [];
   const incomplete: string[] = [];
   for (const id of readdirSync(tasksDir)) {
-    const task = readTask(join(tasksDir, id, "task.bin"));
+    const task = attempt(() => readTask(join(tasksDir, id, "task.bin")));
     if (task?.id === id && task.status && task.spec?.container) tasks.push(task);
     else incomplete.push(id);
   }
   return { tasks, incomplete };
 };
 
-/** Returns undefined if the file is missing or damaged. */
-export const readTask = (path: string): Task | undefined =>
-  attempt(() => {
-    const bytes = readLastRecord(path);
-    return bytes && Task.decode(bytes);
-  });
+/** Returns undefined if the file is missing or damaged. Throws if it can't be read. */
+export const readTask = (path: string): Task | undefined => {
+  const bytes = unlessMissing(() => readLastRecord(path));
+  return bytes && attempt(() => Task.decode(bytes));
+};
 
 export const deleteTask = (tasksDir: string, id: string): void =>
   rmSync(taskPaths(tasksDir, id).dir, { recursive: true, force: true });
