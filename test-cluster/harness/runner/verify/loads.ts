@@ -6,10 +6,17 @@ export type Load = {
   readonly cores: number;
   /** How many cores must stay idle while it runs. With infinitely many, it runs alone. */
   readonly spareCores: number;
+  /** Tests with the same lock never run side by side. */
+  readonly lock?: string;
 };
 
 /** For a test that counts lost requests or depends on a timeout of the product. */
 export const CALM = { spareCores: 0.4 };
+const TWO_MACHINES = { cores: 2 };
+/** They build in the checkout. */
+const BUILDS = { lock: "builds" };
+/** Their machines start from the same folders. */
+const PLAIN_DEBIAN = { lock: "plain Debian" };
 
 /** The files that differ from the others of their suite. */
 export const LOADS: Readonly<Record<string, Partial<Load>>> = {
@@ -70,11 +77,20 @@ export const LOADS: Readonly<Record<string, Partial<Load>>> = {
   "release/hosts/node-health": CALM,
   "release/hosts/node-on-its-own": CALM,
   "release/hosts/profiles": { ...CALM, minutes: 12 },
+  "release/install/arm64": BUILDS,
   "release/install/firewalls": { minutes: 35 },
   "release/install/https": { minutes: 20 },
-  "release/install/machine": { minutes: 35 },
-  "release/install/shutdown": { minutes: 35 },
+  "release/install/machine": { ...PLAIN_DEBIAN, minutes: 35 },
+  "release/install/make-host": BUILDS,
+  "release/install/npm": BUILDS,
+  "release/install/shutdown": { ...PLAIN_DEBIAN, minutes: 35 },
   "release/install/tunnels": { minutes: 7 },
-  "release/install/tutorial": { minutes: 20 },
+  "release/install/tutorial": { ...BUILDS, minutes: 20 },
+  "vm/e2e/diagnosis/net-why.vm": TWO_MACHINES,
+  "vm/e2e/security/isolation.vm": TWO_MACHINES,
+  "vm/harness/machines/machine-hosts": TWO_MACHINES,
   "vm/net/exec": { minutes: 15 },
+  "vm/release/hosts/profiles.vm": TWO_MACHINES,
+  "vm/release/machines/encrypted-networks": TWO_MACHINES,
+  "vm/release/machines/tunnels": TWO_MACHINES,
 };

@@ -16,14 +16,13 @@ export type LongTest = Load & {
   readonly setup: string;
   /** Its test files, and the test code that they import. A change of one of them selects it. */
   readonly files: readonly string[];
-  /** Tests with the same lock never run side by side. */
-  readonly lock?: string;
 };
 
 const USUAL = { setup: "long-test-packages", files: [], cores: 0.5, spareCores: 0, minutes: 1 };
 const COMPUTES = { cores: 1 };
 const ALONE = { spareCores: Number.POSITIVE_INFINITY };
-const IN_MACHINE = { ...ALONE, target: "verify-release", setup: "vm-test-packages" } as const;
+/** A machine has one core. */
+const IN_MACHINE = { ...COMPUTES, target: "verify-release", setup: "vm-test-packages" } as const;
 /** They share build/commits, and the tests of upgrades also share the name of their cluster. */
 const EARLIER_COMMITS = { lock: "earlier commits" };
 
@@ -92,7 +91,7 @@ const BY_FILE: Partial<Record<SuiteName, Partial<LongTest>>> = {
   scale: ALONE,
   faults: CALM,
   mutants: { ...COMPUTES, target: "verify-release", minutes: 10 },
-  install: { ...ALONE, target: "verify-release", setup: "install-test-packages", minutes: 5 },
+  install: { ...COMPUTES, target: "verify-release", setup: "install-test-packages", minutes: 5 },
 };
 const IN_MAKE_TEST: readonly string[] = ["unit", "simulators", "components", "clusters"];
 
