@@ -25,7 +25,7 @@ export class PieceReader {
   /** Reads `count` bytes; undefined when there are fewer left. */
   async read(count: number): Promise<Buffer | undefined> {
     const parts: Buffer[] = [];
-    for (const end = this.#position + count; this.#position < end; ) {
+    for (const end = this.#position + count; this.#position < end;) {
       if (this.#rest.length === 0 && (await this.isAtEnd())) return undefined;
       parts.push(this.#take(end - this.#position));
     }
@@ -41,12 +41,12 @@ export class PieceReader {
   /** Returns a copy. */
   async exactly(count: number): Promise<Buffer> {
     const bytes = Buffer.alloc(count);
-    for (let at = 0; at < count; ) at += (await this.some(count - at)).copy(bytes, at);
+    for (let at = 0; at < count;) at += (await this.some(count - at)).copy(bytes, at);
     return bytes;
   }
 
   async skip(count: number): Promise<void> {
-    for (let left = count; left > 0; ) left -= (await this.some(left)).length;
+    for (let left = count; left > 0;) left -= (await this.some(left)).length;
   }
 
   /** Yields the bytes before the position `end`. */

@@ -48,7 +48,7 @@ describe("merging by time", () => {
       });
       await Promise.all(
         inputs.map(async ({ values, source }) => {
-          for (let next = 0; next < values.length; ) {
+          for (let next = 0; next < values.length;) {
             const count = 1 + random.int(5);
             await source.push(values.slice(next, next + count));
             next += count;

@@ -85,7 +85,7 @@ const measureCpu = async (cluster: TestCluster, ms: number): Promise<number> => 
 
 /** Waits until the nodes use little CPU, and no longer less than before. */
 const waitUntilIdle = async (cluster: TestCluster): Promise<void> => {
-  for (let before = Number.POSITIVE_INFINITY; ; ) {
+  for (let before = Number.POSITIVE_INFINITY; ;) {
     const used = await measureCpu(cluster, SETTLE_MS);
     if (used < BUSY_CPU_PER_MS && used > 0.8 * before) return;
     before = used;

@@ -1,7 +1,7 @@
 // Finds a Node.js that can run tswarm. This file must work with older ones.
 const { dirname, join } = require("node:path");
 
-const MAJOR = 24;
+const MAJOR = 26;
 
 /** Returns the path of this Node.js if it is new enough, or of the one that npm installs with tswarm on Linux. */
 exports.findNode = () => {

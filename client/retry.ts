@@ -26,7 +26,7 @@ const pause = async (
 
 /** Repeats a call until it succeeds. The time of the policy includes that of the first attempt. */
 export const retried = async <T>(policy: RetryPolicy, call: () => Promise<T>): Promise<T> => {
-  for (const began = policy.monotonic(); ; )
+  for (const began = policy.monotonic(); ;)
     try {
       return await call();
     } catch (error) {

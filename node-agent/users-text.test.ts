@@ -3,7 +3,7 @@ import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { captureProgram } from "#base/linux/program.ts";
 import { PROGRAM_ENV } from "#base/linux/spawn.ts";
 import { awkwardArgument, awkwardText, unlessRefused } from "#base/testing/awkward-text.ts";
@@ -32,18 +32,18 @@ const forAccepted = (write, check) =>
   );
 
 describe("a user's text", () => {
-  it("is one name in /etc/hosts", () => {
+  it("is one name in /etc/hosts", async () => {
     const { attachments } = Task.fromPartial({ attachments: [{ ipv4: "10.0.0.3/24" }] });
-    forAccepted(
+    await forAccepted(
       (text) => hostsFile({ hostname: `web.${text}`, attachments }),
       (file, text) => expect(fieldsOf(file).slice(6)).to.deep.equal([["10.0.0.3", `web.${text}`, "web"]]),
     );
-    forAccepted(
+    await forAccepted(
       (text) => extraHosts([`x${text.replaceAll(":", "")}:10.0.0.4`], ""),
       (file, text) => expect(fieldsOf(file)).to.deep.equal([["10.0.0.4", `x${text.replaceAll(":", "")}`]]),
     );
     const linked = Task.fromPartial({ name: "db", spec: { container: { hostname: "h" } } });
-    forAccepted(
+    await forAccepted(
       (alias) => linkHosts({ alias, linked, addresses: ["10.0.0.5"] }).join("\n"),
       (file, text) => expect(fieldsOf(file)).to.deep.equal([["10.0.0.5", text, "h", "db"]]),
     );
@@ -57,7 +57,7 @@ describe("a user's text", () => {
         (file, text) => expect(fieldsOf(file)).to.deep.equal([[keyword, `x${text}`]]),
       ));
 
-  it("is one field of a table for mount(8)", () => {
+  it("is one field of a table for mount(8)", async () => {
     const folder = mkdtempSync(`${tmpdir()}/fstab-`);
     const property = fc.property(awkwardArgument, awkwardArgument, (device, type) => {
       writeFileSync(`${folder}/fstab`, `${fstabLine("/mnt", { device, type })}\n`);
@@ -65,7 +65,7 @@ describe("a user's text", () => {
       expect(JSON.parse(String(read)).filesystems).to.deep.equal([{ source: device, target: "/mnt", fstype: type }]);
     });
     try {
-      fc.assert(property, { examples: [["#a", "\u2028"]] });
+      await fc.assert(property, { examples: [["#a", "\u2028"]] });
     } finally {
       rmSync(folder, { recursive: true });
     }
@@ -73,7 +73,7 @@ describe("a user's text", () => {
 
   it("is one argument of a program", () =>
     fc.assert(
-      fc.asyncProperty(awkwardText, async (text) => {
+      fc.property(awkwardText, async (text) => {
         const result = await captureProgram(["printf", "<%s>", text], { env: PROGRAM_ENV }).catch((error) => error);
         if (text.includes("\0")) expect(result.message).to.contain("zero byte");
         else expect(String(result.stdout)).to.equal(`<${text}>`);
@@ -81,9 +81,9 @@ describe("a user's text", () => {
       { examples: [["a\0b"]] },
     ));
 
-  it("names one build argument, and no variable of buildah", () => {
+  it("names one build argument, and no variable of buildah", async () => {
     expect(() => buildArguments({ "PATH=/x:": "1" })).to.throw("PATH=/x:");
-    forAccepted(
+    await forAccepted(
       (text) => buildArguments({ [`PATH${text}`]: "1" }).env,
       ([variable], text) => expect(variable.split(/[=\0]/)).to.deep.equal([`PATH${text}`, "1"]),
     );

@@ -34,7 +34,7 @@ const common = {
   absWorkingDir: root,
   bundle: true,
   platform: "node",
-  target: "node24",
+  target: "node26",
   // Identifiers keep their names, so that stack traces stay readable.
   minifySyntax: true,
   minifyWhitespace: true,

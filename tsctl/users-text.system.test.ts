@@ -2,7 +2,7 @@ import { execFileSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { awkwardArgument } from "#base/testing/awkward-text.ts";
 import { shellWord } from "#base/text/shell-word.ts";
 import { asRoot } from "#tsctl/connection/ssh.ts";
@@ -27,7 +27,7 @@ describe("a user's text in a command line of tsctl", () => {
 
   it("is refused as an address in the checks of a host", () =>
     fc.assert(
-      fc.asyncProperty(awkwardArgument, async (text) => {
+      fc.property(awkwardArgument, async (text) => {
         const scripts = [];
         const remote = { run: async (script) => String(scripts.push(script)) };
         const address = `10.0.0.1x${text}`;
@@ -42,7 +42,7 @@ describe("a user's text in a command line of tsctl", () => {
 
   it("names one file and one folder for tar", () =>
     fc.assert(
-      fc.asyncProperty(awkwardArgument, async (name) => {
+      fc.property(awkwardArgument, async (name) => {
         fc.pre(name !== "." && name !== "..");
         const [from, to] = [0, 1].map(() => `${mkdtempSync(`${root}/`)}/${name}`);
         for (const folder of [from, to]) mkdirSync(folder);

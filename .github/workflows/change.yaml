@@ -23,7 +23,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
-      image: node:24-bookworm
+      image: node:26-bookworm
       # Nodes need namespaces, cgroups, and folders that are not on overlayfs themselves.
       options: --privileged --init --cgroupns=host
       volumes: [/tmp, /var/lib/tswarm-test, "/lib/modules:/lib/modules:ro"]

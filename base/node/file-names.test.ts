@@ -1,12 +1,12 @@
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { decodeName, encodeName } from "./file-names.ts";
 
 describe("names of files", () => {
   const decode = (bytes: Uint8Array): string => decodeName(Buffer.from(bytes).toString("latin1"));
 
-  it("keep their bytes", () => {
-    fc.assert(fc.property(fc.uint8Array(), (bytes) => encodeName(decode(bytes)).equals(bytes)));
+  it("keep their bytes", async () => {
+    await fc.assert(fc.property(fc.uint8Array(), (bytes) => encodeName(decode(bytes)).equals(bytes)));
   });
 
   it("are ordinary text in each part that is UTF-8", () => {

@@ -42,7 +42,7 @@ export const writeFileDurably = (path: string, data: string | Uint8Array, mode =
     // If an interrupted write left the temporary file behind, `openSync` did not change its mode.
     fchmodSync(file, mode);
     const bytes = typeof data === "string" ? Buffer.from(data) : data;
-    for (let at = 0; at < bytes.length; ) at += writeSync(file, bytes, at);
+    for (let at = 0; at < bytes.length;) at += writeSync(file, bytes, at);
     fsyncSync(file);
   });
   renameSync(temporary, path);

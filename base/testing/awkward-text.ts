@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 
 const SPECIAL = [..."\"'`\\*?$;&|#%+=,:(){}[]<>!~-. \t\n\r\0\u00a0\u2028é", "\\n", "\\040", "$(x)", "--"];
 

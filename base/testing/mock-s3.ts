@@ -37,7 +37,7 @@ const refusal = (code: Code): Answer => ({
 /** Without TLS, clients sign each chunk of an upload. */
 const withoutSignatures = (body: Buffer): Buffer => {
   const chunks: Buffer[] = [];
-  for (let at = 0; ; ) {
+  for (let at = 0; ;) {
     const start = body.indexOf("\r\n", at) + 2;
     const length = Number.parseInt(body.toString("latin1", at, start), 16);
     if (!length) return Buffer.concat(chunks);

@@ -40,7 +40,7 @@ const serve = async (file: string, port: number): Promise<void> => {
       });
     };
     socket.on("error", () => {});
-    socket.on("data", (data) => {
+    socket.on("data", (data: Buffer) => {
       waiting.push(data);
       if (!syncing) commit();
     });

@@ -76,7 +76,7 @@ export const openPutClient = async (port: number): Promise<PutClient> => {
       const begin = performance.now();
       const end = begin + seconds * 1000;
       const sendPuts = async (): Promise<void> => {
-        for (let at = performance.now(); at < end; ) {
+        for (let at = performance.now(); at < end;) {
           await put(session, Math.floor(Math.random() * KEYS));
           const now = performance.now();
           latencies.push(now - at);

@@ -39,7 +39,7 @@ const answer = (stream: ServerHttp2Stream, index: number): void => {
 /** The service on node:http2, without a gRPC library. */
 export const http2PutServer = (propose: Propose): Http2Server => {
   const server = createServer();
-  server.on("stream", (stream) => {
+  server.on("stream", (stream: ServerHttp2Stream) => {
     const parts: Buffer[] = [];
     stream.on("error", () => {});
     stream.on("data", (part: Buffer) => parts.push(part));

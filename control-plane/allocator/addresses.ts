@@ -62,8 +62,8 @@ const lastAllocated = (tx: ReadTx, network: Network, subnet: Subnet): string => 
 
 /** The union of two sets of addresses, without copying them. */
 const union = (
-  a: ReadonlySet<string>,
-  b: ReadonlySet<string>,
+  a: ReadonlySetLike<string>,
+  b: ReadonlySetLike<string>,
 ): { has(address: string): boolean; readonly size: number } => ({
   has: (address) => a.has(address) || b.has(address),
   // Computed on demand, because its cost depends on the number of changes in the transaction.

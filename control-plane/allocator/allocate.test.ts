@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { repetitions } from "#base/testing/repetitions.ts";
 import { ADDRESS_QUARANTINE_MS } from "#control-plane/state/apply.ts";
 import { createState } from "#control-plane/state/state.ts";
@@ -150,8 +150,8 @@ describe("allocator", () => {
     fc.record({ kind: fc.constantFrom("create", "run", "end", "remove", "pass", "wait"), n: fc.nat(20) }),
     { maxLength: 60 },
   );
-  it("never allocates an address twice, leaks none, and keeps virtual IPs in random histories", () => {
-    fc.assert(
+  it("never allocates an address twice, leaks none, and keeps virtual IPs in random histories", async () => {
+    await fc.assert(
       fc.property(steps, (history) => {
         const state = createState();
         let now = 1;

@@ -1,6 +1,6 @@
 // Random histories of a network on which tasks, services, nodes and slots with pinned addresses compete for addresses.
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { repetitions } from "#base/testing/repetitions.ts";
 import { ADDRESS_QUARANTINE_MS } from "#control-plane/state/apply.ts";
 import { withoutLength } from "#control-plane/state/keys.ts";
@@ -177,8 +177,8 @@ const step = (history: History, kind: (typeof kinds)[number], n: number): void =
 };
 
 describe("histories of a network", () => {
-  it("use no address twice, leak none, and respect quarantines and pinned addresses", () => {
-    fc.assert(
+  it("use no address twice, leak none, and respect quarantines and pinned addresses", async () => {
+    await fc.assert(
       fc.property(steps, (history) => {
         const run = start();
         for (const { kind, n } of history) {
@@ -198,8 +198,8 @@ describe("histories of a network", () => {
     );
   });
 
-  it("leave no task waiting while an address of each family is free", () => {
-    fc.assert(
+  it("leave no task waiting while an address of each family is free", async () => {
+    await fc.assert(
       fc.property(steps, (history) => {
         const run = start();
         for (const { kind, n } of history) step(run, kind, n);

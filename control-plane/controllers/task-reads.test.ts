@@ -114,7 +114,7 @@ describe("the tasks that the leader reads", () => {
     const { state } = setup(["web"], 300).cluster;
     const candidates = new Candidates();
     const portions: number[] = [];
-    for (let isDone = false; !isDone && portions.length < 10; ) {
+    for (let isDone = false; !isDone && portions.length < 10;) {
       for (const { id } of state.all("node")) candidates.nodeChanged(id);
       const read = new Set<string>();
       isDone = candidates.load(recording(state, read), 120);

@@ -1,7 +1,7 @@
 // The same log must lead to the same state on every manager. The managers apply it in batches of any size, with reads,
 // watchers and snapshots in between, and may start from the snapshot of another manager at any point.
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { realClock } from "#base/node/system.ts";
 import type { Random } from "#base/random.ts";
 import { repetitions } from "#base/testing/repetitions.ts";
@@ -122,7 +122,7 @@ class Manager {
 /** Splits the pieces into chunks of random size. */
 async function* cut(pieces: Iterable<Uint8Array>, random: Random): AsyncGenerator<Uint8Array> {
   for (const piece of pieces)
-    for (let at = 0; at < piece.length; ) {
+    for (let at = 0; at < piece.length;) {
       const size = 1 + random.int(random.int(3) === 0 ? 10 : 10_000);
       yield piece.subarray(at, at + size);
       at += size;
@@ -133,7 +133,7 @@ async function* cut(pieces: Iterable<Uint8Array>, random: Random): AsyncGenerato
 const replay = async (log: readonly Buffer[], random: Random): Promise<Manager> => {
   let manager = new Manager();
   const pending: { pieces: Iterator<Uint8Array>; taken: Uint8Array[]; hash: string; index: number }[] = [];
-  for (let at = 0; at < log.length; ) {
+  for (let at = 0; at < log.length;) {
     const to = Math.min(log.length, at + 1 + random.int(7));
     manager.apply(log, at, to);
     at = to;
@@ -187,7 +187,7 @@ describe("the same log on different managers", () => {
   it("leads to the same objects, events and refusals, independent of batches, reads and snapshots", async () => {
     let refused = 0;
     await fc.assert(
-      fc.asyncProperty(steps, fc.nat(), async (sequence, seed) => {
+      fc.property(steps, fc.nat(), async (sequence, seed) => {
         const log = logOf(sequence);
         const reference = new Manager();
         for (let i = 0; i < log.length; i++) reference.apply(log, i, i + 1);

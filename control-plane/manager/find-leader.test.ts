@@ -12,7 +12,7 @@ const follower = (leaders: (now: number) => string, up: readonly string[], own =
       leading: () => leaders(now) === own,
       leaderAddr: () => leaders(now),
       async settled(timeoutMs) {
-        for (const end = now + timeoutMs; leaders(now) === "" && now < end; ) now++;
+        for (const end = now + timeoutMs; leaders(now) === "" && now < end;) now++;
       },
     },
     dial(address) {

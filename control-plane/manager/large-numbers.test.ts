@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { createManualClock } from "#base/testing/manual-clock.ts";
 import { seededRandom } from "#base/testing/seeded-random.ts";
 import { encodeCommand } from "#control-plane/state/codec.ts";
@@ -32,10 +32,10 @@ describe("numbers above 2^53 in the state", () => {
     expect(log.entries).to.have.length(0);
   });
 
-  it("a command that can be encoded can be decoded", () => {
+  it("a command that can be encoded can be decoded", async () => {
     const number = fc.oneof(fc.maxSafeInteger(), fc.bigInt(-(2n ** 63n), 2n ** 64n).map(Number));
     let accepted = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(number, fc.boolean(), (value, isSigned) => {
         const task = { id: "t", ...(isSigned ? { spec: { container: { oomScoreAdj: value } } } : { run: value }) };
         const command = commandOf("task", Task.fromPartial(task));

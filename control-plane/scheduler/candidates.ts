@@ -47,7 +47,7 @@ export class Candidates {
     this.#uncommitted.clear();
     if (!this.isLoading && this.#all === undefined)
       this.#unloaded = [...state.all("node")].map(({ id }) => id).filter((id) => !this.#known.has(id));
-    for (let read = 0; this.isLoading && read < mostTasks; ) {
+    for (let read = 0; this.isLoading && read < mostTasks;) {
       const node = state.get("node", this.#unloaded.pop()!);
       if (node === undefined) continue;
       const tasks = state.tasksOfNode(node.id);

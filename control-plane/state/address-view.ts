@@ -4,7 +4,7 @@ const NOTHING: ReadonlyMap<string, never> = new Map<string, never>();
  * The held addresses of a network as a set, without copying them. `overrides` has the current holders of addresses that
  * a transaction changed; an address with an empty list is free.
  */
-export class AddressView implements ReadonlySet<string> {
+export class AddressView implements ReadonlySetLike<string> {
   readonly #base: ReadonlyMap<string, unknown>;
   readonly #overrides: ReadonlyMap<string, readonly string[]>;
 
@@ -31,24 +31,12 @@ export class AddressView implements ReadonlySet<string> {
     return size;
   }
 
-  *values(): SetIterator<string> {
+  *keys(): SetIterator<string> {
     for (const address of this.#base.keys()) if (!this.#overrides.has(address)) yield address;
     for (const [address, holders] of this.#overrides) if (holders.length > 0) yield address;
   }
 
-  keys(): SetIterator<string> {
-    return this.values();
-  }
-
-  *entries(): SetIterator<[string, string]> {
-    for (const address of this.values()) yield [address, address];
-  }
-
   [Symbol.iterator](): SetIterator<string> {
-    return this.values();
-  }
-
-  forEach(callback: (value: string, key: string, set: ReadonlySet<string>) => void): void {
-    for (const address of this.values()) callback(address, address, this);
+    return this.keys();
   }
 }

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { Node } from "#proto/gen/types.ts";
 import { Digest } from "./digest.ts";
 import { createState } from "./state.ts";
@@ -13,9 +13,9 @@ const digestOf = (objects: readonly (readonly [string, string, number])[]): stri
 };
 
 describe("digest of the state", () => {
-  it("does not depend on the order of changes or on objects that were removed", () => {
+  it("does not depend on the order of changes or on objects that were removed", async () => {
     const objects = fc.uniqueArray(object, { selector: ([table, id]) => `${table}/${id}`, maxLength: 20 });
-    fc.assert(
+    await fc.assert(
       fc.property(objects, objects, (kept, removed) => {
         const digest = new Digest();
         for (const [table, id, version] of removed) digest.add(table, id, version);

@@ -234,7 +234,7 @@ export class TableReader implements ReadTx {
     return held === undefined ? 0 : this.tables.addressCounts.get(space, range, held.keys());
   }
 
-  heldAddresses(networkId: string): ReadonlySet<string> {
+  heldAddresses(networkId: string): AddressView {
     return new AddressView(this.tables.claims.get(addressSpace(networkId)));
   }
 

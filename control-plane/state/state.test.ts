@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { repetitions } from "#base/testing/repetitions.ts";
 import { type Change, Change_Kind, Command } from "#proto/gen/store.ts";
 import { BackupSeries, Network, Node, PortMode, PortProtocol, Service, Task, TaskState } from "#proto/gen/types.ts";
@@ -332,8 +332,8 @@ const rebuilt = (view: ReadTx): State => {
 };
 
 describe("state, random commands", () => {
-  it("keeps indexes correct, applies all or nothing, is deterministic, and survives a snapshot", () => {
-    fc.assert(
+  it("keeps indexes correct, applies all or nothing, is deterministic, and survives a snapshot", async () => {
+    await fc.assert(
       fc.property(steps, (log) => {
         const state = createState();
         const twin = createState();

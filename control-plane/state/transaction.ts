@@ -70,7 +70,7 @@ export class Transaction extends TableReader implements Tx {
     return count;
   }
 
-  override heldAddresses(networkId: string): ReadonlySet<string> {
+  override heldAddresses(networkId: string): AddressView {
     const space = addressSpace(networkId);
     return new AddressView(this.tables.claims.get(space), this.#claims.get(space));
   }

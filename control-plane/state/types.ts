@@ -161,7 +161,7 @@ export interface ReadTx {
    */
   addressHolder(networkId: string, address: string): string | undefined;
   /** All held addresses of this network, in no particular order. */
-  heldAddresses(networkId: string): ReadonlySet<string>;
+  heldAddresses(networkId: string): ReadonlySetLike<string> & Iterable<string>;
   /** How many of them lie in this range. Only the first call for a range reads them all. */
   countHeld(networkId: string, range: AddressRange): number;
 }
@@ -231,8 +231,7 @@ export type StateBatch = {
 
 /** `ok: false` means that a precondition of the command did not hold when it was applied, so it changed nothing. */
 export type ApplyResult =
-  | { readonly ok: true }
-  | { readonly ok: false; readonly table: string; readonly id: string; readonly reason: string };
+  { readonly ok: true } | { readonly ok: false; readonly table: string; readonly id: string; readonly reason: string };
 
 /** Restores a snapshot in chunks. The state changes only in `finish`, which throws if data is damaged or missing. */
 export type Restoring = { add(chunk: Uint8Array): void; finish(): void };

@@ -105,7 +105,7 @@ describe("events of the dashboard", () => {
     const all = Array.from({ length: 1_000 }, (_, i) => event(Math.floor(i / 3), i % 2 ? "die" : "start", `${i}`));
     const pages = (selection: EventSelection): string[][] => {
       const found: string[][] = [];
-      for (let until = NOW; until > 0; ) {
+      for (let until = NOW; until > 0;) {
         const { events, next } = pageOf(
           all.filter(({ at }) => at <= until),
           selection,

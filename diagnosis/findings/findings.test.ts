@@ -259,7 +259,7 @@ describe("the finding of a task that work on its volume holds back", () => {
   });
 });
 
-describe("findings of routes", () => {
+describe("findings of redirects", () => {
   it("are none for redirects without tasks", () => {
     const redirect = (host: string, to: string) => route({ host, redirect: to, port: 0, backends: 0 });
     expect(codesWith(redirect("a.example", "b.example"), redirect("b.example", "c.example"))).to.eql([]);

@@ -76,6 +76,7 @@ const hijackResponse = async (request: IncomingMessage, response: ServerResponse
   response.shouldKeepAlive = false;
   response.writeHead(200, { "Content-Type": answer.contentType });
   response.flushHeaders();
+  // @ts-expect-error Node.js documents a pair of its own streams, but its types allow only web streams.
   const connection = Duplex.from({ readable: request, writable: response });
   // The client may disconnect while the route neither reads nor writes. Without a listener, this would end the process.
   connection.on("error", () => {});

@@ -32,7 +32,7 @@ export const parseBtf = (bytes: Uint8Array): Btf => {
   /** The position of each type. Ids begin at 1. */
   const types: number[] = [];
   const named: number[] = [];
-  for (let at = first, end = first + u32(12); at < end && kindOf(at) <= LAST_KIND; ) {
+  for (let at = first, end = first + u32(12); at < end && kindOf(at) <= LAST_KIND;) {
     const kind = kindOf(at);
     types.push(at);
     if (kind === KIND.struct || kind === KIND.enum) named.push(at);

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { addressBytes, addressText, macBytes, macText, parsePrefix } from "./address.ts";
 import {
   attributeList,
@@ -32,8 +32,8 @@ const tree: fc.Arbitrary<Tree[]> = fc.array(
 );
 
 describe("netlink framing", () => {
-  it("writes what the obvious encoder writes, and reads it back", () => {
-    fc.assert(
+  it("writes what the obvious encoder writes, and reads it back", async () => {
+    await fc.assert(
       fc.property(tree, (trees) => {
         const bytes = message(5, 6, (w) => {
           const write = (list: readonly Tree[]): void => {
@@ -55,10 +55,10 @@ describe("netlink framing", () => {
     );
   });
 
-  it("collects a dump however it is cut into datagrams", () => {
+  it("collects a dump however it is cut into datagrams", async () => {
     const pieces = goldenDatagrams("link-dump").flatMap((d) => {
       const found: Uint8Array[] = [];
-      for (let at = 0; at < d.length; ) {
+      for (let at = 0; at < d.length;) {
         const length = new DataView(d.buffer, d.byteOffset + at).getUint32(0, true);
         found.push(d.subarray(at, at + length));
         at += (length + 3) & ~3;
@@ -67,7 +67,7 @@ describe("netlink framing", () => {
     });
     const whole = new ReplyReader(GOLDEN_SEQUENCE);
     expect(whole.push(Buffer.concat(pieces))).to.equal(true);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.integer({ min: 1, max: 3 }), { minLength: pieces.length }), (sizes) => {
         const reader = new ReplyReader(GOLDEN_SEQUENCE);
         for (let at = 0, i = 0; at < pieces.length; at += sizes[i++]!) {
@@ -123,14 +123,14 @@ describe("addresses as bytes", () => {
     }
   });
 
-  it("survives the way there and back", () => {
-    fc.assert(
+  it("survives the way there and back", async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ minLength: 16, maxLength: 16 }), (b) => {
         expect(addressBytes(addressText(b))).to.deep.equal(b);
       }),
       { seed: 3 },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ minLength: 6, maxLength: 6 }), (b) => {
         expect(macBytes(macText(b))).to.deep.equal(b);
       }),
@@ -140,7 +140,7 @@ describe("addresses as bytes", () => {
     const sparse = fc
       .array(fc.constantFrom(0, 0, 0, 1), { minLength: 16, maxLength: 16 })
       .map((a) => Uint8Array.from(a));
-    fc.assert(
+    await fc.assert(
       fc.property(sparse, (b) => {
         expect(addressBytes(addressText(b))).to.deep.equal(b);
       }),

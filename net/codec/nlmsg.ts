@@ -159,7 +159,7 @@ export const valueOffset = (
   from: number | undefined,
   to = from === undefined ? 0 : from + valueLength(bytes, from),
 ): number | undefined => {
-  for (let at = (from ?? to) + 4; at <= to; ) {
+  for (let at = (from ?? to) + 4; at <= to;) {
     const length = valueLength(bytes, at);
     if (length < 0 || at + length > to) throw new RangeError(`netlink attribute of ${length + 4} bytes at ${at - 4}`);
     if (((bytes[at - 2]! | (bytes[at - 1]! << 8)) & NLA_TYPE_MASK) === type) return at;
@@ -171,7 +171,7 @@ export const valueOffset = (
 export const attributeList = (bytes: Uint8Array): [type: number, value: Uint8Array][] => {
   const list: [number, Uint8Array][] = [];
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  for (let at = 0; at + 4 <= bytes.length; ) {
+  for (let at = 0; at + 4 <= bytes.length;) {
     const length = view.getUint16(at, true);
     if (length < 4 || at + length > bytes.length) throw new RangeError(`netlink attribute of ${length} bytes at ${at}`);
     list.push([view.getUint16(at + 2, true) & NLA_TYPE_MASK, bytes.subarray(at + 4, at + length)]);
@@ -208,7 +208,7 @@ export type NetlinkMessage = {
 /** The messages of one datagram. Throws RangeError when a length exceeds the buffer. */
 export function* messagesOf(datagram: Uint8Array): Generator<NetlinkMessage> {
   const view = new DataView(datagram.buffer, datagram.byteOffset, datagram.byteLength);
-  for (let at = 0; at + HEADER_BYTES <= datagram.length; ) {
+  for (let at = 0; at + HEADER_BYTES <= datagram.length;) {
     const length = view.getUint32(at, true);
     if (length < HEADER_BYTES || at + length > datagram.length) {
       throw new RangeError(`netlink message of ${length} bytes at ${at} of ${datagram.length}`);

@@ -115,7 +115,7 @@ export const readSegment = (bytes: Buffer): Segment | undefined => {
   if (bytes.length < TCP_HEADER_BYTES) return undefined;
   const segment = { flags: bytes[13]!, sequence: bytes.readUInt32BE(4), acknowledged: bytes.readUInt32BE(8) };
   const end = Math.min((bytes[12]! >> 4) * 4, bytes.length);
-  for (let at = TCP_HEADER_BYTES; at + 4 <= end && bytes[at] !== TCP_OPTIONS.end; ) {
+  for (let at = TCP_HEADER_BYTES; at + 4 <= end && bytes[at] !== TCP_OPTIONS.end;) {
     if (bytes[at] === TCP_OPTIONS.mss) return { ...segment, mss: bytes.readUInt16BE(at + 2) };
     at += bytes[at] === TCP_OPTIONS.padding ? 1 : Math.max(bytes[at + 1]!, 2);
   }

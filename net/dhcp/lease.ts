@@ -54,7 +54,7 @@ const prefixLength = (mask: number | undefined, address: string): number => {
 /** Each route has the length of its destination, the significant bytes of it, and a gateway (RFC 3442). */
 const classlessRoutes = (value: Uint8Array): LanRoute[] => {
   const routes: LanRoute[] = [];
-  for (let at = 0; at < value.length && routes.length < MOST_ROUTES; ) {
+  for (let at = 0; at < value.length && routes.length < MOST_ROUTES;) {
     const length = value[at++]!;
     const significant = Math.ceil(length / 8);
     if (length > 32 || at + significant + 4 > value.length) break;

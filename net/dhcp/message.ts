@@ -78,7 +78,7 @@ export const encodeRequest = (request: DhcpRequest): Uint8Array => {
 
 /** Adds the options in a field to `found`. An option that occurs again continues the earlier one (RFC 3396). */
 const readOptions = (field: Uint8Array, found: Map<number, Uint8Array>): void => {
-  for (let at = 0; at < field.length; ) {
+  for (let at = 0; at < field.length;) {
     const code = field[at++]!;
     if (code === 0) continue;
     const length = field[at++];

@@ -46,7 +46,7 @@ export const encodeOptions = (options: readonly Option6[]): Uint8Array =>
 /** Options that are cut off at the end are left out. */
 export const decodeOptions = (bytes: Uint8Array): Option6[] => {
   const options: Option6[] = [];
-  for (let at = 0; at + 4 <= bytes.length; ) {
+  for (let at = 0; at + 4 <= bytes.length;) {
     const [code, length] = [(bytes[at]! << 8) | bytes[at + 1]!, (bytes[at + 2]! << 8) | bytes[at + 3]!];
     at += 4 + length;
     if (at <= bytes.length) options.push([code, bytes.subarray(at - length, at)]);

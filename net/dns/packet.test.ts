@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { decode, encode } from "dns-packet";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { seededRandom } from "#base/testing/seeded-random.ts";
 import { parseQuery, RCODE, response, upstreamQuery } from "./packet.ts";
 import { fitted, lifetimesOf, questionOf } from "./wire.ts";
@@ -108,7 +108,7 @@ describe("DNS messages", () => {
     expect(fitted(few, few.length)).to.equal(few);
   });
 
-  it("survives whatever a container sends", () => {
+  it("survives whatever a container sends", async () => {
     const good = encode({
       type: "query",
       id: 1,
@@ -135,7 +135,7 @@ describe("DNS messages", () => {
     });
     const zone = { stack: "", networks: [] };
     const random = seededRandom(1);
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.oneof(
           mutated,
@@ -159,7 +159,7 @@ describe("DNS messages", () => {
     );
   });
 
-  it("reads lifetimes of damaged answers only as RangeError", () => {
+  it("reads lifetimes of damaged answers only as RangeError", async () => {
     const good = encode({
       type: "response",
       id: 1,
@@ -177,7 +177,7 @@ describe("DNS messages", () => {
     // The SOA's minimum: an alias that leads to nothing looks like this.
     expect(lifetimesOf(good).seconds).to.equal(1);
     const mutation = fc.tuple(fc.nat(good.length - 1), fc.nat(255), fc.nat(good.length));
-    fc.assert(
+    await fc.assert(
       fc.property(mutation, ([at, value, length]) => {
         const damaged = Buffer.from(good)
           .fill(value, at, at + 1)

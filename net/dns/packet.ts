@@ -80,7 +80,7 @@ export const parseQuery = (bytes: Buffer): ParsedQuery => {
 /** The name as text. Bytes with a special meaning in names, above all dots within a label, are written as numbers. */
 const nameText = (question: Uint8Array): string => {
   let text = "";
-  for (let at = 0; question[at] !== 0; ) {
+  for (let at = 0; question[at] !== 0;) {
     const end = at + 1 + question[at]!;
     if (at > 0) text += ".";
     for (at++; at < end; at++) {

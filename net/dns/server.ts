@@ -185,7 +185,7 @@ export class DnsServer {
       else socket.resume();
     };
     socket.setTimeout(TCP_IDLE_MS, () => socket.destroy());
-    socket.on("data", (chunk) => {
+    socket.on("data", (chunk: Buffer) => {
       received = received.length === 0 ? chunk : Buffer.concat([received, chunk]);
       serve();
     });

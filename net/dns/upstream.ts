@@ -73,7 +73,7 @@ export class UpstreamServer {
       const cancel = this.#clock.after(timeoutMs, () => settle(undefined));
       let received = Buffer.alloc(0);
       socket.on("connect", () => socket.write(framed(bytes)));
-      socket.on("data", (chunk) => {
+      socket.on("data", (chunk: Buffer) => {
         received = Buffer.concat([received, chunk]);
         if (received.length < 2 || received.length < 2 + received.readUInt16BE(0)) return;
         const answer = received.subarray(2, 2 + received.readUInt16BE(0));

@@ -20,7 +20,7 @@ export const responseCode = (m: Uint8Array): number => m[3]! & 0x0f;
 
 /** The position after a name. A compression pointer ends a name. */
 const skipName = (m: Uint8Array, start: number): number => {
-  for (let at = start; ; ) {
+  for (let at = start; ;) {
     const length = m[at];
     if (length === undefined) throw new RangeError("DNS name is cut");
     if (length === 0) return at + 1;

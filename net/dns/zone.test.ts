@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { seededRandom } from "#base/testing/seeded-random.ts";
 import { familyOf, parseAddress } from "#net/model/cidr.ts";
 import type { DnsBackend, DnsService } from "#net/model/dns.ts";
@@ -292,7 +292,7 @@ describe("names of a container's networks", () => {
       expect(reversedAddress(name)).to.equal(undefined);
   });
 
-  it("after any updates knows exactly the names of the services that are left", () => {
+  it("after any updates knows exactly the names of the services that are left", async () => {
     const base = fc.constantFrom("a", "b", "s_c", "s_d");
     const anyService = fc
       .tuple(base, fc.subarray(["b", "x", "s_c"]), fc.boolean(), fc.nat(3), fc.nat(200))
@@ -315,7 +315,7 @@ describe("names of a container's networks", () => {
       [...lookups.map((name) => names.find(name)), names.pointers("10.0.1.0")].map((found) =>
         found?.map((h) => (typeof h === "string" ? h : JSON.stringify(h))).sort(),
       );
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(fc.array(fc.nat(9), { maxLength: 6 }), { maxLength: 8 }),
         fc.array(anyService, { minLength: 10, maxLength: 10 }),

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { KernelModel } from "#net/exec/kernel-model.ts";
 import type { HostNetwork, HostNetworks } from "#net/model/host-networks.ts";
 import type { HostState } from "#net/model/host-state.ts";
@@ -123,8 +123,8 @@ describe("planning and applying", () => {
     expect(again.indexOf("neigh-set")).to.be.above(again.lastIndexOf("link-up"));
   });
 
-  it("arrives at every desired state, from every other", () => {
-    fc.assert(
+  it("arrives at every desired state, from every other", async () => {
+    await fc.assert(
       fc.property(fc.array(arbitraryHost, { minLength: 1, maxLength: 5 }), (walk) => {
         const state = emptyHost();
         for (const desired of walk) {
@@ -139,8 +139,8 @@ describe("planning and applying", () => {
     );
   });
 
-  it("converges after a crash at any op", () => {
-    fc.assert(
+  it("converges after a crash at any op", async () => {
+    await fc.assert(
       fc.property(arbitraryHost, arbitraryHost, arbitraryHost, fc.nat(120), (before, during, after, crashAfter) => {
         const state = emptyHost();
         apply(state, before);

@@ -262,7 +262,7 @@ export type Outcome = (op: NetOp, error: TswarmError | null) => void;
  */
 export const execute = (ops: readonly NetOp[], kernel: Kernel, outcome: Outcome): void => {
   const notMade = new Set<string>();
-  for (let i = 0; i < ops.length; ) {
+  for (let i = 0; i < ops.length;) {
     const run = entriesFrom(ops, i);
     if (run.length > 1) {
       const errors = batch(run, kernel);

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { awkwardText, unlessRefused } from "#base/testing/awkward-text.ts";
 import { nftJson, runNft } from "#net/kernel/nft.ts";
 import { scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
@@ -13,7 +13,7 @@ import { emptyHost } from "#net/plan/testing/testdata.ts";
 const NAME = "com.docker.network.bridge.name";
 
 describe("the name of a link in a rule", () => {
-  it("is refused, or nft reads it as that name and as no pattern", () => {
+  it("is refused, or nft reads it as that name and as no pattern", async () => {
     const ns = scratchNetns();
     const property = fc.property(fc.array(awkwardText, { minLength: 100 }), (texts) => {
       const names = texts.filter((name) => unlessRefused(() => quotedLink(name)) !== undefined);
@@ -25,7 +25,7 @@ describe("the name of a link in a rule", () => {
       expect(read.join("")).not.to.contain("*");
     });
     try {
-      fc.assert(property, { numRuns: 10 });
+      await fc.assert(property, { numRuns: 10 });
     } finally {
       ns.remove();
     }

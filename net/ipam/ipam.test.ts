@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { capacity, firstAddress, insideOf, nextFree } from "./addresses.ts";
 import { freeSubnet, uniqueLocalPool } from "./pools.ts";
 import { blockOf, canonicalPrefix, hasHostBits, overlap, readBlock, within } from "./prefix.ts";
@@ -65,9 +65,9 @@ describe("ipam", () => {
     expect(held.size).to.equal(65534);
   });
 
-  it("cuts subnets that are in the pool, aligned, and overlap nothing", () => {
+  it("cuts subnets that are in the pool, aligned, and overlap nothing", async () => {
     const blocks = fc.array(fc.tuple(fc.nat(255), fc.nat(255), fc.integer({ min: 14, max: 30 })), { maxLength: 12 });
-    fc.assert(
+    await fc.assert(
       fc.property(blocks, fc.integer({ min: 18, max: 26 }), (raw, length) => {
         const taken = raw.map(([a, b, n]) => blockOf(`10.0.${a}.${b}/${n}`));
         const found = freeSubnet(["10.0.0.0/17"], length, taken);

@@ -41,8 +41,7 @@ type PeerByPath = Omit<link.VethPeer, "netnsFd"> & {
   readonly netns?: string;
 };
 export type LinkKindSpec =
-  | Exclude<WithParent<link.LinkKind>, { kind: "veth" }>
-  | { readonly kind: "veth"; readonly peer: PeerByPath };
+  Exclude<WithParent<link.LinkKind>, { kind: "veth" }> | { readonly kind: "veth"; readonly peer: PeerByPath };
 
 /**
  * `netns`: path of the namespace in which the link is created. `parent` is a link in the namespace of

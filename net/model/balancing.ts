@@ -18,9 +18,7 @@ export type CanaryShare = { readonly percent: number; readonly addresses: readon
 
 /** `local`: the addresses of the backends on this node. */
 type Method =
-  | Affinity
-  | { readonly mode: "local-first"; readonly local: readonly string[] }
-  | { readonly mode: "random" };
+  Affinity | { readonly mode: "local-first"; readonly local: readonly string[] } | { readonly mode: "random" };
 
 /** With a canary, the method applies within each of the two versions. */
 export type Balancing = Method & { readonly canary?: CanaryShare };

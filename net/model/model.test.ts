@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { canonicalAddress, contains, formatIpv6, parseAddress, splitPrefix } from "#net/model/cidr.ts";
 import { bridgeName, egressName, hostEndName, isOurHostName, MAX_IFNAME_BYTES } from "#net/model/ifname.ts";
 import { deriveMac } from "#net/model/mac.ts";
@@ -18,8 +18,10 @@ describe("addresses", () => {
     for (const [text, canonical] of cases) expect(canonicalAddress(text)).to.equal(canonical);
   });
 
-  it("survive the way to numbers and back", () => {
-    fc.assert(fc.property(fc.bigInt({ min: 0n, max: (1n << 128n) - 1n }), (n) => parseAddress(formatIpv6(n)) === n));
+  it("survive the way to numbers and back", async () => {
+    await fc.assert(
+      fc.property(fc.bigInt({ min: 0n, max: (1n << 128n) - 1n }), (n) => parseAddress(formatIpv6(n)) === n),
+    );
   });
 
   it("are refused when they are none", () => {
@@ -38,8 +40,8 @@ describe("addresses", () => {
 });
 
 describe("names of links", () => {
-  it("fit, keep to the shape of ours, and differ when ids do", () => {
-    fc.assert(
+  it("fit, keep to the shape of ours, and differ when ids do", async () => {
+    await fc.assert(
       fc.property(anyId, anyId, (a, b) => {
         const names = [
           bridgeName(a, "n"),

@@ -69,7 +69,7 @@ const prefixesOf = ({ peer, protocol, ports }: Rule): { port: number; bits: numb
   assert(peer !== undefined && protocol in PROTOCOL, "a rule has an unknown protocol, or a protocol without a peer");
   if (ports === undefined || protocol === "icmp") return [{ port: 0, bits: bitsBefore(RULE_KEY.port) }];
   const prefixes = [];
-  for (let port = ports.first; port <= ports.last; ) {
+  for (let port = ports.first; port <= ports.last;) {
     let free = 0;
     while (port % (2 << free) === 0 && port + (2 << free) - 1 <= ports.last) free++;
     prefixes.push({ port, bits: bitsBefore(RULE_KEY.bytes) - free });

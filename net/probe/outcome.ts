@@ -2,15 +2,7 @@
 import { errnoOf } from "#base/linux/errno.ts";
 
 export type Outcome =
-  | "answered"
-  | "refused"
-  | "reset"
-  | "timeout"
-  | "unreachable"
-  | "blocked"
-  | "unresolved"
-  | "silent"
-  | "failed";
+  "answered" | "refused" | "reset" | "timeout" | "unreachable" | "blocked" | "unresolved" | "silent" | "failed";
 
 const OUTCOMES: Readonly<Record<string, Outcome>> = {
   ECONNREFUSED: "refused",

@@ -164,7 +164,7 @@ describe("probes between two namespaces", () => {
 
   it("read an answer that has arrived while the process was busy for too long", async () => {
     const result = ping(FAR, 100);
-    for (const end = performance.now() + 1_000; performance.now() < end; );
+    for (const end = performance.now() + 1_000; performance.now() < end;);
     expect((await result).outcome).to.equal("answered");
   });
 

@@ -119,7 +119,7 @@ const follow = async (
     }
   };
   send({ ready: { ...sources.ready, timeUs: Date.now() * 1_000 } });
-  for (let isLast = false; !isLast && !reader.isExhausted; ) {
+  for (let isLast = false; !isLast && !reader.isExhausted;) {
     if (observer.vanished.size === 0) await untilRecords(ring, finish);
     await sleep(GATHER_MS);
     isLast = finish.aborted;

@@ -32,7 +32,7 @@ export const forwardSsh = async (
     connections.set(connection, socket);
     const sendPart = (part: Partial<SshData>): void => send(SshData.fromPartial({ connection, agent, ...part }));
     socket
-      .on("data", (data) => sendPart({ data }))
+      .on("data", (data: Buffer) => sendPart({ data }))
       .on("end", () => sendPart({ end: true }))
       .on("error", () => sendPart({ end: true }))
       .on("close", () => connections.delete(connection));

@@ -1,10 +1,10 @@
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { shortContainerId, withLetterInShortId } from "./container-id.ts";
 
 describe("the short id of a container", () => {
-  it("has a letter, because it is a hostname", () => {
-    fc.assert(
+  it("has a letter, because it is a hostname", async () => {
+    await fc.assert(
       fc.property(fc.stringMatching(/^[0-9a-z]{25}$/), (id) => {
         const changed = withLetterInShortId(id);
         expect(shortContainerId(changed)).to.match(/[a-f]/);

@@ -16,7 +16,10 @@ export const within = (path: string, folders: readonly string[]): boolean =>
 export const isTest = (path: string): boolean => /\.test\.ts$|\/testing\//.test(path);
 
 export const sourceOf = (path: string, text: string): Source => {
-  const targets = [...text.matchAll(/\b(?:from |import |import\(\s*)"([^"\s]+)"/g)].map(([, target]) => target!);
+  // A path into node_modules names a file of a package.
+  const targets = [...text.matchAll(/\b(?:from |import |import\(\s*)"([^"\s]+)"/g)].map(([, target]) =>
+    target!.replace(/^[./]+node_modules\//, ""),
+  );
   const { own = [], packages = [] } = Object.groupBy(new Set(targets), (t) => (/^[#.]/.test(t) ? "own" : "packages"));
   const files = own.map((target) => (target.startsWith("#") ? target.slice(1) : posix.join(path, "..", target)));
   return { path, text, files, packages };

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { attempt } from "#base/attempt.ts";
 import { repetitions } from "#base/testing/repetitions.ts";
 import { Route } from "#proto/gen/route.ts";
@@ -71,7 +71,7 @@ describe("routes in flags", () => {
   }))
     it(`refuses ${written}`, () => expect(() => create(...written.split(" "))).to.throw(message));
 
-  it("accepts only plain hosts and paths from any client, which can be written as flags again", () => {
+  it("accepts only plain hosts and paths from any client, which can be written as flags again", async () => {
     const base = create();
     const piece = fc.string({ unit: fc.constantFrom(..."aZ9-./=@ü \n#'\\%$*,:"), maxLength: 2 });
     let accepted = 0;
@@ -83,7 +83,7 @@ describe("routes in flags", () => {
       expect(shown(spec)[0]).to.match(/^[a-z\d.-]+(\/[\w.=@-]+)?:1\/https$/);
       expect(create(...shown(spec)).routes).to.deep.equal(spec.routes);
     });
-    fc.assert(property, { numRuns: repetitions(300) });
+    await fc.assert(property, { numRuns: repetitions(300) });
     expect(accepted).to.be.above(0);
   });
 

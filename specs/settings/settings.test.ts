@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { repetitions } from "#base/testing/repetitions.ts";
 import { ServiceSpec } from "#proto/gen/types.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";

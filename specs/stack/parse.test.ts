@@ -1,7 +1,7 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: stack files have variables with this syntax
 import { readFileSync } from "node:fs";
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { TswarmError } from "#base/errors.ts";
 import {
   EndpointMode,
@@ -926,12 +926,12 @@ describe("strings in a stack file", () => {
     "true",
   ];
 
-  it("are not converted", () => {
+  it("are not converted", async () => {
     // Strings that YAML reads as one plain scalar.
     const plain = fc
       .stringMatching(/^[A-Za-z0-9.+~_-][A-Za-z0-9.+~_:/@%-]{0,24}$/)
       .filter((word) => !/^(-|---|\.\.\.)$|:$/.test(word));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(fc.constantFrom(...written), plain), (word) => {
         const { args, command } = container(`command:\n  - ${word}\nentrypoint:\n  - ${word}`);
         expect([args, command]).to.deep.equal([[word], [word]]);

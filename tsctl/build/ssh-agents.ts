@@ -37,7 +37,7 @@ export const connectAgents = (
     const socket = connect({ path: sockets.get(agent) ?? "", allowHalfOpen: true });
     connections.set(connection, socket);
     return socket
-      .on("data", (data) => sendPart({ data }))
+      .on("data", (data: Buffer) => sendPart({ data }))
       .on("end", () => sendPart({ end: true }))
       .on("error", () => sendPart({ end: true }));
   };

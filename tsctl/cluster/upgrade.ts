@@ -232,7 +232,7 @@ const upgradeHost = async (upgrade: Upgrade, target: Target, node: Node, host: N
 const upgradeHosts = async (upgrade: Upgrade, target: Target, first: ClusterState): Promise<void> => {
   const { cli, hosts, skipped } = upgrade;
   // The order is determined again after each host, because the leader may have changed.
-  for (let state = first; ; ) {
+  for (let state = first; ;) {
     const pending = pendingNodes(state, skipped, target.version);
     const node = pending[0];
     if (node === undefined) return;

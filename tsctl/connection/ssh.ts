@@ -91,6 +91,7 @@ export const dialSsh = async (
   });
   signal?.removeEventListener("abort", giveUp);
   child.off("exit", giveUpLater);
+  // @ts-expect-error Node.js documents a pair of its own streams, but its types allow only web streams.
   return Duplex.from({ readable: child.stdout!, writable: child.stdin! });
 };
 

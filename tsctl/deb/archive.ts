@@ -86,7 +86,7 @@ const canDecompress = (data: Buffer): boolean => succeeds(() => zstdDecompressSy
 /** What is wrong with a package after an interrupted or faulty download. Undefined for other kinds of files. */
 export const damageOf = (data: Buffer): "incomplete" | "damaged" | undefined => {
   if (data.toString("latin1", 0, AR_MAGIC.length) !== AR_MAGIC) return undefined;
-  for (let at = AR_MAGIC.length; at < data.length; ) {
+  for (let at = AR_MAGIC.length; at < data.length;) {
     const name = data.toString("latin1", at, at + 16).trim();
     const size = Number(data.toString("latin1", at + 48, at + 58));
     const start = at + AR_HEADER_BYTES;

@@ -10,7 +10,7 @@ export type PackageFacts = {
 };
 
 /** What Node.js needs. */
-const LIBRARIES = ["libc6 (>= 2.28)", "libstdc++6"];
+const LIBRARIES = ["libc6 (>= 2.28)", "libstdc++6", "libatomic1"];
 
 const relation = ({ name, minimum }: HostPackage): string => (minimum === undefined ? name : `${name} (>= ${minimum})`);
 

@@ -27,7 +27,7 @@ const untilSettled = async (
   const isPending = ({ route, certificate }: RouteStatus): boolean =>
     awaited.has(route!.host) && certificate?.ordering === true;
   // A certificate may arrive after a call has stopped waiting for it. Only the next call then waits for the proxies.
-  for (let wasSettled = false; ; ) {
+  for (let wasSettled = false; ;) {
     const listed = await list();
     const isSettled = !listed.routes.some(isPending);
     if (isSettled && wasSettled) return listed;

@@ -21,7 +21,7 @@ export type PaxRecord = readonly [name: string, value: string];
 /** Decodes the records of a pax header. Throws if one is damaged, because programs disagree about the rest. */
 export const paxRecords = (header: Buffer): PaxRecord[] => {
   const found: PaxRecord[] = [];
-  for (let at = 0; at < header.length; ) {
+  for (let at = 0; at < header.length;) {
     const space = header.indexOf(0x20, at);
     const separator = header.indexOf(0x3d, space);
     const end = at + Number(header.toString("latin1", at, space));

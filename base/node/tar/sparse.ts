@@ -30,7 +30,7 @@ const gnuRegions = (block: Buffer, start: number, end: number): number[] => {
 export const gnuHoles = async (header: Buffer, reader: PieceReader): Promise<Holes> => {
   const map = gnuRegions(header, 386, 482);
   const limit = reader.position() + MAX_MAP_BYTES;
-  for (let hasMore = header[482] !== 0; hasMore; ) {
+  for (let hasMore = header[482] !== 0; hasMore;) {
     if (reader.position() >= limit) throw damaged();
     const block = await reader.exactly(BLOCK);
     map.push(...gnuRegions(block, 0, 504));
@@ -52,7 +52,7 @@ export const paxHoles = ({ type, pax }: TarHeader, records: readonly PaxRecord[]
 const readMap = async (read: (limit: number) => Promise<Uint8Array>): Promise<number[]> => {
   const numbers: number[] = [];
   let unfinished = "";
-  for (let at = 0; at % BLOCK !== 0 || numbers.length <= 2 * (numbers[0] ?? 0); ) {
+  for (let at = 0; at % BLOCK !== 0 || numbers.length <= 2 * (numbers[0] ?? 0);) {
     if (at >= MAX_MAP_BYTES) throw damaged();
     const piece = await read(BLOCK - (at % BLOCK));
     at += piece.length;
@@ -83,7 +83,7 @@ export async function* fillHoles(content: AsyncIterable<Uint8Array>, holes: Hole
     const [start, end] = [map[i]!, map[i]! + map[i + 1]!];
     if (start < at || end > size) throw damaged();
     yield* zeros(start - at);
-    for (at = start; at < end; ) {
+    for (at = start; at < end;) {
       const piece = await read(end - at);
       at += piece.length;
       yield piece;

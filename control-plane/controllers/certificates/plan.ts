@@ -16,14 +16,7 @@ export const WILDCARD_PATIENCE_MS = 3_600_000;
  * certificate of its wildcard.
  */
 export type Action =
-  | "order"
-  | "share"
-  | "remove-records"
-  | "issue-locally"
-  | "stand-in"
-  | "mark-unused"
-  | "mark-used"
-  | "delete";
+  "order" | "share" | "remove-records" | "issue-locally" | "stand-in" | "mark-unused" | "mark-used" | "delete";
 /** `at` is in ms since the epoch: 0 for at once, and Infinity for when something has changed. */
 export type Step = { readonly action: Action; readonly at: number };
 

@@ -1,9 +1,17 @@
 // The client of NATS buffers and parses whatever it receives, also before TLS begins. So a broken server, or anybody on the
 // path to it, could fill the leader's memory and block its event loop. The leader only publishes and needs nothing but short
 // answers, so this transport disconnects a server that sends much more than it gets.
-import type { ConnectionOptions, NatsConnection } from "@nats-io/transport-node";
-import { NatsConnectionImpl, setTransportFactory } from "@nats-io/transport-node/lib/nats-base-client.js";
-import { NodeTransport, nodeResolveHost } from "@nats-io/transport-node/lib/node_transport.js";
+import {
+  type ConnectionOptions,
+  type NatsConnection,
+  NatsConnectionImpl,
+  setTransportFactory,
+} from "@nats-io/transport-node";
+// The package does not export its transport.
+import {
+  NodeTransport,
+  nodeResolveHost,
+} from "../../../node_modules/@nats-io/transport-node/lib/esm/node_transport.js";
 
 /** How much a server may send at once. */
 const MOST_BYTES = 1 << 20;

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { createManualClock } from "#base/testing/manual-clock.ts";
 import { keptElsewhere, ROLE_CHANGE_MS } from "#control-plane/nodes/dispatcher/image-copies.ts";
 import { createServiceImages } from "#control-plane/nodes/dispatcher/service-images.ts";
@@ -26,9 +26,9 @@ const mayRemove = (node: Node, nodes: readonly Node[]): boolean =>
   keptElsewhere(stateOf(nodes), node, node.description!.images, NOW).length > 0;
 
 describe("copies of an image on other nodes", () => {
-  it("let all nodes but one remove it at the same time, and a manager keep it", () => {
+  it("let all nodes but one remove it at the same time, and a manager keep it", async () => {
     const roles = fc.array(fc.constantFrom(NodeRole.MANAGER, NodeRole.WORKER), { minLength: 1 });
-    fc.assert(
+    await fc.assert(
       fc.property(roles, (given) => {
         const nodes = given.map((role, i) => holder(`n${i}`, { spec: { role } }));
         const keepers = nodes.filter((node) => !mayRemove(node, nodes)).map(({ spec }) => spec?.role);

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { TswarmError } from "#base/errors.ts";
 import { silentLogger } from "#base/log.ts";
 import { createQueue } from "#base/queue.ts";
@@ -134,7 +134,7 @@ describe("reports of nodes", () => {
       await it.connect("m1");
       await it.connect("w1");
       let count = 0;
-      for (const description of fc.sample(absurdIn(field), { numRuns: 4, seed: 1 })) {
+      for (const description of await fc.sample(absurdIn(field), { numRuns: 4, seed: 1 })) {
         // A description that is too large for a command ends only the session of this node.
         const liar = await it.connect("liar", { description });
         liar.up.push({ message: { $case: "description", value: description } });

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { repetitions } from "#base/testing/repetitions.ts";
 import { allocate } from "#control-plane/allocator/allocate.ts";
 import { nodeView } from "#control-plane/nodes/view/testing/node-view.ts";
@@ -198,12 +198,12 @@ describe("connecting running tasks to networks", () => {
     expect(take(true)().attachments).to.have.length(1);
   });
 
-  it("never leaks an address or assigns it twice, and fails only if all are used or quarantined", () => {
+  it("never leaks an address or assigns it twice, and fails only if all are used or quarantined", async () => {
     const names = ["a", "b", "c", "d", "e", "f"];
     const steps = fc.array(fc.record({ what: fc.constantFrom("connect", "disconnect", "end", "wait"), n: fc.nat(5) }), {
       maxLength: 40,
     });
-    fc.assert(
+    await fc.assert(
       fc.property(steps, (history) => {
         const { state } = setup();
         for (const name of names) report(state, start(state, running(name)), TaskState.TASK_RUNNING);

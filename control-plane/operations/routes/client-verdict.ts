@@ -30,7 +30,7 @@ const shortName = (name = ""): string => `"${printable(name.split("\n").at(-1)!.
 /** The leaf and its issuers, as far as the file has them. Like clients, this prefers those that are valid. */
 const pathOf = ({ leaf, chain }: KeyAndChain, now: number): Certificate[] => {
   const path = [leaf];
-  for (let last = leaf; !isSelfSigned(last); ) {
+  for (let last = leaf; !isSelfSigned(last);) {
     const issuers = chain.filter((other) => !path.includes(other) && isSignedBy(last, other));
     const issuer = issuers.find((other) => isCurrent(other, now)) ?? issuers[0];
     if (issuer === undefined) break;

@@ -81,7 +81,7 @@ const migrationWarnings = (tx: Tx, undone: readonly Service[]): string[] =>
 const returningTogether = function* (tx: Tx, services: readonly Service[]): Steps<ReadonlySet<string>> {
   const ids = new Set(services.filter(({ previousSpec }) => previousSpec !== undefined).map(({ id }) => id));
   // A service that stays keeps its routes, which may hold back another one.
-  for (let before = 0; before !== ids.size; ) {
+  for (let before = 0; before !== ids.size;) {
     before = ids.size;
     yield* forEachInSteps(services, (service) => {
       const target = ids.has(service.id) ? rollbackTarget(tx, service) : undefined;

@@ -45,7 +45,7 @@ const remove = (state: State, name = "s") =>
 
 /** Runs the leader's control loops until they change nothing. */
 const lead = (state: State): void => {
-  for (let index = -1; index !== state.index; ) {
+  for (let index = -1; index !== state.index;) {
     index = state.index;
     const tx = state.begin();
     deleteRetiredNetworks(tx);

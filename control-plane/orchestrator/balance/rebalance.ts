@@ -74,7 +74,7 @@ export const planRebalance = (tx: ReadTx, now: number): Plan => {
   const present = new Map([...nodes.keys()].map((id) => [id, new Set<Group>()]));
   for (const group of groups) for (const id of group.movable.keys()) present.get(id)?.add(group);
   const planned = new Map<Task, Candidate>();
-  for (let last = -1; last !== 0; ) {
+  for (let last = -1; last !== 0;) {
     last = 0;
     const open = new Set(sources);
     while (open.size > 0) {

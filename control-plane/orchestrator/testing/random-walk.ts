@@ -220,7 +220,7 @@ export const createWalk = (
           tx.put("node", { ...makeNode(`n${i}`), meta: node?.meta });
         }
       });
-      for (let quiet = 0; quiet < 3; ) {
+      for (let quiet = 0; quiet < 3;) {
         const before = state.index;
         runLeader();
         cluster.agentStep();

@@ -39,7 +39,7 @@ const runStep = async (state: ReadTx, commit: Commit, step: Migration, limits: B
   const failures: Failure[] = [];
   /** After a batch has failed, the objects before this position get a batch each, so that the others are not lost with it. */
   let singleUntil = 0;
-  for (let next = 0; next < ids.length; ) {
+  for (let next = 0; next < ids.length;) {
     const batch = ids.slice(next, next + (next < singleUntil ? 1 : limits.reads));
     try {
       next += await commit((tx, ctx) => fillBatch(tx, ctx, step, batch, limits));

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { repetitions } from "#base/testing/repetitions.ts";
 import { HealthState, NodeDescription, TaskState, TaskStatus } from "#proto/gen/types.ts";
 import { acceptDescription, acceptStatuses, checkNodeAddress, comesFrom } from "./node-report.ts";
@@ -26,8 +26,8 @@ describe("reports of a node about itself", () => {
   });
 
   for (const field of FIELDS)
-    it(`limits and cleans an arbitrary ${field}, and keeps the other fields`, () => {
-      fc.assert(
+    it(`limits and cleans an arbitrary ${field}, and keeps the other fields`, async () => {
+      await fc.assert(
         fc.property(absurdIn(field), (given) => {
           const { description, refused } = acceptDescription(given);
           const counted = field === "volumes" && { volumesLeftOut: HONEST.volumesLeftOut };
@@ -100,7 +100,7 @@ describe("reports of a node about itself", () => {
     expect(refused.at(-1)).to.match(/^\d+ more$/);
   });
 
-  it("accepts only addresses that other nodes can reach, and returns their canonical form", () => {
+  it("accepts only addresses that other nodes can reach, and returns their canonical form", async () => {
     for (const [given, address] of [
       ["192.0.2.1", "192.0.2.1"],
       ["2001:DB8:0::1", "2001:db8::1"],
@@ -131,7 +131,7 @@ describe("reports of a node about itself", () => {
     ];
     for (const given of [...special, ...mapped, ...others])
       expect(() => checkNodeAddress(given), given).to.throw(/^addr: .*--advertise-addr/);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.string({ unit: "binary" }), (text) => {
         expect(() => checkNodeAddress(text)).to.throw(/^addr: /);
       }),

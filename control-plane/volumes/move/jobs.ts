@@ -127,7 +127,7 @@ const copyWhileRunning = async (worker: Worker): Promise<void> => {
   ))
     for (const image of usedImages(spec!.container!)) await prefetch.fetch(to.id, image, signal);
   const problems: string[] = [];
-  for (let isShort = false; !isShort && problems.length < MOST_PASSES; ) {
+  for (let isShort = false; !isShort && problems.length < MOST_PASSES;) {
     const began = clock.monotonic();
     problems.push(await copyAll(worker, false));
     isShort = problems.at(-1) === "" && clock.monotonic() - began <= SHORT_PASS_MS;

@@ -71,7 +71,7 @@ export const tellingLine = (lines: readonly string[], which: "first" | "last"): 
 
 /** Whether the line has this name or address, and not only a longer one. */
 export const mentions = (line: string, name: string): boolean =>
-  name !== "" && new RegExp(`(?<![\\w.-])${name.replace(/\W/g, "\\$&")}(?![\\w-]|\\.\\w)`, "i").test(line);
+  name !== "" && new RegExp(`(?<![\\w.-])${RegExp.escape(name)}(?![\\w-]|\\.\\w)`, "i").test(line);
 
 /** All that is written like 10.0.1.5:80 or [fd00::5]:80. */
 export const socketsNamedIn = (line: string): { readonly host: string; readonly port: number }[] =>

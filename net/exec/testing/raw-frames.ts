@@ -94,7 +94,7 @@ export const sendFrame = (netnsPath: string, ifname: string, frame: Uint8Array):
 /** The frames in a file of tcpdump: a header of 24 bytes, and one of 16 before each frame with its length at 8. */
 export const capturedFrames = (capture: Buffer): Buffer[] => {
   const frames: Buffer[] = [];
-  for (let at = 24; at + 16 <= capture.length; ) {
+  for (let at = 24; at + 16 <= capture.length;) {
     const end = at + 16 + capture.readUInt32LE(at + 8);
     // The last one may be incomplete.
     if (end <= capture.length) frames.push(capture.subarray(at + 16, end));

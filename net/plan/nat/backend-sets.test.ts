@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { VirtualService } from "#net/model/host-networks.ts";
 import { assignIndexes, backendSetChanges, type Placement } from "./backend-sets.ts";
 import { vipRuleset } from "./vip.ts";
@@ -18,8 +18,8 @@ const rules = (backends: readonly string[], placement?: Placement) =>
   vipRuleset([service("a", "10.1.0.100", backends), service("b", "10.1.0.101", ["10.1.0.2"])], placement)!;
 
 describe("backend sets", () => {
-  it("have exactly the wanted backends, and change as few elements as possible", () => {
-    fc.assert(
+  it("have exactly the wanted backends, and change as few elements as possible", async () => {
+    await fc.assert(
       fc.property(names, names, (have, wanted) => {
         const slots = assignIndexes(have, wanted);
         expect(slots.toSorted()).to.deep.equal(wanted.toSorted());

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { type Affinity, type Balancing, BUCKETS } from "#net/model/balancing.ts";
 import { digestHex } from "#net/model/digest.ts";
 import { targetOf } from "#net/plan/plan-host.ts";
@@ -41,8 +41,8 @@ const planned = (balancing: Balancing, numbers: readonly number[]) => {
 };
 
 describe("load balancing client-ip", () => {
-  it("moves a client only from a backend that leaves, or to one that is new", () => {
-    fc.assert(
+  it("moves a client only from a backend that leaves, or to one that is new", async () => {
+    await fc.assert(
       fc.property(replicas, replicas, (before, after) => {
         const staying = before.filter((n) => after.includes(n)).map(address);
         const [from, to] = [buckets(before), buckets(after)];
@@ -52,8 +52,8 @@ describe("load balancing client-ip", () => {
     );
   });
 
-  it("gives a task the clients of the one that it replaces, and moves no others meanwhile", () => {
-    fc.assert(
+  it("gives a task the clients of the one that it replaces, and moves no others meanwhile", async () => {
+    await fc.assert(
       fc.property(replicas, ([old, ...others]) => {
         const before = buckets([old!, ...others]);
         expect(buckets([old!, 100 + old!, ...others])).to.deep.equal(before);

@@ -581,7 +581,7 @@ describe("logs and exec from client to container", () => {
     const LIMIT = 400;
     /** Resolves to the number when it no longer grows. */
     const stalled = async (count: () => number): Promise<number> => {
-      for (let last = -1, same = 0; same < 3; ) {
+      for (let last = -1, same = 0; same < 3;) {
         same = last === count() && last > 0 ? same + 1 : 0;
         last = count();
         await new Promise((resolve) => setTimeout(resolve, 50));

@@ -42,7 +42,7 @@ const privateCluster = async ({ store }: NodeParts, connect: Connect): Promise<C
 
 /** Repeats `ask` while the manager does not lead yet. */
 const whenLeading = async <T>({ clock }: NodeParts, ask: () => Promise<T>): Promise<T> => {
-  for (const end = clock.monotonic() + LEADER_MS; ; ) {
+  for (const end = clock.monotonic() + LEADER_MS; ;) {
     try {
       return await ask();
     } catch (error) {

@@ -32,7 +32,7 @@ const copyOutput = async (socket: number, stdout: PassThrough, stderr: PassThrou
 
 /** Resolves when conmon has taken all data. */
 const sendConnection = async (socket: number, data: Uint8Array): Promise<void> => {
-  for (let rest = data; rest.length > 0; ) {
+  for (let rest = data; rest.length > 0;) {
     const piece = rest.subarray(0, LARGEST_INPUT);
     if (sendPacket(socket, piece)) rest = rest.subarray(piece.length);
     else await untilReady(socket, "writable");

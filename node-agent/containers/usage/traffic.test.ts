@@ -36,7 +36,7 @@ describe("network traffic", () => {
   };
   /** Waits until the kernel has sent something on the uplink, and then sends nothing more. */
   const settled = async <T extends { uplink: { sentBytes: number } }>(read: () => T): Promise<T> => {
-    for (let last = ""; ; ) {
+    for (let last = ""; ;) {
       const value = read();
       if (value.uplink.sentBytes > 0 && JSON.stringify(value) === last) return value;
       last = JSON.stringify(value);

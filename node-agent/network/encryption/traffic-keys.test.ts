@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { CIPHERS, type Cipher } from "#net/model/encryption.ts";
 import {
   type Connection,
@@ -59,7 +59,7 @@ describe("keys of two nodes", () => {
     ]);
   });
 
-  it("change with everything that identifies the connection", () => {
+  it("change with everything that identifies the connection", async () => {
     const different = (change: (field: string) => string): void => {
       const variants = [
         espKey(hex(SECRET), on, alice, bob),
@@ -74,7 +74,7 @@ describe("keys of two nodes", () => {
       ].map(({ keyAndSalt }) => Buffer.from(keyAndSalt).toString("hex").slice(0, 32));
       expect(new Set(variants)).to.have.length(variants.length);
     };
-    fc.assert(fc.property(fc.string({ minLength: 1 }), (added) => different((field) => field + added)));
+    await fc.assert(fc.property(fc.string({ minLength: 1 }), (added) => different((field) => field + added)));
   });
 
   it("are the same on both nodes, and have valid SPIs", () => {

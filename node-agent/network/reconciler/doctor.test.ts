@@ -76,7 +76,7 @@ const setUp = () => {
   });
   doctor.include({ dnsProblems: () => dns, pathProblems: () => paths });
   const advance = async (ms: number): Promise<void> => {
-    for (const end = time + ms; ; ) {
+    for (const end = time + ms; ;) {
       const next = [...timers].sort((a, b) => a.at - b.at)[0];
       if (next === undefined || next.at > end) {
         time = end;

@@ -83,7 +83,7 @@ const openFile = async (path: RawPath): Promise<FileHandle | undefined> => {
 
 /** The archive must get as many bytes as the header says, even if the file becomes shorter or longer meanwhile. */
 async function* contentOf(file: FileHandle, size: number): Pieces {
-  for (let left = size; left > 0; ) {
+  for (let left = size; left > 0;) {
     const piece = Buffer.allocUnsafe(Math.min(left, PIECE));
     const { bytesRead } = await file.read(piece, 0, piece.length);
     const bytes = bytesRead === 0 ? piece.fill(0) : piece.subarray(0, bytesRead);

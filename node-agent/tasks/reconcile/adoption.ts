@@ -72,7 +72,7 @@ const entryFor = (task: Task, found: ContainerInfo | undefined, { networking, cl
 const withContainer = (task: Task, { state, pid }: ContainerInfo): Task => {
   const known = task.status!;
   const least = state === "created" ? TASK_READY : TASK_STARTING;
-  return { ...task, status: { ...known, pid, state: known.state < least ? least : known.state } };
+  return { ...task, status: { ...known, pid, state: Math.max(known.state, least) as TaskState } };
 };
 
 /** In a view, the status belongs to the task's run. In a record it may be that of the run before. */

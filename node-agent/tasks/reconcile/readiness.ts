@@ -43,7 +43,7 @@ export const waitForListener = async (
 ): Promise<void> => {
   if (ports.size === 0) return;
   const backoff = createBackoff(POLL_BACKOFF);
-  for (let waited = 0; waited < TIMEOUT_MS; ) {
+  for (let waited = 0; waited < TIMEOUT_MS;) {
     const pause = backoff.next();
     if ((await sockets.listens(pid, ports)) || !(await sleep(pause))) return;
     waited += pause;

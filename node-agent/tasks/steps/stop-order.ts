@@ -31,7 +31,7 @@ const dependenciesOf = (task: Task): string[] => {
 /** Returns groups of tasks. The tasks of a group are stopped together, when those of the groups before have ended. */
 export const stopOrder = (tasks: readonly Task[]): Task[][] => {
   const groups: Task[][] = [];
-  for (let left = [...tasks]; left.length > 0; ) {
+  for (let left = [...tasks]; left.length > 0;) {
     const needed = new Set(left.flatMap(dependenciesOf));
     const isNeeded = (task: Task): boolean => namesOf(task).some((name) => needed.has(name));
     // In a cycle, all are needed.

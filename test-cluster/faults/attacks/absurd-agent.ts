@@ -2,7 +2,7 @@
 // absurd values in each field. When its standard input ends, it prints the number of reports.
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { TswarmError } from "#base/errors.ts";
 import { loadIdentity } from "#base/node/identity-files.ts";
 import { createQueue } from "#base/queue.ts";
@@ -29,8 +29,8 @@ const sizeOf = (value: unknown, most: number): number => {
 };
 
 /** Returns the n-th absurd description, or undefined if it does not fit into a message. */
-const absurdDescription = (n: number): NodeDescription | undefined => {
-  const [description] = fc.sample(absurdIn(FIELDS[n % FIELDS.length]!), { numRuns: 1, seed: n });
+const absurdDescription = async (n: number): Promise<NodeDescription | undefined> => {
+  const [description] = await fc.sample(absurdIn(FIELDS[n % FIELDS.length]!), { numRuns: 1, seed: n });
   if (sizeOf(description, 1 << 20) > 1 << 20) return undefined;
   try {
     NodeDescription.encode(description!).finish();
@@ -90,7 +90,7 @@ process.stdin.resume();
 let reports = 0;
 for (const addr of ADDRESSES) await report(addr, HONEST);
 for (let n = 0; !stopped; n++) {
-  const description = absurdDescription(n);
+  const description = await absurdDescription(n);
   if (description === undefined) continue;
   await report(ownAddress, description);
   reports++;

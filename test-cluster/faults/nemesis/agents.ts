@@ -76,7 +76,7 @@ export const agentNemesisCluster = async (name: string, number: number, nodes: n
 
 const drawFaults = (random: Random, workers: readonly string[], seconds: number): Fault[] => {
   const faults: Fault[] = [];
-  for (let ms = 0; ms < seconds * 1_000; ) {
+  for (let ms = 0; ms < seconds * 1_000;) {
     const fault = {
       kind: KINDS[random.int(KINDS.length)]!,
       node: workers[random.int(workers.length)]!,

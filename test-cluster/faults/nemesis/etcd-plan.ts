@@ -38,7 +38,7 @@ export const drawEtcdFaults = (seed: number, nodes: number, seconds: number): Et
   const random = seededRandom(seed + 2 ** 24);
   const faults: EtcdFault[] = [];
   const left = [...ROUND];
-  for (let ms = 0; ms < seconds * 1000; ) {
+  for (let ms = 0; ms < seconds * 1000;) {
     if (left.length === 0) left.push(...ROUND);
     const [given] = left.splice(random.int(left.length), 1);
     const drawn = { node: random.int(nodes), member: random.int(MEMBERS), count: 1 + random.int(MEMBERS) };

@@ -61,7 +61,7 @@ export const drawPlan = (seed: number, nodes: number, seconds: number): Plan => 
     const random = seededRandom(seed * LANES.length + number);
     const mix = mixOf(kinds, random);
     const faults: Fault[] = [];
-    for (let ms = 0; ms < seconds * 1000; ) {
+    for (let ms = 0; ms < seconds * 1000;) {
       const fault: Fault = {
         kind: mix[random.int(mix.length)]!,
         node: random.int(2) === 0 ? "leader" : random.int(nodes),

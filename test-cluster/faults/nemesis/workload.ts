@@ -193,7 +193,7 @@ export const startWorkload = (cluster: TestCluster, clients: number, random: Ran
       if (stopped) return;
       for (const [name, kind] of names) keys.set(name, kind);
       current = names.map(([name]) => name);
-      for (const end = now() + EPOCH_MS; now() < end && !stopped; ) await sleep(100);
+      for (const end = now() + EPOCH_MS; now() < end && !stopped;) await sleep(100);
     }
   };
 

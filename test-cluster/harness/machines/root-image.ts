@@ -22,7 +22,19 @@ const PACKAGES = [
   .../^PACKAGES := (.+)$/m.exec(makefile)![1]!.split(" "),
   // For the tests of port 53 in containers.
   "socat",
-  ...["dash", "coreutils", "perl-base", "findutils", "grep", "sed", "mawk", "mount", "libstdc++6", "kmod"],
+  ...[
+    "dash",
+    "coreutils",
+    "perl-base",
+    "findutils",
+    "grep",
+    "sed",
+    "mawk",
+    "mount",
+    "libstdc++6",
+    "libatomic1",
+    "kmod",
+  ],
   ...["bash", "libc-bin", "apparmor", "openssh-server", "wireguard-tools", KERNEL],
 ];
 /** The modules needed to mount the root disk. They are loaded in this order, after their dependencies. */

@@ -12,7 +12,7 @@ import { run } from "#test-cluster/harness/namespaces/system.ts";
 
 const PACKAGES = [
   ...["linux-image-cloud-arm64", "kmod", "busybox-static", "dash", "coreutils", "util-linux", "mount"],
-  ...["crun", "conmon", "libnftables1", "libstdc++6"],
+  ...["crun", "conmon", "libnftables1", "libstdc++6", "libatomic1"],
 ];
 
 /** The container waits for its health check, which needs one of the cross-compiled C programs. */

@@ -10,7 +10,7 @@ export type Suite = (typeof SUITES)[number];
 
 const PACKAGES = [
   ...["systemd-sysv", "dbus", "udev", "openssh-server", "iproute2", "procps", "sudo"],
-  ...["crun", "conmon", "nftables", "libnftables1", "tini", "skopeo", "ca-certificates", "libstdc++6"],
+  ...["crun", "conmon", "nftables", "libnftables1", "tini", "skopeo", "ca-certificates", "libstdc++6", "libatomic1"],
   // As install.sh, mmdebstrap leaves out what these only recommend, such as netavark.
   ...["xz-utils", "bzip2", "tcpdump", "busybox", "haproxy", "rsync", "buildah"],
 ];

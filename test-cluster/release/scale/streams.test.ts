@@ -112,7 +112,7 @@ describe("streams with a slow receiver", () => {
   const expectNoBuffering = async (child: ChildProcess, total: number, limit: number): Promise<void> => {
     const reader = readSlowly(child);
     const goesUntil = (bytes: number) => () => reader.bytes < bytes && child.exitCode === null;
-    for (const goes = goesUntil(total / 5); goes(); ) await sleep(50);
+    for (const goes = goesUntil(total / 5); goes();) await sleep(50);
     await expectMemoryBelow(child, goesUntil(total), limit);
     expect(reader.bytes).to.be.at.least(total);
   };

@@ -101,7 +101,7 @@ describe("the leader's event loop", () => {
   it("stays responsive while a snapshot is written and read", async () => {
     const pieces: Uint8Array[] = [];
     const source = leader.state.snapshot()[Symbol.iterator]();
-    for (let isDone = false; !isDone; )
+    for (let isDone = false; !isDone;)
       expectShort(
         await leader.measure(() => {
           const next = source.next();

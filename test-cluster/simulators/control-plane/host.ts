@@ -425,14 +425,7 @@ export class SimHost {
     const random = fork(this.#random);
     let waiting: (() => void) | undefined;
     type Used =
-      | "attach"
-      | "adopt"
-      | "detach"
-      | "update"
-      | "taskChanged"
-      | "hostGateway"
-      | "lanAddresses"
-      | "lanProblem";
+      "attach" | "adopt" | "detach" | "update" | "taskChanged" | "hostGateway" | "lanAddresses" | "lanProblem";
     const networking: Pick<Networking, Used> = {
       lanAddresses: () => [],
       lanProblem: () => "",

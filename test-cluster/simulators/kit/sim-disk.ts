@@ -81,7 +81,7 @@ class Inode {
         continue;
       }
       const { at, bytes } = change;
-      for (let from = 0; from < bytes.length; ) {
+      for (let from = 0; from < bytes.length;) {
         const to = Math.min(bytes.length, from + SECTOR - ((at + from) % SECTOR));
         if (survives()) this.durable.put(at + from, bytes.subarray(from, to));
         from = to;

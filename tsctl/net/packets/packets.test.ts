@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { summarize } from "./summary.ts";
 import { createTimeOrder, HOLD_MS } from "./time-order.ts";
 
@@ -19,8 +19,8 @@ describe("captured packets", () => {
     expect(summarize(Buffer.from(hex, "hex"), true)).to.equal("[fd00::1]:1000 > [fd00::2]:2000 UDP length 1");
   });
 
-  it("get a printable line whatever they contain", () => {
-    fc.assert(
+  it("get a printable line whatever they contain", async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 80, size: "max" }), fc.boolean(), (bytes, isRawIp) =>
         /^[ -~]+$/.test(summarize(Buffer.from(bytes), isRawIp)),
       ),

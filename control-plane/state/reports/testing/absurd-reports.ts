@@ -1,6 +1,6 @@
 // Generates invalid node descriptions for tests, as a compromised agent might send them. The fields are taken from the
 // message itself, so new fields are covered automatically.
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { NodeDescription, PortProtocol } from "#proto/gen/types.ts";
 import { CLUSTER_VERSION } from "#proto/versions.ts";
 

@@ -133,7 +133,7 @@ class Cluster {
     this.cut.clear();
     for (let i = 0; i < rounds; i++) {
       for (const m of this.members.values()) m.node.tick();
-      for (let busy = true; busy; ) {
+      for (let busy = true; busy;) {
         busy = this.network.length > 0;
         while (this.network.length > 0) this.deliverOne(false);
         for (const m of this.members.values()) {

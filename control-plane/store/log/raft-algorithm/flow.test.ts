@@ -15,7 +15,7 @@ const cluster = () => {
   const sent: Message[] = [];
   let dead = 0;
   const run = () => {
-    for (let moved = true; moved; ) {
+    for (let moved = true; moved;) {
       moved = false;
       for (const [id, member] of members) {
         const deliver = (messages: readonly Message[]) => {

@@ -446,7 +446,7 @@ describe("raft, the rules of the paper", () => {
       const other = follower({ id: 2, term: 7, log });
       let messages = 0;
       top.tick();
-      for (let moved = true; moved; ) {
+      for (let moved = true; moved;) {
         const sent = [...top.out(), ...other.out()].filter((m) => m.to <= 2);
         for (const m of sent) (m.to === 1 ? top : other).node.step(m);
         messages += sent.length;

@@ -1,7 +1,7 @@
 // Applies random events to the leader's progress record of a member, and checks its invariants: `match` is never higher
 // than the acknowledged index, the limits are kept, and no state blocks replication for ever.
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { repetitions } from "#base/testing/repetitions.ts";
 import { type InflightLimits, Progress } from "#control-plane/store/log/raft-algorithm/progress.ts";
 
@@ -28,8 +28,8 @@ const events = fc.array(
 );
 
 describe("progress, random events", () => {
-  it("keeps match at the highest acknowledged index and next above it, and recovers from any state", () => {
-    fc.assert(
+  it("keeps match at the highest acknowledged index and next above it, and recovers from any state", async () => {
+    await fc.assert(
       fc.property(events, (sequence) => {
         const progress = new Progress(10, false, true, limits);
         let highest = 0;
@@ -87,9 +87,9 @@ describe("progress, random events", () => {
     );
   });
 
-  it("is full exactly when the messages in flight reach a limit", () => {
+  it("is full exactly when the messages in flight reach a limit", async () => {
     const steps = fc.array(fc.record({ ack: fc.boolean(), n: fc.nat(50) }), { maxLength: 60 });
-    fc.assert(
+    await fc.assert(
       fc.property(steps, (sequence) => {
         const progress = new Progress(1, false, true, limits);
         progress.becomeReplicate();

@@ -1,7 +1,7 @@
 // Compares the computation of majorities with a naive version that lists all majorities and checks each of them. Covers
 // all sets of up to five members, and random larger ones.
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { TswarmError } from "#base/errors.ts";
 import { repetitions } from "#base/testing/repetitions.ts";
 import {
@@ -74,7 +74,7 @@ describe("quorum, compared with a naive version", () => {
     expect(quorumActive([], () => true)).to.equal(false);
   });
 
-  it("agrees for random sets of up to nine voters", () => {
+  it("agrees for random sets of up to nine voters", async () => {
     const vote = fc.constantFrom(true, false, undefined);
     const sets = fc
       .uniqueArray(fc.integer({ min: 1, max: 90 }), { minLength: 1, maxLength: 9 })
@@ -85,7 +85,7 @@ describe("quorum, compared with a naive version", () => {
           fc.array(vote, { minLength: voters.length, maxLength: voters.length }),
         ),
       );
-    fc.assert(
+    await fc.assert(
       fc.property(sets, ([voters, matches, votes]) => check(voters, matches, votes)),
       { numRuns: repetitions(150) },
     );
@@ -103,8 +103,8 @@ const changes = fc.array(
 const sorted = (list: readonly number[]) => [...new Set(list)].sort((a, b) => a - b);
 
 describe("membership changes in any sequence", () => {
-  it("result in sorted lists without overlap, and never reuse a removed id", () => {
-    fc.assert(
+  it("result in sorted lists without overlap, and never reuse a removed id", async () => {
+    await fc.assert(
       fc.property(changes, (sequence) => {
         let conf: ConfState = emptyConf;
         const removed = new Set<number>();
@@ -120,8 +120,8 @@ describe("membership changes in any sequence", () => {
     );
   });
 
-  it("leave each majority before a change a member in common with each majority after it", () => {
-    fc.assert(
+  it("leave each majority before a change a member in common with each majority after it", async () => {
+    await fc.assert(
       fc.property(changes, (sequence) => {
         let conf: ConfState = emptyConf;
         for (const change of sequence) {
@@ -140,8 +140,8 @@ describe("membership changes in any sequence", () => {
     );
   });
 
-  it("have the same effect when applied twice or after encoding and decoding", () => {
-    fc.assert(
+  it("have the same effect when applied twice or after encoding and decoding", async () => {
+    await fc.assert(
       fc.property(changes, (sequence) => {
         let conf: ConfState = emptyConf;
         for (const change of sequence) {

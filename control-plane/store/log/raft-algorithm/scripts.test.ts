@@ -235,7 +235,7 @@ class Stage {
 
   #stabilize(members: FakeMember[]): void {
     const ids = new Set(members.map((m) => m.id));
-    for (let moved = true; moved; ) {
+    for (let moved = true; moved;) {
       moved = false;
       for (const member of members) {
         while (this.#ready(member)) moved = true;

@@ -670,7 +670,7 @@ export class RaftLoop {
   async #restore(): Promise<void> {
     if (this.#restoring || this.#snapshots.current === null) return;
     this.#restoring = true;
-    for (let done = 0; done < this.#snapshots.index; ) {
+    for (let done = 0; done < this.#snapshots.index;) {
       const { index } = this.#snapshots;
       await this.#options.stateMachine.restore({ kind: "snapshot", index, chunks: this.#snapshots.chunks() });
       done = index;

@@ -13,12 +13,12 @@ const ZEROS = Buffer.alloc(1 << 20);
 
 const diskFile = (fd: number): DiskFile => ({
   write: (bytes, position) => {
-    for (let done = 0; done < bytes.length; ) {
+    for (let done = 0; done < bytes.length;) {
       done += fs.writeSync(fd, bytes, done, bytes.length - done, position + done);
     }
   },
   fillTo: async (size) => {
-    for (let at = fs.fstatSync(fd).size; at < size; ) {
+    for (let at = fs.fstatSync(fd).size; at < size;) {
       const count = Math.min(ZEROS.length, size - at);
       at += await new Promise<number>((resolve, reject) =>
         fs.write(fd, ZEROS, 0, count, at, (error, written) => (error ? reject(error) : resolve(written))),

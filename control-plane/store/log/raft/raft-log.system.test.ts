@@ -323,7 +323,7 @@ describe("three members over gRPC", () => {
     for (const member of [leaving!, first]) cluster.kill(member);
     const back = await cluster.restart(away!);
     // The new leader needs the answers of the one that was away. It may lose an election first.
-    for (const end = Date.now() + 120_000; (await codeOf(again.log.propose(bytes("x")))) !== "resolved"; ) {
+    for (const end = Date.now() + 120_000; (await codeOf(again.log.propose(bytes("x")))) !== "resolved";) {
       expect(Date.now()).to.be.lessThan(end);
       await new Promise((resolve) => setTimeout(resolve, 50));
     }

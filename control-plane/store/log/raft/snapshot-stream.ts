@@ -84,7 +84,7 @@ export const decodeStream = async (name: string, reader: PieceReader): Promise<O
   const { data } = await readChecked(name, reader);
   if (data.length === 0) throw damaged(name, "it has no header");
   const chunks = async function* () {
-    for (let total = 0; ; ) {
+    for (let total = 0; ;) {
       const { data: chunk, crc } = await readChecked(name, reader);
       if (chunk.length === 0) {
         if (crc !== total || (await reader.read(1)) !== undefined)

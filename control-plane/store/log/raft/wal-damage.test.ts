@@ -43,7 +43,7 @@ const walOptions = (disk: MemoryDisk, life: number): WalOptions => ({
 /** Splits one write into its frames, which begin with their length and are padded to 16 bytes (see wal-frame.ts). */
 const framesIn = (at: number, bytes: Buffer): Written[] => {
   const frames: Written[] = [];
-  for (let from = 0; from < bytes.length; ) {
+  for (let from = 0; from < bytes.length;) {
     const data = from + 16 + bytes.readUInt32LE(from) + 1;
     const end = Math.ceil(data / 16) * 16;
     frames.push({ at: at + from, data: at + data, end: at + end, entries: [], hardState: null });
@@ -255,7 +255,7 @@ describe("write-ahead log, damaged", () => {
       await wal.close();
       const { file, at, bytes, before } = disk.written.at(-1)!;
       const sectors: [number, number][] = [];
-      for (let from = at; from < at + bytes.length; ) {
+      for (let from = at; from < at + bytes.length;) {
         const to = Math.min((Math.floor(from / 512) + 1) * 512, at + bytes.length);
         sectors.push([from, to]);
         from = to;

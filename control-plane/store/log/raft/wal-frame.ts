@@ -94,7 +94,7 @@ const tailAt = (bytes: Buffer, at: number): Segment["tail"] => {
   }
   const length = bytes.readUInt32LE(at);
   if (afterHeader + length + 1 > bytes.length || bytes[afterHeader + length] === 0) return "torn";
-  for (let from = afterHeader; from < afterHeader + length; ) {
+  for (let from = afterHeader; from < afterHeader + length;) {
     const to = Math.min((Math.floor(from / SECTOR) + 1) * SECTOR, afterHeader + length);
     if (to - from === SECTOR && isZero(bytes, from, to)) return "torn";
     from = to;

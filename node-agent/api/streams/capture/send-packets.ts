@@ -30,7 +30,7 @@ export const sendPackets = async (
   const sendBatch = (): boolean => {
     const packets: CapturedPacket[] = [];
     let isFull = false;
-    for (let bytes = 0; !isFull; ) {
+    for (let bytes = 0; !isFull;) {
       const packet = socket.receive();
       if (packet === undefined) break;
       packets.push(packet);
@@ -53,7 +53,7 @@ export const sendPackets = async (
       if (out.size < MAX_WAITING_BYTES && !sendBatch()) await sleep(GATHER_MS);
     }
     socket.seal();
-    for (let hasMore = true; hasMore && out.size < MAX_FINAL_BYTES; ) hasMore = sendBatch();
+    for (let hasMore = true; hasMore && out.size < MAX_FINAL_BYTES;) hasMore = sendBatch();
     let dropped = socket.dropped();
     while (socket.receive() !== undefined) dropped++;
     send([], dropped);

@@ -17,17 +17,7 @@ import type {
 } from "../runtime.ts";
 
 type Operation =
-  | "create"
-  | "start"
-  | "signal"
-  | "stop"
-  | "pause"
-  | "limit"
-  | "attach"
-  | "remove"
-  | "exec"
-  | "hook"
-  | "probe";
+  "create" | "start" | "signal" | "stop" | "pause" | "limit" | "attach" | "remove" | "exec" | "hook" | "probe";
 type Container = {
   readonly spec: ContainerSpec;
   readonly pid: number;

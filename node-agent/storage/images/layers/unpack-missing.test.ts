@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, wr
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { TswarmError } from "#base/errors.ts";
 import { emptyIndex } from "#node-agent/storage/images/image-index.ts";
 import { mountRootfs, unmountRootfs } from "#node-agent/storage/images/rootfs.ts";
@@ -78,7 +78,7 @@ describe("layers of other builders", () => {
     const entry = fc
       .tuple(name, target)
       .chain(([from, to]) => fc.constantFrom(file(from), folder(from), symlink(from, to), hardLink(from, to)));
-    const property = fc.asyncProperty(
+    const property = fc.property(
       fc.array(fc.array(entry, { maxLength: 5 }), { minLength: 2, maxLength: 2 }),
       async (layers) => {
         const lower: string[] = [];

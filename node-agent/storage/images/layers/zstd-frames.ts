@@ -21,7 +21,7 @@ const headerBytes = (descriptor: number): number => {
 async function* frameAt(reader: PieceReader, magic: Buffer): AsyncGenerator<Uint8Array> {
   const descriptor = await reader.exactly(1);
   yield Buffer.concat([magic, descriptor, await reader.exactly(headerBytes(descriptor[0]!))]);
-  for (let isLast = false; !isLast; ) {
+  for (let isLast = false; !isLast;) {
     const header = await reader.exactly(3);
     const bits = header.readUIntLE(0, 3);
     isLast = (bits & 1) === 1;

@@ -118,7 +118,7 @@ export const startOperators = async (
       const sample = sampler.samples.at(-1);
       return sample?.active.length === nodes.length && sample.degraded.length === 0;
     };
-    for (const limit = Date.now() + recoverMs; !hasRecovered() && Date.now() < limit; ) await sleep(SAMPLE_MS);
+    for (const limit = Date.now() + recoverMs; !hasRecovered() && Date.now() < limit;) await sleep(SAMPLE_MS);
     const last = deploy(shop, "last", false, PATIENT);
     const repair = shop.breakMigration("last");
     await run(last);

@@ -2,7 +2,7 @@
 // It ends at once on SIGTERM, so a request that is not drained fails.
 import { createHash } from "node:crypto";
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
-import { createServer as createHttp2Server } from "node:http2";
+import { createServer as createHttp2Server, type ServerHttp2Stream } from "node:http2";
 import { hostname } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 import { WebSocketServer } from "ws";
@@ -45,7 +45,7 @@ const webSockets = new WebSocketServer({ server }).on("connection", (socket) => 
 
 // Every method returns its messages.
 createHttp2Server()
-  .on("stream", (stream) => {
+  .on("stream", (stream: ServerHttp2Stream) => {
     stream.respond({ ":status": 200, "content-type": "application/grpc" }, { waitForTrailers: true });
     stream.on("wantTrailers", () => stream.sendTrailers({ "grpc-status": "0" })).on("error", () => stream.destroy());
     stream.pipe(stream);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { createServer, type IncomingHttpHeaders, type ServerResponse } from "node:http";
-import { createServer as createHttp2Server } from "node:http2";
+import { createServer as createHttp2Server, type ServerHttp2Stream } from "node:http2";
 import { Socket, type SocketConstructorOpts } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type TLSSocket } from "node:tls";
@@ -78,7 +78,7 @@ export class Site {
     request.on("end", () => (echo.url === "/hold" ? this.held.push(response) : response.end(JSON.stringify(echo))));
   }).on("connection", () => this.connections++);
 
-  readonly #grpc = createHttp2Server().on("stream", (stream, { ":path": path }) => {
+  readonly #grpc = createHttp2Server().on("stream", (stream: ServerHttp2Stream, { ":path": path }) => {
     stream.respond({ ":status": 200, "content-type": "application/grpc" }, { waitForTrailers: true });
     stream.on("wantTrailers", () => stream.sendTrailers({ "grpc-status": "0" })).on("error", () => stream.destroy());
     if (path === "/large") stream.end(Buffer.alloc(32 << 20));
