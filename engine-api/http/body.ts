@@ -1,41 +1,9 @@
 // Reads JSON bodies of requests.
-import type { IncomingMessage } from "node:http";
-import type { Duplex, Readable } from "node:stream";
+import type { Readable } from "node:stream";
 import { TswarmError } from "#base/errors.ts";
 import { readUpTo } from "#base/read-up-to.ts";
 
 export const MAX_JSON_BYTES = 4 << 20;
-
-const EVENTS = ["readable", "end", "close"] as const;
-
-/** An empty body with `Transfer-Encoding: chunked`. dockerode opens sessions of BuildKit with one. */
-const NO_CHUNKS = "0\r\n\r\n";
-
-const takeBytes = (socket: Duplex, length: number): Promise<Buffer> =>
-  new Promise((resolve, reject) => {
-    // One listener for all pieces: a new one would be called again at once for the pieces that are there already, forever.
-    const look = (): void => {
-      const body: Buffer | null = socket.read(length);
-      if (body === null && !socket.readableEnded && !socket.destroyed) return;
-      for (const event of EVENTS) socket.off(event, look);
-      if (body?.length === length) resolve(body);
-      else reject(new TswarmError("cancelled", "the client has gone"));
-    };
-    for (const event of EVENTS) socket.on(event, look);
-  });
-
-/**
- * Node.js does not parse the body of a request that asks for an upgrade: it is at the beginning of the connection. Returns
- * the body. What follows stays in `socket`. `head` is what the parser has read already.
- */
-export const takeBody = async (request: IncomingMessage, socket: Duplex, head: Buffer): Promise<Buffer> => {
-  const length = Number(request.headers["content-length"] ?? 0);
-  const isChunked = request.headers["transfer-encoding"] !== undefined;
-  if (head.length > 0) socket.unshift(head);
-  if (isChunked ? String(await takeBytes(socket, NO_CHUNKS.length)) !== NO_CHUNKS : !(length <= MAX_JSON_BYTES))
-    throw new TswarmError("invalid", "a request that asks for an upgrade must have a short body with a Content-Length");
-  return isChunked || length === 0 ? Buffer.alloc(0) : takeBytes(socket, length);
-};
 
 /** Reads a whole body. Throws `invalid` if it is too large for JSON. */
 export const readBody = async (stream: Readable): Promise<Buffer> => {

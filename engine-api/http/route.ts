@@ -67,6 +67,7 @@ export type StreamAnswer = {
 /**
  * An answer that takes over the connection, for input and output at the same time. `serve` reads what the client sends, until
  * the client closes its half, and writes what it gets. The connection is closed when `serve` has ended.
+ * Read it with `iterator({ destroyOnReturn: false })`, because a plain `for await` destroys both halves at the end of the input.
  */
 export type HijackAnswer = {
   readonly contentType: string;

@@ -18,7 +18,8 @@ const shout: Route["handle"] = async (call) => {
     contentType: "application/vnd.docker.raw-stream",
     async serve(connection) {
       connection.write(`${greeting}:`);
-      for await (const piece of connection) connection.write(String(piece).toUpperCase());
+      for await (const piece of connection.iterator({ destroyOnReturn: false }))
+        connection.write(String(piece).toUpperCase());
       connection.write("END");
     },
   };

@@ -8,7 +8,7 @@ import { pipeline } from "node:stream/promises";
 import { TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
 import { VERSION } from "#base/version.ts";
-import { discardBody, parseBody, readBody, takeBody } from "#engine-api/http/body.ts";
+import { discardBody, parseBody, readBody } from "#engine-api/http/body.ts";
 import { STATUS_OF_ERROR } from "#engine-api/http/errors.ts";
 import { ensureCluster, forgetCluster } from "#engine-api/http/own-cluster.ts";
 import { polledAnswers } from "#engine-api/http/polled-answers.ts";
@@ -90,7 +90,7 @@ const LINGER_MS = 2_000;
 /** Serves a request for an upgrade: after the headers, the connection belongs to the route. */
 const hijackSocket = async (
   request: IncomingMessage,
-  socket: Socket,
+  socket: Duplex,
   answer: HijackAnswer,
   untilRead: ServerOptions["untilRead"],
 ): Promise<void> => {
@@ -103,7 +103,7 @@ const hijackSocket = async (
   const lines = Object.entries(headers).map(([name, value]) => `${name}: ${value}\r\n`);
   socket.write(`HTTP/1.1 101 UPGRADED\r\n${lines.join("")}\r\n`);
   socket.cork();
-  const uncorked = Promise.resolve(untilRead?.(socket)).then(() => socket.uncork());
+  const uncorked = Promise.resolve(untilRead?.(request.socket)).then(() => socket.uncork());
   try {
     await Promise.all([answer.serve(socket), uncorked]);
   } catch (error) {
@@ -135,11 +135,7 @@ export const createEngineServer = ({ api, routes, isReadOnly, logger, untilRead 
   const findRoute = createRouter(routes);
   const polled = polledAnswers(api);
 
-  const answerOf = async (
-    request: IncomingMessage,
-    readBody: () => Promise<Buffer>,
-    signal: AbortSignal,
-  ): Promise<Answer> => {
+  const answerOf = async (request: IncomingMessage, signal: AbortSignal): Promise<Answer> => {
     const [fullPath = "/", search] = (request.url ?? "/").split("?", 2);
     const query = new URLSearchParams(search);
     const { version, path } = splitVersion(fullPath);
@@ -150,7 +146,7 @@ export const createEngineServer = ({ api, routes, isReadOnly, logger, untilRead 
     if (match === undefined) throw new TswarmError("not_found", "page not found");
     if (isReadOnly && !isReading(match.route, query))
       throw new TswarmError("forbidden", `${request.method} ${path} is refused: this socket is read-only`);
-    const body = async () => parseBody(await readBody(), request.headers["content-type"]);
+    const body = async () => parseBody(await readBody(request), request.headers["content-type"]);
     const call = { params: match.params, query, version, request, signal, body };
     const handle = () => match.route.handle(call, api);
     if (!match.route.isWithoutCluster && !isReadOnly) await ensureCluster(api);
@@ -166,14 +162,13 @@ export const createEngineServer = ({ api, routes, isReadOnly, logger, untilRead 
   const serve = async (
     request: IncomingMessage,
     response: ServerResponse,
-    readBody: () => Promise<Buffer>,
     hijack: (answer: HijackAnswer | WebSocketAnswer) => Promise<void>,
   ): Promise<void> => {
     const gone = new AbortController();
     response.once("close", () => gone.abort());
     for (const [name, value] of Object.entries(COMMON_HEADERS)) response.setHeader(name, value);
     try {
-      const answer = await answerOf(request, readBody, gone.signal);
+      const answer = await answerOf(request, gone.signal);
       if ("serve" in answer || "serveMessages" in answer) await hijack(answer);
       else if ("stream" in answer) await sendStream(response, answer);
       else sendJson(response, answer);
@@ -194,45 +189,36 @@ export const createEngineServer = ({ api, routes, isReadOnly, logger, untilRead 
   const limits = isReadOnly ? { ...LIMITS, maxHeaderSize: READER_HEADER_BYTES } : LIMITS;
   const server = createServer({ ...limits, IncomingMessage: EngineRequest }, (request, response) => {
     response.once("close", () => discardBody(request));
-    void serve(
-      request,
-      response,
-      () => readBody(request),
-      async (answer) => {
-        if ("serve" in answer) return hijackResponse(request, response, answer);
-        throw new TswarmError("invalid", "this request needs a WebSocket. Send the headers Connection and Upgrade.");
-      },
-    );
+    void serve(request, response, async (answer) => {
+      if ("serve" in answer) return hijackResponse(request, response, answer);
+      throw new TswarmError("invalid", "this request needs a WebSocket. Send the headers Connection and Upgrade.");
+    });
   });
+  // `socket` has what follows the body. If the body is still arriving, it is a wrapper of `request.socket`.
   server.on("upgrade", (request, socket, head) => {
     socket.on("error", () => {});
     // For errors and other answers that don't use the upgrade.
     const response = new ServerResponse(request);
     response.shouldKeepAlive = false;
     try {
-      response.assignSocket(socket as Socket);
+      response.assignSocket(request.socket);
     } catch {
       // An earlier request on this connection has no answer yet.
       socket.destroy();
       return;
     }
-    response.once("finish", () => discardBody(socket.end()));
-    // Those who may only read need no body. With one on each connection, they could fill the memory.
+    response.once("finish", () => {
+      discardBody(request);
+      discardBody(socket.end());
+    });
+    // Those who may only read send nothing more. With input on each connection, they could fill the memory.
     if (isReadOnly) socket.resume();
-    const body = isReadOnly ? Promise.resolve(Buffer.alloc(0)) : takeBody(request, socket, head);
-    // Routes that don't read the body never see its error, which would end the process.
-    body.catch(() => {});
-    void serve(
-      request,
-      response,
-      () => body,
-      async (answer) => {
-        await body;
-        if ("serveMessages" in answer) return serveWebSocket(request, socket, answer);
-        response.detachSocket(socket as Socket);
-        await hijackSocket(request, socket as Socket, answer, untilRead);
-      },
-    );
+    else socket.unshift(head);
+    void serve(request, response, async (answer) => {
+      if ("serveMessages" in answer) return serveWebSocket(request, socket, answer);
+      response.detachSocket(request.socket);
+      await hijackSocket(request, socket, answer, untilRead);
+    });
   });
   return server;
 };
