@@ -105,11 +105,11 @@ const socketOwners = (inodes: ReadonlySet<string>): ReadonlyMap<string, Owner> =
  * The process name of every Node.js program. The script, which is the next word of the command line, identifies it
  * better.
  */
-const NODE_THREAD = "MainThread";
+const NODE_THREAD = /^(node-)?MainThread$/;
 
 export const programOf = (pid: string): string => {
   const comm = readIfThere(`/proc/${pid}/comm`).trim();
-  if (comm !== NODE_THREAD) return comm;
+  if (!NODE_THREAD.test(comm)) return comm;
   const [program = "", ...words] = readIfThere(`/proc/${pid}/cmdline`).split("\0");
   const script = words.find((word) => word !== "" && !word.startsWith("-"));
   return [program, script ?? ""]

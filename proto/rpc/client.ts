@@ -54,6 +54,9 @@ export type RpcClient<D extends RpcDefinition> = { readonly [K in keyof D["metho
 /** A client that asks for no pieces gets a whole list as one message. See pieces.ts. */
 export const MAX_RESPONSE_BYTES = 64 << 20;
 
+/** Every TLS channel to a manager needs this: Node.js refuses an IP address as the name of a server (RFC 6066 section 3). */
+export const MANAGER_SERVER_NAME: ClientOptions = { "grpc.ssl_target_name_override": serverName("manager") };
+
 /**
  * A channel to `address`: "unix:/path", "host:port" or "[v6]:port". It connects when it is first used. The caller must
  * close it with `.close()`.
@@ -75,8 +78,7 @@ export const openChannel = (
     // A process on this host accepts connections as soon as it has restarted, so retry more often.
     ...(address.startsWith("unix:")
       ? { "grpc.default_authority": "localhost", "grpc.max_reconnect_backoff_ms": 200 }
-      : // IP addresses are not allowed as TLS server names (RFC 6066 section 3).
-        { "grpc.ssl_target_name_override": serverName("manager") }),
+      : MANAGER_SERVER_NAME),
     ...options,
   });
 

@@ -19,6 +19,7 @@ import {
 import type { ConnectTransport, SnapshotPieces, TransportHost } from "#control-plane/store/log/raft/transport.ts";
 import type { Message, SnapshotMeta } from "#control-plane/store/log/raft-algorithm/types.ts";
 import { SnapshotPart, type SnapshotReceived } from "#proto/gen/raft.ts";
+import { MANAGER_SERVER_NAME } from "#proto/rpc/client.ts";
 import { NO_PROXY } from "#proto/rpc/no-proxy.ts";
 
 export type GrpcTransportOptions = {
@@ -35,6 +36,7 @@ export type GrpcTransportOptions = {
 
 const CHANNEL: grpc.ChannelOptions = {
   ...NO_PROXY,
+  ...MANAGER_SERVER_NAME,
   // Detects a broken connection within seconds. TCP alone would retransmit for minutes, and recover as slowly.
   // A lost connection to the leader starts an election, so the timeout is as long as a busy leader may be silent.
   "grpc.keepalive_time_ms": 1000,

@@ -3,6 +3,7 @@ import * as grpc from "@grpc/grpc-js";
 import { TswarmError } from "#base/errors.ts";
 import { raftServiceDefinition } from "#control-plane/store/log/raft/raft-service.ts";
 import type { JoinRaftRequest, JoinRaftResponse } from "#proto/gen/raft.ts";
+import { MANAGER_SERVER_NAME } from "#proto/rpc/client.ts";
 import { NO_PROXY } from "#proto/rpc/no-proxy.ts";
 import { fromServiceError } from "#proto/rpc/status.ts";
 
@@ -20,7 +21,7 @@ export const requestJoin = async (
 ): Promise<JoinRaftResponse> => {
   let target = addr;
   for (let hop = 0; hop < MAX_HOPS; hop++) {
-    const client = new grpc.Client(target, credentials, NO_PROXY);
+    const client = new grpc.Client(target, credentials, { ...NO_PROXY, ...MANAGER_SERVER_NAME });
     try {
       return await new Promise<JoinRaftResponse>((resolve, reject) => {
         const { path, requestSerialize, responseDeserialize } = raftServiceDefinition.join;
