@@ -1,6 +1,6 @@
 // `x-backup` of a volume. The services that mount the volume carry it, because volumes are not objects in the state.
 import type { BackupPolicy, Retention, ServiceSpec } from "#proto/gen/types.ts";
-import { isLocalVolume } from "#proto/model/task.ts";
+import { isLocalVolume } from "#proto/model/data.ts";
 import type { Issues } from "./issues.ts";
 import { checkCron } from "./schedule.ts";
 

@@ -1,8 +1,8 @@
 // A bridge network connects only the tasks on one node, and only these can share a volume. A label on the network or the mount
 // asks the scheduler to keep the services there.
 import type { Mount, NetworkSpec, ServiceSpec, TaskSpec } from "#proto/gen/types.ts";
+import { isLocalVolume } from "#proto/model/data.ts";
 import { isGlobal } from "#proto/model/service.ts";
-import { isLocalVolume } from "#proto/model/task.ts";
 import { hostPorts } from "#specs/network/ports.ts";
 
 export const SAME_NODE_LABEL = "tswarm.same-node";

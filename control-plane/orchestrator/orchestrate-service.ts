@@ -1,7 +1,6 @@
 // One service in one run of the orchestrator (docs/design/orchestrator.md).
 
 import { withoutReachedCopies } from "#control-plane/scheduler/awaited-copies.ts";
-import { withFormerNodes } from "#control-plane/scheduler/former-node.ts";
 import { type Service, type TaskReason, TaskState } from "#proto/gen/types.ts";
 import { stableRevisionOf } from "#proto/model/revision.ts";
 import { isSkipped } from "#proto/model/service.ts";
@@ -110,7 +109,7 @@ const removeService = ({ tx }: TaskPass, id: string): void => {
 };
 
 const recordNodes = ({ tx, tasks }: TaskPass, service: Service): Service => {
-  const recorded = withoutReachedCopies(withFormerNodes(service, tasks()), tasks());
+  const recorded = withoutReachedCopies(service, tasks());
   if (recorded !== service) tx.put("service", recorded);
   return recorded;
 };

@@ -6,6 +6,7 @@ import { homeOf } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { FileReference, Network, Node, PortConfig, Task, TaskSpec } from "#proto/gen/types.ts";
 import { TaskState, TaskStatus } from "#proto/gen/types.ts";
+import { volumesOn } from "#proto/model/data.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { avoidedBy, isStandalone, isWanted, observed } from "#proto/model/task.ts";
 import { errorFields, taskError } from "#proto/model/task-error.ts";
@@ -24,7 +25,6 @@ import {
   missingImages,
   type Wanted,
 } from "./filters.ts";
-import { formerNodeOf, willHaveRoom } from "./former-node.ts";
 import { keepRoom } from "./kept-room.ts";
 import { obstacleOf } from "./obstacle.ts";
 import { removedSecretOf, withPresentSecrets } from "./present-secrets.ts";
@@ -34,7 +34,7 @@ import { type NodeGroup, nodeGroupOf, nodesOfGroup } from "./same-node.ts";
 import { spread } from "./spread.ts";
 import { getsUserNamespace } from "./user-namespaces.ts";
 import { nodesForSharing } from "./volume-sharing.ts";
-import { hasVolumes, nodesWithData, volumesFor, volumesOn } from "./volumes.ts";
+import { hasVolumes, nodesWithData, volumesFor } from "./volumes.ts";
 
 export type Scope = {
   readonly tasks: Iterable<string>;
@@ -73,12 +73,7 @@ export const schedule = (
   const services = new Set(waiting.map(({ serviceId }) => serviceId));
   const tied = new Map([...services].map((id) => [id, nodeGroupOf(tx, id)]));
   const isAlone = (task: Task): boolean =>
-    isStandalone(task) ||
-    formerNodeOf(tx, task) !== undefined ||
-    task.fixedNodeId !== "" ||
-    task.moveTo !== "" ||
-    hasVolumes(task) ||
-    hasRivals(task);
+    isStandalone(task) || task.fixedNodeId !== "" || task.moveTo !== "" || hasVolumes(task) || hasRivals(task);
   const groups = Map.groupBy(waiting, (task) =>
     isAlone(task) || tied.get(task.serviceId)
       ? `task/${task.id}`
@@ -92,7 +87,7 @@ export const schedule = (
     countForService(known.byId, tx, first, ctx.now);
     const own = withFences(tx, first, withGroup(tx, allowedNodes(tx, first, nodes), tied.get(first.serviceId)));
     const spared = hasRivals(first) ? withRivals(tx, first, nodes, own) : own;
-    const allowed = withKeptRoom(keptFrom(group), withSharers(tx, first, withFormerNode(tx, first, spared)));
+    const allowed = withKeptRoom(keptFrom(group), withSharers(tx, first, spared));
     const wait = waitOf(group, () => (first.spec ? allowed.nodes.filter(fitsTask(tx, first)) : []));
     if (wait.tasks.size > 0) retryAt?.(wait.until);
     for (const { id } of wait.tasks) left.delete(id);
@@ -175,17 +170,6 @@ const withKeptRoom = (keptIds: readonly string[], allowed: Allowed): Allowed => 
 const withRivals = (tx: Tx, task: Task, all: readonly Candidate[], allowed: Allowed): Allowed => {
   const { nodes, because } = spareRivals(tx, task, all, allowed.nodes, fitsTask(tx, task));
   return { nodes, because: [...allowed.because, ...because] };
-};
-
-const withFormerNode = (tx: Tx, task: Task, allowed: Allowed): Allowed => {
-  const id = formerNodeOf(tx, task);
-  const former = id === undefined ? undefined : allowed.nodes.find(({ node }) => node.id === id);
-  if (former === undefined) return allowed;
-  const fits = fitsTask(tx, task);
-  if (fits(former)) return { ...allowed, nodes: [former] };
-  if (task.moveTo !== "" || !allowed.nodes.some(fits)) return allowed;
-  if (!willHaveRoom(tx, task, former, fits)) return allowed;
-  return { nodes: [former], because: [`it waits for tasks to stop on ${nodeName(former.node)}, which has its data`] };
 };
 
 /** A task that is free to choose goes where the services that share volumes with it can join it. */

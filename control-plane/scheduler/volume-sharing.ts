@@ -3,9 +3,10 @@
 
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Service, Task } from "#proto/gen/types.ts";
+import { volumesOfService } from "#proto/model/data.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import type { Candidate } from "./candidate.ts";
-import { hasOneCopy, holdersOf, volumesOfService } from "./volumes.ts";
+import { hasOneCopy, holdersOf } from "./volumes.ts";
 
 /** The services that volumes tie to this one, and these volumes. */
 const sharingWith = (tx: ReadTx, own: Service): { services: Service[]; volumes: Set<string> } => {

@@ -3,7 +3,15 @@
 
 import { volumeOn } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { type Mount, Node, Service, type Task, TaskState, type VolumeOwner } from "#proto/gen/types.ts";
+import { Node, Service, type Task, TaskState, type VolumeOwner } from "#proto/gen/types.ts";
+import {
+  type DataMount,
+  dataOf,
+  volumesOfService,
+  volumesOn,
+  writtenByService,
+  writtenVolumes,
+} from "#proto/model/data.ts";
 import { isGone, isLost } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { isGlobal } from "#proto/model/service.ts";
@@ -13,11 +21,9 @@ import {
   hasEnded,
   isAssigned,
   isLive,
-  isLocalVolume,
   isReplica,
   isStandalone,
   observed,
-  writtenVolumes,
 } from "#proto/model/task.ts";
 import { MAX_OWNERS } from "#proto/model/volume-records.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
@@ -29,26 +35,20 @@ import { restoresOf, staleNodesOf } from "./saved-volumes.ts";
 
 type Candidate = { readonly node: Node };
 
-/**
- * The task's mounts of volumes whose data is on a node. Volumes with driver options, such as an NFS export, can be
- * used on any node. Names that depend on the node are left out.
- */
-const mountsOf = (tx: ReadTx, task: Task): Mount[] => {
+/** The data of a task, wherever it will run. Names that depend on the node are left out. */
+export const dataFor = (tx: ReadTx, task: Task): DataMount[] => {
   const service = tx.get("service", task.serviceId) ?? Service.fromPartial({});
   const budget = newBudget();
   const context = { service, node: Node.fromPartial({}), task };
-  return (task.spec?.container?.mounts ?? [])
-    .filter((mount) => isLocalVolume(mount) && !mount.source.includes(".Node."))
-    .map((mount) => ({ ...mount, source: expandText(mount.source, context, undefined, budget) }));
+  const expand = (text: string): string => expandText(text, context, undefined, budget);
+  return dataOf({ ...task, expanded: undefined })
+    .filter(({ source }) => !source.includes(".Node."))
+    .map((mount) => ({ ...mount, source: expand(mount.source), hostPath: expand(mount.hostPath) }));
 };
 
 /** The names of the local volumes that a task needs, wherever it will run. */
 export const volumesFor = (tx: ReadTx, task: Task): Set<string> =>
-  new Set(mountsOf(tx, task).map(({ source }) => source));
-
-/** The names of the local volumes of a task that has a node. */
-export const volumesOn = ({ expanded, spec }: Task): string[] =>
-  ((expanded ?? spec?.container)?.mounts ?? []).filter(isLocalVolume).map(({ source }) => source);
+  new Set(dataFor(tx, task).map(({ source }) => source));
 
 /** The id of the node on which a slot has used the volume last, or awaits it. @param tasks those of the slot, at least one */
 export const nodeOfCopy = (tx: ReadTx, tasks: readonly Task[], volume: string): string | undefined => {
@@ -56,10 +56,6 @@ export const nodeOfCopy = (tx: ReadTx, tasks: readonly Task[], volume: string): 
   const [last] = tasks.filter((task) => isAssigned(task) && volumesOn(task).includes(volume)).sort(byAge);
   return (awaited ?? last)?.nodeId;
 };
-
-/** The names of a service's local volumes, in which templates are not expanded. */
-export const volumesOfService = ({ spec }: Pick<Service, "spec">): string[] =>
-  (spec?.task?.container?.mounts ?? []).filter(isLocalVolume).map(({ source }) => source);
 
 /**
  * Several replicas have volumes of the same name on several nodes, unless a label says that they share one. All other tasks mean
@@ -81,9 +77,8 @@ export const isOtherReplica = (owners: readonly VolumeOwner[], task: Task): bool
   return isReplica(task) && slots.length > 0 && !slots.includes(task.slot) && !isShared && !isFull(owners);
 };
 
-/** Checks whether the task uses volumes with names. Such tasks are placed one by one. */
-export const hasVolumes = ({ spec }: Task): boolean =>
-  spec?.container?.mounts.some(({ type, source }) => type === "volume" && source !== "") ?? false;
+/** Such tasks are placed one by one. */
+export const hasVolumes = (task: Task): boolean => dataOf(task).length > 0;
 
 /** The task may have created its volumes, whether or not its node has reported them. */
 const mayHaveCreated = (task: Task, node: Node): boolean => {
@@ -201,7 +196,7 @@ const hasHadData = (task: Task, replicas: readonly Task[], names: ReadonlySet<st
 
 /** Those of a volume's nodes on which these tasks write it, or have written it last. Others have old copies. All if there are none. */
 const writtenCopies = (name: string, holders: Set<string>, tasks: readonly Task[]): Set<string> => {
-  const writers = tasks.filter(({ nodeId, spec }) => holders.has(nodeId) && writtenVolumes(spec).includes(name));
+  const writers = tasks.filter((task) => holders.has(task.nodeId) && writtenVolumes(task).includes(name));
   const latest = writers.some(isLive) ? writers.filter(isLive) : writers.sort(byAge).slice(0, 1);
   return latest.length === 0 ? holders : new Set(latest.map(({ nodeId }) => nodeId));
 };
@@ -279,7 +274,7 @@ export const nodesWithData = <C extends Candidate>(
   nodes: readonly C[],
   fits: (node: C) => boolean = () => false,
 ): DataPlacement<C> | undefined => {
-  const mounts = mountsOf(tx, task);
+  const mounts = dataFor(tx, task);
   const names = new Set(mounts.map(({ source }) => source));
   if (names.size === 0) return undefined;
   const only = (allowed: readonly C[]): DataPlacement<C> | undefined =>
@@ -303,7 +298,7 @@ export const nodesWithData = <C extends Candidate>(
   for (const { volume, nodeId } of awaited) byVolume.set(volume, new Set([nodeId]));
   const hasData = ({ node }: C): boolean => byVolume.values().some((ids) => ids.has(node.id));
   const isFed = (name: string): boolean =>
-    [...names].every(reads) && sharers.some(({ spec }) => writtenVolumes(spec?.task).includes(name));
+    [...names].every(reads) && sharers.some((other) => writtenByService(other).includes(name));
   const needed = [...byVolume.keys()].filter((name) => hasOneCopy(service) || isFed(name));
   const hasNeeded = ({ node }: C): boolean => needed.every((name) => byVolume.get(name)!.has(node.id));
   const holders = nodes.filter(hasData);

@@ -3,7 +3,6 @@
 import { mayBeVolume } from "#control-plane/operations/volumes/stack-volumes.ts";
 import { movesOf, staleNodeOf } from "#control-plane/scheduler/moving-volumes.ts";
 import { restoresOf, staleNodesOf } from "#control-plane/scheduler/saved-volumes.ts";
-import { volumesOfService } from "#control-plane/scheduler/volumes.ts";
 import { volumeOn, volumesOfNode } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { usersOf } from "#control-plane/volumes/users.ts";
@@ -17,6 +16,7 @@ import {
   type VolumeRecord,
 } from "#proto/gen/types.ts";
 import { seriesOf } from "#proto/model/backup.ts";
+import { volumesOfService } from "#proto/model/data.ts";
 import { isLostCopy } from "#proto/model/lost-data.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { isLive } from "#proto/model/task.ts";

@@ -5,7 +5,8 @@ import { hasVolume } from "#control-plane/state/node-volumes.ts";
 import { MoveVolumeRequest, RestoreVolumeRequest, Volume } from "#proto/gen/control.ts";
 import { BackupSnapshot, NodeAvailability, NodeState, ServiceMode, TaskState } from "#proto/gen/types.ts";
 import { seriesOf } from "#proto/model/backup.ts";
-import { isLive, writtenVolumes } from "#proto/model/task.ts";
+import { writtenVolumes } from "#proto/model/data.ts";
+import { isLive } from "#proto/model/task.ts";
 import { MAX_OWNERS } from "#proto/model/volume-records.ts";
 import { sharedVolumes } from "#specs/same-node.ts";
 import { moveVolume } from "./move/begin.ts";
@@ -58,7 +59,7 @@ const deploy = (services = {}) => {
 /** The owners that an agent would record. */
 const ownersOn = (id) =>
   liveTasks()
-    .filter(({ nodeId, spec }) => nodeId === id && writtenVolumes(spec).includes("data"))
+    .filter((task) => task.nodeId === id && writtenVolumes(task).includes("data"))
     .filter(({ slot, spec }) => slot === 1 || sharedVolumes(spec).length === 0)
     .map(({ serviceName, slot }) => ({ volume: "data", service: serviceName, slot }))
     .slice(0, MAX_OWNERS);

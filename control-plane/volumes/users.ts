@@ -5,18 +5,13 @@ import { runsOnce } from "#control-plane/orchestrator/slot.ts";
 import { isActive } from "#control-plane/scheduler/filters.ts";
 import { createRoom } from "#control-plane/scheduler/replacement.ts";
 import { nodeGroupOf } from "#control-plane/scheduler/same-node.ts";
-import {
-  hasVolumes,
-  nodesWithData,
-  volumesFor,
-  volumesOfService,
-  volumesOn,
-} from "#control-plane/scheduler/volumes.ts";
+import { hasVolumes, nodesWithData, volumesFor } from "#control-plane/scheduler/volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { awaitsUpdate } from "#control-plane/volumes/hold.ts";
 import type { Node, Service, Task, VolumeMove } from "#proto/gen/types.ts";
 import { isAutoRemoved } from "#proto/model/container.ts";
 import { keepersOf } from "#proto/model/container-volumes.ts";
+import { volumesOfService, volumesOn } from "#proto/model/data.ts";
 import { isReady } from "#proto/model/node.ts";
 import { nodeName, nodeNameOr, objectName } from "#proto/model/object-names.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";

@@ -30,6 +30,7 @@ import { hasFailedCheck, unsavedImages } from "#proto/model/backup-checks.ts";
 import { isObserved } from "#proto/model/canary.ts";
 import { CERTIFICATE_FAILURES, isLocalName } from "#proto/model/certificate.ts";
 import { isAtRest } from "#proto/model/container.ts";
+import { writtenByService } from "#proto/model/data.ts";
 import { faultEffects, faultTarget, isAtEnd } from "#proto/model/fault.ts";
 import { componentErrors, diskWarningText, isReady, nodeAvailability, nodeRole, nodeState } from "#proto/model/node.ts";
 import { nodeName, objectName, specName, stackOf } from "#proto/model/object-names.ts";
@@ -37,16 +38,7 @@ import { suspectSecretOf } from "#proto/model/revision.ts";
 import { routeUrl } from "#proto/model/route.ts";
 import { secretVersionsOf } from "#proto/model/secret-versions.ts";
 import { isBetweenRuns, isJob, isPaused, isRollback, modeName, replicaCounts } from "#proto/model/service.ts";
-import {
-  hasEnded,
-  isAssigned,
-  isRunning,
-  isStandalone,
-  isUnhealthy,
-  observed,
-  statusTime,
-  writtenVolumes,
-} from "#proto/model/task.ts";
+import { hasEnded, isAssigned, isRunning, isStandalone, isUnhealthy, observed, statusTime } from "#proto/model/task.ts";
 import { PROGRAM_ENDED, withoutTaskPrefix } from "#proto/model/task-error.ts";
 import { shownReason } from "#proto/model/task-reasons.ts";
 import { authorText } from "#proto/model/user.ts";
@@ -208,10 +200,9 @@ const secretsOf = (service: Service): { readonly secretVersions?: Record<string,
   return secretVersions ? { secretVersions } : {};
 };
 
-const separatesWriters = (spec: TaskSpec | undefined): boolean => {
-  if (!spec?.placement?.maxReplicasPerNode) return false;
-  const binds = spec.container?.mounts.filter(({ type, readOnly }) => type === "bind" && !readOnly) ?? [];
-  return [...writtenVolumes(spec), ...binds.map(({ source }) => source)].some((source) => !source.includes(".Task."));
+const separatesWriters = ({ spec, data }: Service): boolean => {
+  if (!spec?.task?.placement?.maxReplicasPerNode) return false;
+  return writtenByService({ spec, data }).some((source) => !source.includes(".Task."));
 };
 
 export const serviceRecord = (service: Service, view: ServiceView) => ({
@@ -243,7 +234,7 @@ export const serviceRecord = (service: Service, view: ServiceView) => ({
   ...trafficOf(service),
   ...secretsOf(service),
   /** Set if only its limit of replicas for each node keeps them from writing to the same files. */
-  ...(separatesWriters(service.spec?.task) && { separatesWriters: true }),
+  ...(separatesWriters(service) && { separatesWriters: true }),
   /** Its update is held back, and its stable revision needs this secret. */
   ...(view.rollout?.removedSecret && { removedSecret: view.rollout.removedSecret }),
   /** Set if its replicas get no rotated secret while its update waits. `since` is in ms. */

@@ -241,7 +241,11 @@ export interface UpdateNodeRequest {
     | number
     | undefined;
   /** the address of one of the node's second hosts, which then becomes the node */
-  acceptHost?: string | undefined;
+  acceptHost?:
+    | string
+    | undefined;
+  /** also if a service is left without any replica */
+  allowDowntime?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -916,6 +920,8 @@ export interface Volume {
   error?:
     | string
     | undefined;
+  /** names of the services that name it, whether or not their tasks run */
+  services: string[];
   /** the replicas whose data it has, such as "db.2" */
   owners: string[];
   lastBackup?: BackupSnapshot | undefined;
@@ -975,7 +981,10 @@ export interface CreateVolumeResponse {
 
 export interface RemoveVolumeRequest {
   name: string;
+  /** empty: on every node that has it */
   node: string;
+  /** also if a service names it */
+  force?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3261,6 +3270,9 @@ export const UpdateNodeRequest: MessageFns<UpdateNodeRequest> = {
     if (message.acceptHost !== undefined) {
       writer.uint32(42).string(message.acceptHost);
     }
+    if (message.allowDowntime !== undefined) {
+      writer.uint32(48).bool(message.allowDowntime);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -3325,6 +3337,14 @@ export const UpdateNodeRequest: MessageFns<UpdateNodeRequest> = {
             message.acceptHost = reader.string();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.allowDowntime = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3359,6 +3379,7 @@ export const UpdateNodeRequest: MessageFns<UpdateNodeRequest> = {
     message.spec = (object.spec !== undefined && object.spec !== null) ? NodeSpec.fromPartial(object.spec) : undefined;
     message.drainDeadlineMs = object.drainDeadlineMs ?? undefined;
     message.acceptHost = object.acceptHost ?? undefined;
+    message.allowDowntime = object.allowDowntime ?? undefined;
     return message;
   },
 };
@@ -11120,6 +11141,7 @@ function createBaseVolume(): Volume {
     createdAt: 0,
     mountpoint: "",
     tasks: [],
+    services: [],
     owners: [],
   };
 }
@@ -11155,6 +11177,9 @@ export const Volume: MessageFns<Volume> = {
     }
     if (message.error !== undefined) {
       writer.uint32(82).string(message.error);
+    }
+    for (const v of message.services) {
+      writer.uint32(162).string(v!);
     }
     for (const v of message.owners) {
       writer.uint32(90).string(v!);
@@ -11272,6 +11297,14 @@ export const Volume: MessageFns<Volume> = {
             message.error = reader.string();
             continue;
           }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.services.push(reader.string());
+            continue;
+          }
           case 11: {
             if (tag !== 90) {
               break;
@@ -11343,6 +11376,7 @@ export const Volume: MessageFns<Volume> = {
     message.tasks = object.tasks?.map((e) => e) || [];
     message.sizeBytes = object.sizeBytes ?? undefined;
     message.error = object.error ?? undefined;
+    message.services = object.services?.map((e) => e) || [];
     message.owners = object.owners?.map((e) => e) || [];
     message.lastBackup = (object.lastBackup !== undefined && object.lastBackup !== null)
       ? BackupSnapshot.fromPartial(object.lastBackup)
@@ -12095,6 +12129,9 @@ export const RemoveVolumeRequest: MessageFns<RemoveVolumeRequest> = {
     if (message.node !== "") {
       writer.uint32(18).string(message.node);
     }
+    if (message.force !== undefined) {
+      writer.uint32(24).bool(message.force);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -12135,6 +12172,14 @@ export const RemoveVolumeRequest: MessageFns<RemoveVolumeRequest> = {
             message.node = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.force = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -12166,6 +12211,7 @@ export const RemoveVolumeRequest: MessageFns<RemoveVolumeRequest> = {
     const message = createBaseRemoveVolumeRequest();
     message.name = object.name ?? "";
     message.node = object.node ?? "";
+    message.force = object.force ?? undefined;
     return message;
   },
 };

@@ -428,7 +428,11 @@ export interface NodeDescription {
   volumesWithOptions: string[];
   /** that don't fit into these lists */
   volumesLeftOut?: number | undefined;
-  tunnel?: TunnelReport | undefined;
+  tunnel?:
+    | TunnelReport
+    | undefined;
+  /** where the host has mounted filesystems of servers, such as NFS */
+  networkMounts?: PathList | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -628,6 +632,8 @@ export interface VolumeLoss {
   at: number;
   /** the last one of the lost data; empty: none is known */
   snapshot: string;
+  /** no task starts without the volume. Absent: the replica has got another one */
+  holdsTasks?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -852,7 +858,7 @@ export interface IngressAddress {
 export interface Mount {
   /** volume, bind, tmpfs or image */
   type: string;
-  /** name of the volume (empty: a new one that is removed with the task), path on the node, or image */
+  /** name of the volume (empty: one of the replica, or of the container), path on the node, or image */
   source: string;
   target: string;
   /** images are always read-only */
@@ -885,7 +891,11 @@ export interface Mount {
    * Of a bind mount, about the filesystems below its source. Absent: they are included, and `read_only` applies to them if the
    * kernel can do that. disabled: they are left out. writable: `read_only` does not apply. readonly: it must apply
    */
-  recursive?: string | undefined;
+  recursive?:
+    | string
+    | undefined;
+  /** all nodes have the same files there, so they tie no task to a node */
+  sameOnAllNodes?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1609,6 +1619,16 @@ export interface Service {
   /** migrations: `spec` had not completed before its secrets were rotated */
   rotatedBeforeCompletion?: boolean | undefined;
   triedSecrets?: TriedSecrets | undefined;
+  data?: ReplicaData | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** About the volumes that replicas get without a name in the spec, see proto/model/data.ts. */
+export interface ReplicaData {
+  /** their names begin with it. Empty: the name of the service */
+  name: string;
+  /** the paths that its images have declared with VOLUME */
+  imageVolumes: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1653,7 +1673,7 @@ export interface AwaitedUpdates {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** The ids of the nodes on which the replicas with writable bind mounts have last started. */
+/** The ids of the nodes with the bind mounts of replicas that have not run since volumes were recorded for those. */
 export interface FormerNodes {
   bySlot: { [key: number]: string };
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -1822,7 +1842,11 @@ export interface TaskStatus {
     | string
     | undefined;
   /** only if a secret or config has a signal */
-  files?: FilesStatus | undefined;
+  files?:
+    | FilesStatus
+    | undefined;
+  /** of a replica: the paths of data that its image declares with VOLUME */
+  imageVolumes?: PathList | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1868,6 +1892,8 @@ export interface ServiceTraits {
   isJob: boolean;
   /** names of services */
   dependsOn: string[];
+  /** If it is present, the task is prepared only when it has all `image_volumes` that its status reports. */
+  data?: ReplicaData | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2529,6 +2555,8 @@ export interface BackupPolicy {
   consistent: string;
   /** a command that runs in the task */
   before: string[];
+  /** `x-backup: false`: it is only saved by its name */
+  isExcluded?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3501,6 +3529,9 @@ export const NodeDescription: MessageFns<NodeDescription> = {
     if (message.tunnel !== undefined) {
       TunnelReport.encode(message.tunnel, writer.uint32(322).fork()).join();
     }
+    if (message.networkMounts !== undefined) {
+      PathList.encode(message.networkMounts, writer.uint32(330).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -3769,6 +3800,14 @@ export const NodeDescription: MessageFns<NodeDescription> = {
             message.tunnel = TunnelReport.decode(reader, reader.uint32());
             continue;
           }
+          case 41: {
+            if (tag !== 330) {
+              break;
+            }
+
+            message.networkMounts = PathList.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3870,6 +3909,9 @@ export const NodeDescription: MessageFns<NodeDescription> = {
     message.volumesLeftOut = object.volumesLeftOut ?? undefined;
     message.tunnel = (object.tunnel !== undefined && object.tunnel !== null)
       ? TunnelReport.fromPartial(object.tunnel)
+      : undefined;
+    message.networkMounts = (object.networkMounts !== undefined && object.networkMounts !== null)
+      ? PathList.fromPartial(object.networkMounts)
       : undefined;
     return message;
   },
@@ -5878,6 +5920,9 @@ export const VolumeLoss: MessageFns<VolumeLoss> = {
     if (message.snapshot !== "") {
       writer.uint32(66).string(message.snapshot);
     }
+    if (message.holdsTasks !== undefined) {
+      writer.uint32(72).bool(message.holdsTasks);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -5966,6 +6011,14 @@ export const VolumeLoss: MessageFns<VolumeLoss> = {
             message.snapshot = reader.string();
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.holdsTasks = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6003,6 +6056,7 @@ export const VolumeLoss: MessageFns<VolumeLoss> = {
     message.node = object.node ?? "";
     message.at = object.at ?? 0;
     message.snapshot = object.snapshot ?? "";
+    message.holdsTasks = object.holdsTasks ?? undefined;
     return message;
   },
 };
@@ -8143,6 +8197,9 @@ export const Mount: MessageFns<Mount> = {
     if (message.recursive !== undefined) {
       writer.uint32(122).string(message.recursive);
     }
+    if (message.sameOnAllNodes !== undefined) {
+      writer.uint32(128).bool(message.sameOnAllNodes);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -8293,6 +8350,14 @@ export const Mount: MessageFns<Mount> = {
             message.recursive = reader.string();
             continue;
           }
+          case 16: {
+            if (tag !== 128) {
+              break;
+            }
+
+            message.sameOnAllNodes = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8353,6 +8418,7 @@ export const Mount: MessageFns<Mount> = {
     message.imageDigest = object.imageDigest ?? "";
     message.anonymous = object.anonymous ?? undefined;
     message.recursive = object.recursive ?? undefined;
+    message.sameOnAllNodes = object.sameOnAllNodes ?? undefined;
     return message;
   },
 };
@@ -14641,6 +14707,9 @@ export const Service: MessageFns<Service> = {
     if (message.triedSecrets !== undefined) {
       TriedSecrets.encode(message.triedSecrets, writer.uint32(602).fork()).join();
     }
+    if (message.data !== undefined) {
+      ReplicaData.encode(message.data, writer.uint32(610).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -14921,6 +14990,14 @@ export const Service: MessageFns<Service> = {
             message.triedSecrets = TriedSecrets.decode(reader, reader.uint32());
             continue;
           }
+          case 76: {
+            if (tag !== 610) {
+              break;
+            }
+
+            message.data = ReplicaData.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -15008,6 +15085,96 @@ export const Service: MessageFns<Service> = {
     message.triedSecrets = (object.triedSecrets !== undefined && object.triedSecrets !== null)
       ? TriedSecrets.fromPartial(object.triedSecrets)
       : undefined;
+    message.data = (object.data !== undefined && object.data !== null)
+      ? ReplicaData.fromPartial(object.data)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseReplicaData(): ReplicaData {
+  return { name: "", imageVolumes: [] };
+}
+
+export const ReplicaData: MessageFns<ReplicaData> = {
+  encode(message: ReplicaData, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    for (const v of message.imageVolumes) {
+      writer.uint32(18).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReplicaData {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReplicaData();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.imageVolumes.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ReplicaData>): ReplicaData {
+    return ReplicaData.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ReplicaData>): ReplicaData {
+    const message = createBaseReplicaData();
+    message.name = object.name ?? "";
+    message.imageVolumes = object.imageVolumes?.map((e) => e) || [];
     return message;
   },
 };
@@ -16813,6 +16980,9 @@ export const TaskStatus: MessageFns<TaskStatus> = {
     if (message.files !== undefined) {
       FilesStatus.encode(message.files, writer.uint32(210).fork()).join();
     }
+    if (message.imageVolumes !== undefined) {
+      PathList.encode(message.imageVolumes, writer.uint32(218).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -17045,6 +17215,14 @@ export const TaskStatus: MessageFns<TaskStatus> = {
             message.files = FilesStatus.decode(reader, reader.uint32());
             continue;
           }
+          case 27: {
+            if (tag !== 218) {
+              break;
+            }
+
+            message.imageVolumes = PathList.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -17113,6 +17291,9 @@ export const TaskStatus: MessageFns<TaskStatus> = {
     message.vpnKey = object.vpnKey ?? undefined;
     message.files = (object.files !== undefined && object.files !== null)
       ? FilesStatus.fromPartial(object.files)
+      : undefined;
+    message.imageVolumes = (object.imageVolumes !== undefined && object.imageVolumes !== null)
+      ? PathList.fromPartial(object.imageVolumes)
       : undefined;
     return message;
   },
@@ -17526,6 +17707,9 @@ export const ServiceTraits: MessageFns<ServiceTraits> = {
     for (const v of message.dependsOn) {
       writer.uint32(18).string(v!);
     }
+    if (message.data !== undefined) {
+      ReplicaData.encode(message.data, writer.uint32(26).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -17566,6 +17750,14 @@ export const ServiceTraits: MessageFns<ServiceTraits> = {
             message.dependsOn.push(reader.string());
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.data = ReplicaData.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -17597,6 +17789,9 @@ export const ServiceTraits: MessageFns<ServiceTraits> = {
     const message = createBaseServiceTraits();
     message.isJob = object.isJob ?? false;
     message.dependsOn = object.dependsOn?.map((e) => e) || [];
+    message.data = (object.data !== undefined && object.data !== null)
+      ? ReplicaData.fromPartial(object.data)
+      : undefined;
     return message;
   },
 };
@@ -22722,6 +22917,9 @@ export const BackupPolicy: MessageFns<BackupPolicy> = {
     for (const v of message.before) {
       writer.uint32(42).string(v!);
     }
+    if (message.isExcluded !== undefined) {
+      writer.uint32(48).bool(message.isExcluded);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -22786,6 +22984,14 @@ export const BackupPolicy: MessageFns<BackupPolicy> = {
             message.before.push(reader.string());
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.isExcluded = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -22820,6 +23026,7 @@ export const BackupPolicy: MessageFns<BackupPolicy> = {
     message.keep = (object.keep !== undefined && object.keep !== null) ? Retention.fromPartial(object.keep) : undefined;
     message.consistent = object.consistent ?? "";
     message.before = object.before?.map((e) => e) || [];
+    message.isExcluded = object.isExcluded ?? undefined;
     return message;
   },
 };

@@ -1,15 +1,7 @@
 // Predicates over the desired and the observed state of a task. All components use these, so that they agree on which
 // tasks run, will run, or have ended.
 
-import {
-  HealthState,
-  type Mount,
-  type Service,
-  type Task,
-  type TaskSpec,
-  TaskState,
-  type TaskStatus,
-} from "#proto/gen/types.ts";
+import { HealthState, type Service, type Task, type TaskSpec, TaskState, type TaskStatus } from "#proto/gen/types.ts";
 
 export const observed = (task: Pick<Task, "status"> | undefined): TaskState =>
   task?.status?.state ?? TaskState.TASK_NEW;
@@ -105,18 +97,6 @@ export const needsDrain = (task: Task): boolean => (isLeaving(task) && !isRevoca
 
 /** The task waits for addresses or a node. */
 export const isUnplaced = (task: Task): boolean => observed(task) < TaskState.TASK_ASSIGNED;
-
-// The volumes in which a replica keeps its own data. Managers and agents must agree on them.
-
-/** The files of such a volume are on one node. Those with driver options, such as an NFS export, can be used on any. */
-export const isLocalVolume = ({ type, source, driverOpts }: Mount): boolean =>
-  type === "volume" && source !== "" && Object.keys(driverOpts).length === 0;
-
-/** The names of the local volumes to which tasks with this spec can write. */
-export const writtenVolumes = (spec: TaskSpec | undefined): string[] =>
-  (spec?.container?.mounts ?? [])
-    .filter((mount) => isLocalVolume(mount) && !mount.readOnly)
-    .map(({ source }) => source);
 
 /** Whether the task's slot is an identity that lasts. That is not so for containers, jobs and global services. */
 export const isReplica = ({ serviceId, slot, fixedNodeId, serviceTraits }: Task): boolean =>

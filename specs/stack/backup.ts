@@ -2,7 +2,7 @@
 
 import { sameData } from "#base/same-data.ts";
 import { type BackupPolicy, Retention, type ServiceSpec } from "#proto/gen/types.ts";
-import { isLocalVolume } from "#proto/model/task.ts";
+import { isLocalVolume } from "#proto/model/data.ts";
 import { CONSISTENCIES, checkBackupPolicy, RETENTION_KEYS } from "#specs/backup-policy.ts";
 import { Issues } from "#specs/issues.ts";
 import { BACKUP, RETENTION } from "#specs/stack/keys.ts";

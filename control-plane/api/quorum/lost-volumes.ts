@@ -1,8 +1,8 @@
-import { volumesOn } from "#control-plane/scheduler/volumes.ts";
 import { hasUnknownVolumes, volumeKey, volumesBy } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { QuorumStatusResponse } from "#proto/gen/quorum.ts";
 import type { VolumeRecord } from "#proto/gen/types.ts";
+import { volumesOn } from "#proto/model/data.ts";
 
 /** People delete the folders of removed services by hand. */
 const isNeeded = (tx: ReadTx, { name, nodeId, owners }: VolumeRecord): boolean =>

@@ -11,12 +11,13 @@ import { removedSecretOf, withPresentSecrets } from "#control-plane/scheduler/pr
 import { nodeGroupOf } from "#control-plane/scheduler/same-node.ts";
 import { type Allowed, refusalText, requirementsOf, withData, withGroup } from "#control-plane/scheduler/schedule.ts";
 import { getsUserNamespace } from "#control-plane/scheduler/user-namespaces.ts";
-import { hasOneCopy, volumesFor, volumesOfService } from "#control-plane/scheduler/volumes.ts";
+import { hasOneCopy, volumesFor } from "#control-plane/scheduler/volumes.ts";
 import { volumeOn } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { RunContainerRequest, type RunInServiceRequest } from "#proto/gen/control.ts";
 import { HealthCheck, MovePhase, type Node, type Service, Task, type TaskSpec } from "#proto/gen/types.ts";
 import { AUTO_REMOVE_LABEL } from "#proto/model/container.ts";
+import { volumesOfService } from "#proto/model/data.ts";
 import { objectName, stackOf } from "#proto/model/object-names.ts";
 import { hasCandidate } from "#proto/model/revision.ts";
 import { isAssigned, isLive } from "#proto/model/task.ts";

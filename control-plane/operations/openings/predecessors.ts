@@ -2,9 +2,9 @@
 import { type Protection, protectionOf } from "#control-plane/orchestrator/rollout/openings.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { ServiceSpec } from "#proto/gen/types.ts";
+import { isLocalVolume } from "#proto/model/data.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { routeKey } from "#proto/model/route.ts";
-import { isLocalVolume } from "#proto/model/task.ts";
 import { withoutDigest } from "#proto/model/used-images.ts";
 import { splitName } from "#specs/image-filters.ts";
 

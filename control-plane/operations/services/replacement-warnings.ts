@@ -9,21 +9,16 @@ import { constraintTerms } from "#control-plane/orchestrator/reasons/reasons.ts"
 import { isStartFirst, updateConfigOf } from "#control-plane/orchestrator/rollout/status.ts";
 import { isCurrent } from "#control-plane/orchestrator/slot.ts";
 import { createRoom, type Room } from "#control-plane/scheduler/replacement.ts";
-import {
-  hasOneCopy,
-  hasVolumes,
-  nodesWithData,
-  SAME_USE_MS,
-  volumesOfService,
-} from "#control-plane/scheduler/volumes.ts";
+import { hasOneCopy, hasVolumes, nodesWithData, SAME_USE_MS } from "#control-plane/scheduler/volumes.ts";
 import { volumeOn } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Node, NodeAvailability, RestartCondition, type Service, Task, UpdateOrder } from "#proto/gen/types.ts";
 import { budgetWaitText } from "#proto/model/budget-wait.ts";
+import { volumesOfService, writtenByService } from "#proto/model/data.ts";
 import { isDrained } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";
-import { isLive, isRecovering, isRunning, isStarted, isWorking, writtenVolumes } from "#proto/model/task.ts";
+import { isLive, isRecovering, isRunning, isStarted, isWorking } from "#proto/model/task.ts";
 import { matchesConstraints, matchesPlacement } from "#specs/constraint.ts";
 
 /** Only so many tasks of an update are examined, because the leader does nothing else meanwhile. */
@@ -40,7 +35,7 @@ const dataWarnings = (tx: ReadTx, service: Service): string[] => {
   if (data?.nodes.length === 0) return [`no node can run ${name}: ${data.text}`];
   if (data?.nodes.length !== 1) return [];
   const [{ node: chosen }] = data.nodes as [{ node: Node }];
-  return writtenVolumes(spec).flatMap((volume) => {
+  return writtenByService(service).flatMap((volume) => {
     const usedAt = (node: Node): number => volumeOn(tx, node, volume)?.usedAt ?? 0;
     const newer = nodes.find(({ node }) => usedAt(chosen) > 0 && usedAt(node) > usedAt(chosen) + SAME_USE_MS);
     const text = `${name} gets volume ${volume} on ${nodeName(chosen)}, although`;

@@ -4,10 +4,10 @@
 import { fieldError } from "#base/errors.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Mount, Service, ServiceSpec } from "#proto/gen/types.ts";
+import { isLocalVolume } from "#proto/model/data.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";
 import { SHIPPED_LABEL } from "#proto/model/shipped-files.ts";
-import { isLocalVolume } from "#proto/model/task.ts";
 
 const writtenBy = (spec: ServiceSpec | undefined): Mount[] =>
   (spec?.task?.container?.mounts ?? []).filter(

@@ -4,10 +4,9 @@
 import { volumeKey, volumesBy } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { ServiceSpec } from "#proto/gen/types.ts";
-import { dataBinds } from "#proto/model/data-binds.ts";
+import { dataOfService } from "#proto/model/data.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { isShipped, SHIPPED_LABEL } from "#proto/model/shipped-files.ts";
-import { writtenVolumes } from "#proto/model/task.ts";
 import { volumeName } from "#specs/stack/shipping/names.ts";
 
 const shipsFiles = (spec: ServiceSpec | undefined): boolean => {
@@ -24,7 +23,10 @@ export const shippingWarnings = (
   if (!shipsFiles(before) && !shipsFiles(spec)) return [];
   const { mounts, configs } = spec.task!.container!;
   const isMounted = (name: string): boolean => mounts.some(({ source }) => source === name);
-  const left = [...writtenVolumes(before?.task), ...dataBinds(before?.task)].filter((name) => !isMounted(name));
+  const left = dataOfService({ spec: before })
+    .filter(({ kind, readOnly }) => !readOnly && (kind === "named" || kind === "bind"))
+    .map(({ kind, source, hostPath }) => (kind === "bind" ? hostPath : source))
+    .filter((name) => !isMounted(name));
   const known = new Set(before?.task?.container?.configs.map(({ shippedFrom }) => shippedFrom));
   const covered = configs.filter(isShipped).flatMap(({ shippedFrom: path }) => {
     const name = volumeName(stack, path!);

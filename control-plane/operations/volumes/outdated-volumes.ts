@@ -1,9 +1,9 @@
 // Scaling down can keep a high slot. If the service later starts from nothing, its low slots return to the volumes that they had before.
 
-import { volumesOfService } from "#control-plane/scheduler/volumes.ts";
 import { volumeKey, volumesBy } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { ServiceMode, type ServiceSpec, type VolumeRecord } from "#proto/gen/types.ts";
+import { volumesOfService } from "#proto/model/data.ts";
 import { nodeNameOr, specName } from "#proto/model/object-names.ts";
 import { isLive } from "#proto/model/task.ts";
 import { mayBeVolume } from "./stack-volumes.ts";

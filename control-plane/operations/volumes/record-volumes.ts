@@ -2,12 +2,12 @@
 import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { resolveNode } from "#control-plane/operations/references.ts";
-import { volumesOn } from "#control-plane/scheduler/volumes.ts";
 import { volumeKey, volumeOn, volumesOfNode } from "#control-plane/state/node-volumes.ts";
 import { readVolume } from "#control-plane/state/reports/node-report.ts";
 import type { Tx } from "#control-plane/state/types.ts";
 import type { RecordVolumesRequest, RecordVolumesResponse } from "#proto/gen/dispatcher.ts";
 import type { Node, VolumeRecord } from "#proto/gen/types.ts";
+import { volumesOn } from "#proto/model/data.ts";
 import { isStandalone } from "#proto/model/task.ts";
 import {
   MOST_DESCRIBED_VOLUMES,

@@ -1,10 +1,10 @@
 // A loss of data stays on record until a restore, or until a user accepts it.
 
-import { volumesOfService } from "#control-plane/scheduler/volumes.ts";
 import { volumeKey, volumesBy } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { Service, ServiceSpec, VolumeLoss, VolumeOwner, VolumeRestore } from "#proto/gen/types.ts";
 import { seriesOf } from "#proto/model/backup.ts";
+import { volumesOfService } from "#proto/model/data.ts";
 import { copiesOf, lossRemedy, lossText, withoutLoss } from "#proto/model/lost-data.ts";
 import { nodeName, objectName, specName } from "#proto/model/object-names.ts";
 import { mayBeVolume } from "./stack-volumes.ts";

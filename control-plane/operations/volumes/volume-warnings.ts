@@ -1,14 +1,13 @@
 // Warns about a service whose tasks will write to the same volume, or read an empty one. That may be intended, so it is accepted.
 
 import { someOf } from "#base/text/some-of.ts";
-import { volumesOfService } from "#control-plane/scheduler/volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Mount, ServiceMode, type ServiceSpec, type Task, UpdateOrder } from "#proto/gen/types.ts";
-import { dataBinds } from "#proto/model/data-binds.ts";
+import { isLocalVolume, volumesOfService, writtenByService } from "#proto/model/data.ts";
 import { isDrained, isLost } from "#proto/model/node.ts";
 import { specName } from "#proto/model/object-names.ts";
-import { isGlobal, isJob } from "#proto/model/service.ts";
-import { isLive, isLocalVolume, writtenVolumes } from "#proto/model/task.ts";
+import { isGlobal } from "#proto/model/service.ts";
+import { isLive } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { SAME_NODE_LABEL, sharedVolumes } from "#specs/same-node.ts";
 import { outdatedVolumeWarnings } from "./outdated-volumes.ts";
@@ -16,7 +15,7 @@ import { leftoverWarnings } from "./stack-volumes.ts";
 import { lossWarnings } from "./volume-losses.ts";
 
 const tooManyReplicas = (tx: ReadTx, spec: ServiceSpec): string[] => {
-  const volume = writtenVolumes(spec.task).find((name) => !name.includes(".Task."));
+  const volume = writtenByService({ spec }).find((name) => !name.includes(".Task."));
   const placement = spec.task?.placement;
   if (volume === undefined || spec.serviceMode !== ServiceMode.REPLICATED || placement?.maxReplicasPerNode === 1)
     return [];
@@ -31,7 +30,7 @@ const tooManyReplicas = (tx: ReadTx, spec: ServiceSpec): string[] => {
 };
 
 const startsFirst = (spec: ServiceSpec): string[] => {
-  const volume = writtenVolumes(spec.task).find((name) => !name.includes(".Task.ID"));
+  const volume = writtenByService({ spec }).find((name) => !name.includes(".Task.ID"));
   const changes = (["update", "rollback"] as const).filter((change) => spec[change]?.order === UpdateOrder.START_FIRST);
   if (volume === undefined || changes.length === 0) return [];
   return [
@@ -42,10 +41,10 @@ const startsFirst = (spec: ServiceSpec): string[] => {
 
 /** Replicas that have data of their own don't all run where another service writes a volume. */
 const readsElsewhere = (tx: ReadTx, spec: ServiceSpec): string[] => {
-  if (spec.replicas < 2 || writtenVolumes(spec.task).length === 0) return [];
+  if (spec.replicas < 2 || writtenByService({ spec }).length === 0) return [];
   const read = spec.task!.container!.mounts.filter((mount) => isLocalVolume(mount) && mount.readOnly);
   const isWritten = ({ source }: Mount): boolean =>
-    [...tx.all("service")].some((other) => writtenVolumes(other.spec?.task).includes(source));
+    [...tx.all("service")].some((other) => writtenByService(other).includes(source));
   return read
     .filter(isWritten)
     .map(
@@ -53,33 +52,6 @@ const readsElsewhere = (tx: ReadTx, spec: ServiceSpec): string[] => {
         `the replicas of ${specName(spec)} run on several nodes, but volume ${source} has files only where another service writes it. ` +
         "Use a secret, a config, or a volume on NFS",
     );
-};
-
-const leavesBindsBehind = (tx: ReadTx, spec: ServiceSpec): string[] => {
-  const paths = dataBinds(spec.task);
-  if (paths.length === 0 || spec.serviceMode !== ServiceMode.REPLICATED || writtenVolumes(spec.task).length > 0)
-    return [];
-  const suitable = Iterator.from(tx.all("node")).filter((node) => matchesPlacement(node, spec.task!.placement));
-  if (suitable.take(2).toArray().length < 2) return [];
-  const ofOrder =
-    spec.update?.order === UpdateOrder.START_FIRST
-      ? "With start-first, an update moves it if its node has no room for two, which stop-first avoids. "
-      : "";
-  return [
-    `if ${specName(spec)} moves to another node, what it has written to ${someOf(paths)} stays behind. ${ofOrder}` +
-      "Unless all nodes share that path, use a volume, a read-only mount, or a constraint such as node.hostname==NAME",
-  ];
-};
-
-/** The tasks of a job end anyway, so they use such a volume as scratch space. */
-const losesAnonymousVolumes = (spec: ServiceSpec): string[] => {
-  const isAnonymous = ({ type, source, readOnly }: Mount): boolean => type === "volume" && source === "" && !readOnly;
-  const paths = (spec.task?.container?.mounts ?? []).filter(isAnonymous).map(({ target }) => target);
-  if (paths.length === 0 || isJob(spec)) return [];
-  return [
-    `whenever a task of ${specName(spec)} is replaced, it loses what it has written to ${someOf(paths)}. ` +
-      "To keep these files, give the volume a name",
-  ];
 };
 
 /** The label never takes a replica away from its data, and a node has only one volume of each name. */
@@ -97,7 +69,7 @@ const sharingWarnings = (tx: ReadTx, spec: ServiceSpec): string[] => {
       `the replicas of ${name} stay with their data on ${nodes.size} nodes, so they have separate copies of volume ${someOf(shared)}. ` +
         "To share one, scale the service to 1, and then up again. The files of the other copies stay on their nodes",
     ];
-  return writtenVolumes(spec.task)
+  return writtenByService({ spec })
     .filter((volume) => !shared.includes(volume) && !volume.includes(".Task."))
     .map(
       (volume) =>
@@ -111,8 +83,6 @@ export const volumeWarnings = (tx: ReadTx, spec: ServiceSpec): string[] => [
     ? sharingWarnings(tx, spec)
     : [...tooManyReplicas(tx, spec), ...readsElsewhere(tx, spec)]),
   ...startsFirst(spec),
-  ...leavesBindsBehind(tx, spec),
-  ...losesAnonymousVolumes(spec),
   ...leftoverWarnings(tx, spec),
   ...lossWarnings(tx, spec),
   ...outdatedVolumeWarnings(tx, spec),

@@ -13,10 +13,11 @@ import { reasons, requirementsOf } from "#control-plane/scheduler/schedule.ts";
 import { isOnMesh } from "#control-plane/state/keys.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Node, Service, Task } from "#proto/gen/types.ts";
+import { dataOf } from "#proto/model/data.ts";
 import { isDrained, isLost, isReady } from "#proto/model/node.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";
-import { createdAt, isLive, isLocalVolume, isRebalanced, isRecovering, isRunning } from "#proto/model/task.ts";
+import { createdAt, isLive, isRebalanced, isRecovering, isRunning } from "#proto/model/task.ts";
 import { hostPorts } from "#specs/network/ports.ts";
 import { isStartFirst, isUpdating } from "../rollout/status.ts";
 import { add, countMove, IMBALANCE, type Spread, spreadChange, spreadOf } from "./evenness.ts";
@@ -177,8 +178,7 @@ const whyTaskStays = (task: Task): string | undefined => {
   if (isRecovering(task)) return "it is unhealthy";
   if (!isRunning(task)) return "it does not run yet";
   if (runsOnce(task.spec)) return "its restart condition allows no other task";
-  // Volumes with driver options, such as an NFS export, can be used on any node.
-  const volume = (task.expanded ?? task.spec?.container)?.mounts.find(isLocalVolume);
+  const [volume] = dataOf(task);
   return volume && `the data of volume ${volume.source} is on this node`;
 };
 

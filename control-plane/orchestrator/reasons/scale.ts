@@ -2,10 +2,11 @@
 // suitable node. New slots get the lowest free numbers.
 
 import { type Task, type TaskReason, TaskState } from "#proto/gen/types.ts";
+import { dataOfService } from "#proto/model/data.ts";
 import { isUnanswered } from "#proto/model/node.ts";
 import { stableRevisionOf } from "#proto/model/revision.ts";
 import { isBetweenRuns, isGlobal, isJob } from "#proto/model/service.ts";
-import { changedAt, isLive, isLocalVolume, isRecovering, isRunning, isWorking } from "#proto/model/task.ts";
+import { changedAt, isLive, isRecovering, isRunning, isWorking } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { withoutLiveSettings } from "#specs/policy/live-settings.ts";
 import { nodesFor } from "../modes.ts";
@@ -35,7 +36,7 @@ function* scaleReplicated(view: View): Iterable<SlotPlan> {
   const { service, omitted } = view;
   const wanted = (service.spec?.replicas ?? 0) - omitted.size;
   const occupied = [...view.slots().values()].filter(isOccupied);
-  const hasData = service.spec?.task?.container?.mounts.some(isLocalVolume) ?? false;
+  const hasData = dataOfService(service).length > 0;
   for (const slot of surplus(view, occupied, occupied.length - wanted, hasData)) yield removal(slot, SCALED_DOWN);
   const version = versionOfNew(view);
   if (version === undefined) return;

@@ -6,7 +6,7 @@ import { resolveNode } from "#control-plane/operations/references.ts";
 import { recordLosses } from "#control-plane/operations/volumes/volume-losses.ts";
 import { movesOf } from "#control-plane/scheduler/moving-volumes.ts";
 import { restoresOf } from "#control-plane/scheduler/saved-volumes.ts";
-import { hasOneCopy, volumesOn } from "#control-plane/scheduler/volumes.ts";
+import { hasOneCopy } from "#control-plane/scheduler/volumes.ts";
 import { volumeOn } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import {
@@ -20,6 +20,7 @@ import {
 import type { RestoreVolumeRequest } from "#proto/gen/control.ts";
 import { type BackupSnapshot, type Node, RestorePhase, type Task, VolumeRestore } from "#proto/gen/types.ts";
 import { BY_TIME, hasNoBackup, isUnfinished, keptName, seriesOf, seriesText } from "#proto/model/backup.ts";
+import { volumesOn } from "#proto/model/data.ts";
 import { withLoss } from "#proto/model/lost-data.ts";
 import { isReady } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";

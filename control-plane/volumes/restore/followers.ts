@@ -1,10 +1,11 @@
 // The replicas that must get a restored volume: those that have used the copies which it replaces, or have lost it.
 
-import { nodeOfCopy, volumesOn } from "#control-plane/scheduler/volumes.ts";
+import { nodeOfCopy } from "#control-plane/scheduler/volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Owned, servicesWith } from "#control-plane/volumes/copies.ts";
 import type { Service, Task, VolumeOwner, VolumeRestore } from "#proto/gen/types.ts";
 import { ownerName } from "#proto/model/backup.ts";
+import { volumesOn } from "#proto/model/data.ts";
 import { isLost } from "#proto/model/node.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { isAssigned, isLive, isReplica } from "#proto/model/task.ts";

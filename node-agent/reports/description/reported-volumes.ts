@@ -3,10 +3,9 @@
 
 import type { Volumes } from "#node-agent/storage/volumes/volumes.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
-import { isLocalVolume } from "#proto/model/task.ts";
+import { volumesOn } from "#proto/model/data.ts";
 
-export const localVolumesOf = (tasks: readonly Task[]): Set<string> =>
-  new Set(tasks.flatMap(({ spec }) => spec?.container?.mounts.filter(isLocalVolume) ?? []).map(({ source }) => source));
+export const localVolumesOf = (tasks: readonly Task[]): Set<string> => new Set(tasks.flatMap(volumesOn));
 
 /**
  * Opens the volumes, and lets the preparation and the removal of a task with volumes wait for the report of the last change.
@@ -22,7 +21,7 @@ export const withReports = <Opened extends Pick<Volumes, "prepare" | "stopping">
   });
   const prepare: Volumes["prepare"] = async (task, ...folders) => {
     const prepared = await volumes.prepare(task, ...folders);
-    if (task.spec!.container!.mounts.some(isLocalVolume)) await reported;
+    if (volumesOn(task).length > 0) await reported;
     return prepared;
   };
   const stopping = (task: Task): Promise<void> | undefined => {

@@ -3,7 +3,8 @@
 
 import type { Task, VolumeOwner } from "#proto/gen/types.ts";
 import { ownerName } from "#proto/model/backup.ts";
-import { isReplica, writtenVolumes } from "#proto/model/task.ts";
+import { writtenVolumes } from "#proto/model/data.ts";
+import { isReplica } from "#proto/model/task.ts";
 import { MAX_OWNERS } from "#proto/model/volume-records.ts";
 import { sharedVolumes } from "#specs/same-node.ts";
 
@@ -14,7 +15,7 @@ export const withOwner = (owners: readonly Owner[], volume: string, task: Task):
   const service = task.serviceName;
   // Snapshots are found by the owners, so these must not depend on which of the replicas that share a copy starts first.
   const slot = sharedVolumes(task.spec).includes(volume) ? 1 : task.slot;
-  if (!isReplica(task) || !writtenVolumes(task.spec).includes(volume)) return owners;
+  if (!isReplica(task) || !writtenVolumes(task).includes(volume)) return owners;
   const ofService = owners.filter((owner) => owner.service === service);
   if (ofService.some((owner) => owner.slot === slot)) return owners;
   if (owners.length >= MAX_OWNERS && ofService.length > 0) return owners;

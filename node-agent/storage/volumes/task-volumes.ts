@@ -30,8 +30,9 @@ import {
   writeSpec,
 } from "#node-agent/storage/volumes/volume-folder.ts";
 import type { Mount, Task } from "#proto/gen/types.ts";
+import { writtenVolumes } from "#proto/model/data.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
-import { isStandalone, writtenVolumes } from "#proto/model/task.ts";
+import { isStandalone } from "#proto/model/task.ts";
 import { withDefaultPropagation } from "#specs/container/bind-mounts.ts";
 import { ownSocketFor } from "./api-sockets.ts";
 
@@ -130,7 +131,7 @@ const firstFilesOf = ({ target, noCopy, subpath }: Mount, rootfs: string, seed?:
 };
 
 const warningFor = (dir: string, task: Task): string | undefined =>
-  writtenVolumes(task.spec).flatMap((name) => ownerWarning(ownersOf(join(dir, name)), name, task) ?? [])[0];
+  writtenVolumes(task).flatMap((name) => ownerWarning(ownersOf(join(dir, name)), name, task) ?? [])[0];
 
 /**
  * @param onCreated called with the name of each volume that is created for a task

@@ -3,7 +3,7 @@
 import type { Runtime } from "#node-agent/containers/runtime/runtime.ts";
 import type { Entry } from "#node-agent/tasks/reconcile/entry.ts";
 import { TaskState } from "#proto/gen/types.ts";
-import { writtenVolumes } from "#proto/model/task.ts";
+import { writtenVolumes } from "#proto/model/data.ts";
 
 /** Returns false if a container may have run during `work`. */
 type HoldWriters = (volume: string, limitMs: number, work: () => Promise<void>) => Promise<boolean>;
@@ -15,8 +15,7 @@ const isStarting = ({ status, container }: Entry): boolean =>
 export const createHoldWriters =
   (entries: ReadonlyMap<string, Entry>, runtime: Pick<Runtime, "hold">): HoldWriters =>
   async (volume, limitMs, work) => {
-    const writers = (): Entry[] =>
-      [...entries.values()].filter(({ task }) => writtenVolumes(task.spec).includes(volume));
+    const writers = (): Entry[] => [...entries.values()].filter(({ task }) => writtenVolumes(task).includes(volume));
     const running = (): Entry[] => writers().filter(({ container }) => container === "running");
     const summary = (): string =>
       JSON.stringify(running().map(({ task, status, pauses }) => [task.id, status.pid, status.paused, pauses]));

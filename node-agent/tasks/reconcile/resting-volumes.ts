@@ -6,7 +6,8 @@ import { TswarmError } from "#base/errors.ts";
 import { type Entry, shouldRun } from "#node-agent/tasks/reconcile/entry.ts";
 import { isResumable } from "#node-agent/tasks/steps/local-restart.ts";
 import { TaskState, type TaskStatus } from "#proto/gen/types.ts";
-import { isStandalone, isStoppedForBackup, isWithdrawn, writtenVolumes } from "#proto/model/task.ts";
+import { writtenVolumes } from "#proto/model/data.ts";
+import { isStandalone, isStoppedForBackup, isWithdrawn } from "#proto/model/task.ts";
 
 export type Rest = {
   /** Throws `unavailable` if a task still runs that should have stopped. */
@@ -28,7 +29,7 @@ export const stopsForBackup = ({ status, exit }: Entry): boolean =>
   isWithdrawnForBackup(status) && !exit?.nodeRestarted;
 
 const writes = ({ task }: Entry, volume: string): boolean =>
-  !isStandalone(task) && writtenVolumes(task.spec).includes(volume);
+  !isStandalone(task) && writtenVolumes(task).includes(volume);
 
 export type UnreportedVolumes = {
   /** Whether the managers may not know that this node has the volume's files. If so, the next report calls `wake`. */
@@ -39,7 +40,7 @@ export type UnreportedVolumes = {
 const awaitsReport = ({ task, status, changes }: Entry, reports: UnreportedVolumes): boolean => {
   const hasStarted = status.state >= TaskState.TASK_STARTING || status.restarts > 0;
   if (hasStarted || isStandalone(task) || task.fixedNodeId !== "") return false;
-  return writtenVolumes(task.spec).some((name) => reports.isUnreported(name, changes.notify));
+  return writtenVolumes(task).some((name) => reports.isUnreported(name, changes.notify));
 };
 
 export const createRestingVolumes = (

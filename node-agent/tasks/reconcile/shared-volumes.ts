@@ -3,7 +3,8 @@
 import type { Runtime } from "#node-agent/containers/runtime/runtime.ts";
 import { type Entry, isWanted } from "#node-agent/tasks/reconcile/entry.ts";
 import { TaskState } from "#proto/gen/types.ts";
-import { isStandalone, writtenVolumes } from "#proto/model/task.ts";
+import { writtenVolumes } from "#proto/model/data.ts";
+import { isStandalone } from "#proto/model/task.ts";
 import { sharedVolumes } from "#specs/same-node.ts";
 
 const isRemoved = ({ assigned, task }: Entry): boolean =>
@@ -18,7 +19,7 @@ export const waitForVolumes = async (
   entries: ReadonlyMap<string, Entry>,
   runtime: Pick<Runtime, "wait">,
 ): Promise<string | undefined> => {
-  const names = writtenVolumes(task.spec);
+  const names = writtenVolumes(task);
   const shared = sharedVolumes(task.spec);
   if (isStandalone(task) || task.serviceTraits?.isJob || names.length === 0) return undefined;
   let warning: string | undefined;
@@ -27,7 +28,7 @@ export const waitForVolumes = async (
     if (other.container !== "running" || !(isSibling || isRemoved(other))) continue;
     const isOtherReplica = isSibling && other.task.slot !== task.slot;
     const isMeant = (name: string): boolean => isOtherReplica && shared.includes(name);
-    const volume = writtenVolumes(other.task.spec).find((name) => names.includes(name) && !isMeant(name));
+    const volume = writtenVolumes(other.task).find((name) => names.includes(name) && !isMeant(name));
     if (volume === undefined) continue;
     if (isOtherReplica) warning ??= `shares volume ${volume} with ${other.task.name}`;
     else if (isWanted(other)) warning ??= `started while the former task was using volume ${volume}`;

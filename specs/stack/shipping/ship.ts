@@ -2,9 +2,9 @@
 
 import { TswarmError } from "#base/errors.ts";
 import { type FileReference, Mount, SharedFileSpec } from "#proto/gen/types.ts";
+import { isLocalVolume } from "#proto/model/data.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
 import { SHIPPED_LABEL } from "#proto/model/shipped-files.ts";
-import { isLocalVolume } from "#proto/model/task.ts";
 import { fileReference } from "#specs/container/file-references.ts";
 import { fitsOneNode, SAME_NODE_LABEL } from "#specs/same-node.ts";
 import type { Placed } from "#specs/settings/setting.ts";

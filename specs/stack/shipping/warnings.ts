@@ -1,7 +1,7 @@
 // Says where shipped files behave differently from the bind mounts of Compose.
 
+import { isLocalVolume } from "#proto/model/data.ts";
 import { isGlobal } from "#proto/model/service.ts";
-import { isLocalVolume } from "#proto/model/task.ts";
 import { SAME_NODE_LABEL } from "#specs/same-node.ts";
 import { isKeptTogether, type Shipment } from "./ship.ts";
 import { isBelow, isWritten, plainPath, type Source, type Use, withChoice } from "./sources.ts";

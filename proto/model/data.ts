@@ -1,0 +1,142 @@
+// Data is whatever a replica can write that should outlive its container (docs/design/volume-records.md). Each kind of it is a
+// volume with a name, so that all kinds have the same records, and are placed, moved, saved and given up in the same way.
+
+import { Mount, type ReplicaData, type Service, type Task } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
+import { isGlobal, isJob } from "#proto/model/service.ts";
+
+/** A mount whose files are on one node. Its `source` is the name of their volume. */
+export type DataMount = Mount & {
+  readonly kind: "named" | "anonymous" | "image" | "bind";
+  /** The folder or file of the node that has the files. Empty unless it is a bind mount, or a volume with the option `bind`. */
+  readonly hostPath: string;
+};
+
+const SCRATCH = /^\/(tmp|run|var\/(tmp|run|lock|cache|log))(\/|$)|\.sock$/;
+
+/** Each node has its own of these, although files often mount them without `ro`. */
+const OF_HOST =
+  /^\/(dev|proc|sys|lib\/modules|usr\/(s?bin|share\/zoneinfo)|var\/lib\/(docker|containerd|dbus)|etc\/(localtime|timezone|hostname|hosts|resolv\.conf|machine-id|os-release|passwd|group|ssl\/certs))(\/|$)|^\/$/;
+
+const NETWORK_TYPE =
+  /^(nfs|cifs|smb|ceph|glusterfs|9p|afs|lustre|virtiofs|beegfs|gfs2|ocfs2|fuse\.(sshfs|glusterfs|ceph|s3fs|rclone|juicefs|mfs|gcsfuse|seaweedfs))/;
+
+/** Whether all nodes that mount a filesystem of this type see the same files. Unknown types count as local. */
+export const isNetworkType = (type: string): boolean => NETWORK_TYPE.test(type);
+
+/** Whether this is one of the usual places for sockets, caches, logs and temporary files. */
+export const isScratch = (path: string): boolean => SCRATCH.test(path);
+
+/** A bind mount in which a task may keep data, on its node or on a server. */
+export const isDataBind = ({ type, source, target, readOnly }: Mount): boolean =>
+  type === "bind" && !readOnly && !OF_HOST.test(source) && !isScratch(source) && !isScratch(target);
+
+/** A volume with a name, whose files are on one node. Those of a server are on none, and those in memory end with their tasks. */
+export const isLocalVolume = ({
+  type,
+  source,
+  driverOpts: { type: filesystem = "" },
+  sameOnAllNodes,
+}: Mount): boolean =>
+  type === "volume" &&
+  source !== "" &&
+  !sameOnAllNodes &&
+  !isNetworkType(filesystem) &&
+  !/^(tmp|ram)fs$/.test(filesystem);
+
+/** Leaves room for the prefixes of folders that belong to a volume. */
+const MAX_DERIVED_NAME = 200;
+
+/** Such as "bind.srv.db" for /srv/db. Templates stay, so that the name can be expanded instead of the path. */
+const derivedName = (prefix: string, path: string): string => {
+  const encoded = (found: string): string => {
+    if (found.startsWith("{{")) return found;
+    return found.startsWith("/") ? "." : `_${found.codePointAt(0)!.toString(16)}`;
+  };
+  const name = prefix + path.replace(/\/+$/, "").replace(/\{\{.*?\}\}|\/+|[^\w.-]/gsu, encoded);
+  return name.includes("{{") ? name : name.slice(0, MAX_DERIVED_NAME);
+};
+
+const BIND_PREFIX = "bind";
+
+/** The name of the service to which a derived volume of a replica was given first. Undefined for other volumes. */
+export const dataNameOf = (volume: string): string | undefined => /^([^.]+)\.\d+\.[^.]/.exec(volume)?.[1];
+
+/** The tasks of a job end anyway, so they get no volumes of their own. They have no `prefix`. */
+type Scope = { readonly prefix: string | undefined; readonly imageVolumes: readonly string[] };
+
+const boundPath = ({ driverOpts: { o = "", device = "" } }: Mount): string =>
+  /(^|,)r?bind(,|$)/.test(o) ? device : "";
+
+const asData = (mount: Mount, prefix: string | undefined): DataMount | undefined => {
+  const { type, source, target, readOnly } = mount;
+  if (isLocalVolume(mount)) return { ...mount, kind: "named", hostPath: boundPath(mount) };
+  if (isDataBind(mount) && !mount.sameOnAllNodes)
+    return { ...mount, source: derivedName(BIND_PREFIX, source), kind: "bind", hostPath: source };
+  if (type !== "volume" || source !== "" || readOnly || prefix === undefined || isScratch(target)) return undefined;
+  const named = { ...mount, source: derivedName(prefix, target) };
+  return isLocalVolume(named) ? { ...named, kind: "anonymous", hostPath: boundPath(mount) } : undefined;
+};
+
+const covers = ({ target }: Mount, path: string): boolean => `${path}/`.startsWith(`${target.replace(/\/$/, "")}/`);
+
+/** The paths among an image's `VOLUME`s that no mount has or contains. Otherwise the volume would hide files of that mount. */
+export const unmountedPaths = (paths: readonly string[], mounts: readonly Mount[]): string[] =>
+  paths.filter((path) => !mounts.some((mount) => covers(mount, path)));
+
+const IMAGE_VOLUME = Mount.fromPartial({ type: "volume" });
+const NONE: readonly DataMount[] = [];
+
+const dataIn = (mounts: readonly Mount[], { prefix, imageVolumes }: Scope): readonly DataMount[] => {
+  const own = mounts.flatMap((mount) => asData(mount, prefix) ?? []);
+  if (prefix === undefined) return own;
+  const ofImage = (target: string): DataMount => {
+    return { ...IMAGE_VOLUME, target, source: derivedName(prefix, target), kind: "image", hostPath: "" };
+  };
+  return [...own, ...unmountedPaths(imageVolumes, mounts).map(ofImage)];
+};
+
+/** A node has only one task of a global service, whose slot may change. */
+const GLOBAL_SLOT = 0;
+
+/** The data of a task. Until it has a node, the names may have templates. A standalone container has only its named volumes. */
+export const dataOf = (task: Task): readonly DataMount[] => {
+  const mounts = (task.expanded ?? task.spec?.container)?.mounts ?? [];
+  const { name, imageVolumes = [] } = task.serviceTraits?.data ?? {};
+  if (mounts.length + imageVolumes.length === 0) return NONE;
+  if (task.serviceId === "") return dataIn(mounts.filter(isLocalVolume), { prefix: undefined, imageVolumes });
+  const slot = task.fixedNodeId === "" ? task.slot : GLOBAL_SLOT;
+  const prefix = task.serviceTraits?.isJob ? undefined : `${name || task.serviceName}.${slot}`;
+  return dataIn(mounts, { prefix, imageVolumes });
+};
+
+type ServiceData = Pick<Service, "spec"> & { readonly data?: ReplicaData | undefined };
+
+/** The data of a service's next tasks. The names may have templates. */
+export const dataOfService = ({ spec, data }: ServiceData): readonly DataMount[] => {
+  const mounts = spec?.task?.container?.mounts ?? [];
+  const imageVolumes = data?.imageVolumes ?? [];
+  if (mounts.length + imageVolumes.length === 0) return NONE;
+  const slot = isGlobal(spec) ? GLOBAL_SLOT : "{{.Task.Slot}}";
+  return dataIn(mounts, { prefix: isJob(spec) ? undefined : `${data?.name || specName(spec)}.${slot}`, imageVolumes });
+};
+
+export const isWritable = ({ readOnly }: Mount): boolean => !readOnly;
+
+/** The names of the volumes of a task that has a node. */
+export const volumesOn = (task: Task): string[] => dataOf(task).map(({ source }) => source);
+
+/** The names of a service's volumes, in which templates are not expanded. */
+export const volumesOfService = (service: ServiceData): string[] => dataOfService(service).map(({ source }) => source);
+
+/** The names of the volumes to which a task can write. */
+export const writtenVolumes = (task: Task): string[] =>
+  dataOf(task)
+    .filter(isWritable)
+    .map(({ source }) => source);
+
+/** The names of the volumes to which a service's tasks can write. */
+export const writtenByService = (service: ServiceData): string[] =>
+  dataOfService(service)
+    .filter(isWritable)
+    .map(({ source }) => source);
