@@ -131,6 +131,12 @@ export const checkMounts = (issues: Issues, at: string, mounts: ContainerSpec["m
       isNot(mount.propagation, "possible"),
       `Use ${PROPAGATIONS.join(", ")}, and only for bind mounts`,
     );
+    issues.check(
+      !mount.sameOnAllNodes || (mount.type !== "image" && mount.source !== ""),
+      `${path}.sameOnAllNodes`,
+      "only bind mounts and named volumes can be the same on all nodes",
+      "Leave it out",
+    );
     const problem = recursiveProblem(mount);
     if (problem !== undefined) issues.add(`${path}.recursive`, problem.reason, problem.remedy);
     checkVolumeOptions(issues, `${path}.driverOpts`, mount.driverOpts);

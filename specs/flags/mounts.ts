@@ -7,14 +7,15 @@ import { driverProblem } from "#specs/container/volume-options.ts";
 import { joinFields, splitFields } from "#specs/flags/csv.ts";
 import { formatSize, parseSize, splitPair } from "#specs/quantities.ts";
 
-const SWITCHES: readonly string[] = ["readonly", "ro", "volume-nocopy", "bind-nonrecursive"];
+const SWITCHES: readonly string[] = ["readonly", "ro", "volume-nocopy", "bind-nonrecursive", "same-on-all-nodes"];
 
 /** The start of fields that only one type of mounts has, such as "tmpfs-size". */
 const ONLY_WITH = /^(volume|bind|tmpfs|image)-/;
 
 /**
  * Parses "type=volume,source=data,target=/b", "type=bind,source=/a,target=/b,readonly",
- * "type=tmpfs,target=/t,tmpfs-size=64m,tmpfs-mode=1770" or "type=image,source=web:1,target=/b,image-subpath=srv". The field `tmpfs-opt` is an addition of tswarm.
+ * "type=tmpfs,target=/t,tmpfs-size=64m,tmpfs-mode=1770" or "type=image,source=web:1,target=/b,image-subpath=srv". The fields `tmpfs-opt` and
+ * `same-on-all-nodes` are additions of tswarm.
  */
 export const parseMount = (flag: string, written: string, issues: Issue[]): Mount => {
   const out = Mount.fromPartial({ type: "volume" });
@@ -34,6 +35,7 @@ export const parseMount = (flag: string, written: string, issues: Issue[]): Moun
     else if (key === "source" || key === "src") out.source = value;
     else if (key === "target" || key === "dst" || key === "destination") out.target = value;
     else if (key === "readonly" || key === "ro") out.readOnly = isOn;
+    else if (key === "same-on-all-nodes") out.sameOnAllNodes = isOn || undefined;
     else if (key === "bind-propagation") out.propagation = value;
     else if (key === "bind-recursive") out.recursive = recursiveMode(value);
     else if (key === "bind-nonrecursive") out.recursive = isOn ? "disabled" : undefined;
@@ -53,7 +55,7 @@ export const parseMount = (flag: string, written: string, issues: Issue[]): Moun
       bad(
         `"${key}" is not supported in "${written}"`,
         "Use type, source, target, readonly, bind-propagation, bind-recursive, volume-opt, volume-label, volume-nocopy, " +
-          "volume-subpath, image-subpath, tmpfs-size and tmpfs-mode",
+          "volume-subpath, image-subpath, tmpfs-size, tmpfs-mode and same-on-all-nodes",
       );
   }
   out.tmpfsOptions = tmpfsOptions.join(",");
@@ -86,6 +88,7 @@ export const renderMount = (mount: Mount): string => {
     ...(source === "" ? [] : [`source=${source}`]),
     `target=${target}`,
     ...(readOnly ? ["readonly"] : []),
+    ...(mount.sameOnAllNodes ? ["same-on-all-nodes"] : []),
     ...(propagation === "" ? [] : [`bind-propagation=${propagation}`]),
     ...(mount.recursive === undefined ? [] : [`bind-recursive=${mount.recursive}`]),
     ...(noCopy ? ["volume-nocopy"] : []),

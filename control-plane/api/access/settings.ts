@@ -24,7 +24,7 @@ const MOUNTS: Rows = {
   mounts: is.mount,
   ...within(
     "mounts",
-    free("type source readOnly tmpfsSizeBytes tmpfsOptions noCopy subpath createSource imageDigest"),
+    free("type source readOnly tmpfsSizeBytes tmpfsOptions noCopy subpath createSource imageDigest sameOnAllNodes"),
     {
       target: is.mountTarget,
       driverOpts: is.onlyWith("volume-options"),

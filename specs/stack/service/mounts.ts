@@ -58,6 +58,7 @@ const longMount = (value: Value): Mount => {
     recursive: recursiveMode(nameIn(RECURSIVE_MODES, bind.recursive)),
     createSource: flag(bind.create_host_path),
     labels: pairs(volume.labels),
+    sameOnAllNodes: flag(given["x-same-on-all-nodes"]) || undefined,
   });
 };
 
