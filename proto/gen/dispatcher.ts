@@ -921,6 +921,25 @@ export interface AgentBackupRequest {
   taskId: string;
   /** always set, for agents of the previous release */
   reportsSteps: boolean;
+  companions: BackupCompanion[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Another volume of the same tasks, which is saved at the same moment. The fields are those of AgentBackupRequest. */
+export interface BackupCompanion {
+  snapshot: BackupSnapshot | undefined;
+  before: string[];
+  taskId: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface SavedCompanion {
+  volume: string;
+  snapshot?:
+    | BackupSnapshot
+    | undefined;
+  /** why it has none */
+  error: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -946,7 +965,10 @@ export interface BackupFrame {
     | //
     /** they may start again */
     { $case: "released"; value: boolean }
-    | { $case: "saved"; value: BackupSnapshot }
+    | //
+    /** the last frame */
+    { $case: "saved"; value: BackupSnapshot }
+    | { $case: "companion"; value: SavedCompanion }
     | undefined;
   /** with `ready` of a backup: always set, for a leader of the previous release */
   restartsTasks?: boolean | undefined;
@@ -9579,7 +9601,15 @@ export const RepositoryAccess_VariablesEntry: MessageFns<RepositoryAccess_Variab
 };
 
 function createBaseAgentBackupRequest(): AgentBackupRequest {
-  return { repository: undefined, snapshot: undefined, consistent: "", before: [], taskId: "", reportsSteps: false };
+  return {
+    repository: undefined,
+    snapshot: undefined,
+    consistent: "",
+    before: [],
+    taskId: "",
+    reportsSteps: false,
+    companions: [],
+  };
 }
 
 export const AgentBackupRequest: MessageFns<AgentBackupRequest> = {
@@ -9601,6 +9631,9 @@ export const AgentBackupRequest: MessageFns<AgentBackupRequest> = {
     }
     if (message.reportsSteps !== false) {
       writer.uint32(48).bool(message.reportsSteps);
+    }
+    for (const v of message.companions) {
+      BackupCompanion.encode(v!, writer.uint32(58).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -9674,6 +9707,14 @@ export const AgentBackupRequest: MessageFns<AgentBackupRequest> = {
             message.reportsSteps = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.companions.push(BackupCompanion.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9713,6 +9754,209 @@ export const AgentBackupRequest: MessageFns<AgentBackupRequest> = {
     message.before = object.before?.map((e) => e) || [];
     message.taskId = object.taskId ?? "";
     message.reportsSteps = object.reportsSteps ?? false;
+    message.companions = object.companions?.map((e) => BackupCompanion.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseBackupCompanion(): BackupCompanion {
+  return { snapshot: undefined, before: [], taskId: "" };
+}
+
+export const BackupCompanion: MessageFns<BackupCompanion> = {
+  encode(message: BackupCompanion, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.snapshot !== undefined) {
+      BackupSnapshot.encode(message.snapshot, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.before) {
+      writer.uint32(18).string(v!);
+    }
+    if (message.taskId !== "") {
+      writer.uint32(26).string(message.taskId);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BackupCompanion {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBackupCompanion();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.snapshot = BackupSnapshot.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.before.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.taskId = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<BackupCompanion>): BackupCompanion {
+    return BackupCompanion.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BackupCompanion>): BackupCompanion {
+    const message = createBaseBackupCompanion();
+    message.snapshot = (object.snapshot !== undefined && object.snapshot !== null)
+      ? BackupSnapshot.fromPartial(object.snapshot)
+      : undefined;
+    message.before = object.before?.map((e) => e) || [];
+    message.taskId = object.taskId ?? "";
+    return message;
+  },
+};
+
+function createBaseSavedCompanion(): SavedCompanion {
+  return { volume: "", error: "" };
+}
+
+export const SavedCompanion: MessageFns<SavedCompanion> = {
+  encode(message: SavedCompanion, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.volume !== "") {
+      writer.uint32(10).string(message.volume);
+    }
+    if (message.snapshot !== undefined) {
+      BackupSnapshot.encode(message.snapshot, writer.uint32(18).fork()).join();
+    }
+    if (message.error !== "") {
+      writer.uint32(26).string(message.error);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SavedCompanion {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSavedCompanion();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.volume = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.snapshot = BackupSnapshot.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.error = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SavedCompanion>): SavedCompanion {
+    return SavedCompanion.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SavedCompanion>): SavedCompanion {
+    const message = createBaseSavedCompanion();
+    message.volume = object.volume ?? "";
+    message.snapshot = (object.snapshot !== undefined && object.snapshot !== null)
+      ? BackupSnapshot.fromPartial(object.snapshot)
+      : undefined;
+    message.error = object.error ?? "";
     return message;
   },
 };
@@ -9894,6 +10138,9 @@ export const BackupFrame: MessageFns<BackupFrame> = {
       case "saved":
         BackupSnapshot.encode(message.frame.value, writer.uint32(26).fork()).join();
         break;
+      case "companion":
+        SavedCompanion.encode(message.frame.value, writer.uint32(42).fork()).join();
+        break;
     }
     if (message.restartsTasks !== undefined) {
       writer.uint32(32).bool(message.restartsTasks);
@@ -9944,6 +10191,14 @@ export const BackupFrame: MessageFns<BackupFrame> = {
             }
 
             message.frame = { $case: "saved", value: BackupSnapshot.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.frame = { $case: "companion", value: SavedCompanion.decode(reader, reader.uint32()) };
             continue;
           }
           case 4: {
@@ -9999,6 +10254,12 @@ export const BackupFrame: MessageFns<BackupFrame> = {
       case "saved": {
         if (object.frame?.value !== undefined && object.frame?.value !== null) {
           message.frame = { $case: "saved", value: BackupSnapshot.fromPartial(object.frame.value) };
+        }
+        break;
+      }
+      case "companion": {
+        if (object.frame?.value !== undefined && object.frame?.value !== null) {
+          message.frame = { $case: "companion", value: SavedCompanion.fromPartial(object.frame.value) };
         }
         break;
       }

@@ -2530,8 +2530,12 @@ export interface BackupSettings {
     | undefined;
   /** name; it has restic's variables */
   secret: string;
-  /** cron, in UTC, for the state of the cluster; empty: only on request */
+  /** cron, in UTC, for the state and the volumes without a schedule of their own; empty: daily */
   schedule: string;
+  /** these are only saved on request */
+  isUnscheduled?:
+    | boolean
+    | undefined;
   /** cron, in UTC, for checks of the repository; empty: none; absent: weekly */
   checkSchedule?:
     | string
@@ -2543,11 +2547,11 @@ export interface BackupSettings {
 
 /** `x-backup` of a volume. */
 export interface BackupPolicy {
-  /** as in the mount, so it may have templates */
+  /** as in the mount, so it may have templates. For a mount without a name: its target */
   volume: string;
-  /** cron, in UTC; empty: only on request */
+  /** cron, in UTC; empty: that of the cluster */
   schedule: string;
-  /** absent: all snapshots stay */
+  /** absent: the default retention, or all snapshots if there is a `schedule` */
   keep?:
     | Retention
     | undefined;
@@ -2603,7 +2607,11 @@ export interface BackupSnapshot {
     | boolean
     | undefined;
   /** the volume had taken the place of a lost one, and nobody had accepted that */
-  followsLoss?: boolean | undefined;
+  followsLoss?:
+    | boolean
+    | undefined;
+  /** the default retention may remove it */
+  expires?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2710,7 +2718,7 @@ export interface BackupFailure {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** An image that no registry has. One for several architectures has an entry for each. */
+/** An image that a service uses. One for several architectures has an entry for each. */
 export interface SavedImage {
   /** as a service writes it */
   name: string;
@@ -2725,6 +2733,8 @@ export interface SavedImage {
     | undefined;
   /** why it has no snapshot */
   error: string;
+  /** it has come from a registry, or was pushed to one */
+  isPulled?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -22779,6 +22789,9 @@ export const BackupSettings: MessageFns<BackupSettings> = {
     if (message.schedule !== "") {
       writer.uint32(26).string(message.schedule);
     }
+    if (message.isUnscheduled !== undefined) {
+      writer.uint32(96).bool(message.isUnscheduled);
+    }
     if (message.checkSchedule !== undefined) {
       writer.uint32(82).string(message.checkSchedule);
     }
@@ -22841,6 +22854,14 @@ export const BackupSettings: MessageFns<BackupSettings> = {
             message.schedule = reader.string();
             continue;
           }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.isUnscheduled = reader.bool();
+            continue;
+          }
           case 10: {
             if (tag !== 82) {
               break;
@@ -22890,6 +22911,7 @@ export const BackupSettings: MessageFns<BackupSettings> = {
     message.withoutImages = object.withoutImages ?? undefined;
     message.secret = object.secret ?? "";
     message.schedule = object.schedule ?? "";
+    message.isUnscheduled = object.isUnscheduled ?? undefined;
     message.checkSchedule = object.checkSchedule ?? undefined;
     message.keepsAll = object.keepsAll ?? undefined;
     return message;
@@ -23214,6 +23236,9 @@ export const BackupSnapshot: MessageFns<BackupSnapshot> = {
     if (message.followsLoss !== undefined) {
       writer.uint32(120).bool(message.followsLoss);
     }
+    if (message.expires !== undefined) {
+      writer.uint32(192).bool(message.expires);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -23350,6 +23375,14 @@ export const BackupSnapshot: MessageFns<BackupSnapshot> = {
             message.followsLoss = reader.bool();
             continue;
           }
+          case 24: {
+            if (tag !== 192) {
+              break;
+            }
+
+            message.expires = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -23393,6 +23426,7 @@ export const BackupSnapshot: MessageFns<BackupSnapshot> = {
     message.deployed = object.deployed ?? undefined;
     message.isRewritten = object.isRewritten ?? undefined;
     message.followsLoss = object.followsLoss ?? undefined;
+    message.expires = object.expires ?? undefined;
     return message;
   },
 };
@@ -24333,6 +24367,9 @@ export const SavedImage: MessageFns<SavedImage> = {
     if (message.error !== "") {
       writer.uint32(50).string(message.error);
     }
+    if (message.isPulled !== undefined) {
+      writer.uint32(56).bool(message.isPulled);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -24405,6 +24442,14 @@ export const SavedImage: MessageFns<SavedImage> = {
             message.error = reader.string();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.isPulled = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -24442,6 +24487,7 @@ export const SavedImage: MessageFns<SavedImage> = {
       ? BackupSnapshot.fromPartial(object.snapshot)
       : undefined;
     message.error = object.error ?? "";
+    message.isPulled = object.isPulled ?? undefined;
     return message;
   },
 };

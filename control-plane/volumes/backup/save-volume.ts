@@ -57,7 +57,7 @@ const requestFor = (tx: ReadTx, series: BackupSeries): AgentBackupRequest => {
   const { consistent = "pause", before = [] } = found[0]?.policy ?? {};
   const about = { series: series.id, volume, owners: [...owners], node: nodeName(node), clusterId: tx.cluster()!.id };
   const snapshot = BackupSnapshot.fromPartial({ ...about, followsLoss: loss && true });
-  const common = { repository, snapshot, reportsSteps: true };
+  const common = { repository, snapshot, reportsSteps: true, companions: [] };
   // No task uses the original of a move, so it needs no copy.
   if (series.original !== undefined) return { ...common, consistent: "none", before: [], taskId: "" };
   return { ...common, consistent, before, taskId: taskForCommand(tx, copy, found) };
