@@ -90,7 +90,8 @@ export const selectVolumes = (volumes: readonly Volume[], filters: readonly Filt
     // Of a volume on a node that did not answer, only the name is known.
     dangling: {
       values: BOOLEANS,
-      matches: (volume, v) => volume.mountpoint !== "" && isTrue(v) === (volume.tasks.length === 0),
+      matches: (volume, v) =>
+        volume.mountpoint !== "" && isTrue(v) === (volume.tasks.length + volume.services.length === 0),
     },
   });
 

@@ -10,7 +10,8 @@ export const SAME_NODE_LABEL = "tswarm.same-node";
 export const keepsTogether = (spec: NetworkSpec | undefined): boolean =>
   spec?.annotations?.labels[SAME_NODE_LABEL] === "true";
 
-const isSharedVolume = (mount: Mount): boolean => isLocalVolume(mount) && mount.labels[SAME_NODE_LABEL] === "true";
+export const isSharedVolume = (mount: Mount): boolean =>
+  isLocalVolume(mount) && mount.labels[SAME_NODE_LABEL] === "true";
 
 /** The names of the volumes of which all replicas must get the same copy. */
 export const sharedVolumes = (spec: TaskSpec | undefined): string[] =>

@@ -1,9 +1,10 @@
 // Replacements of tasks in networks without a free address, with the real leader loop.
+
 import { expect } from "chai";
 import { silentLogger as logger } from "#base/log.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
 import { createLeaderLoop } from "#control-plane/controllers/leader-loop.ts";
-import { evictionWarnings } from "#control-plane/operations/services/replacement-warnings.ts";
+import { checkEvictions } from "#control-plane/operations/nodes/evictions.ts";
 import { stopForVolume } from "#control-plane/orchestrator/reasons/volume.ts";
 import { makeNetwork, makeNode, makeSpec, setSpec } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { createRoom } from "#control-plane/scheduler/replacement.ts";
@@ -160,7 +161,7 @@ describe("a slot in a full subnet", () => {
     setOrder(UpdateOrder.START_FIRST);
     const old = running()[0]!;
     drain(site, old);
-    expect(evictionWarnings(state, state.get("node", old.nodeId)!, site.clock.now()).join()).to.match(
+    expect(checkEvictions(state, state.get("node", old.nodeId)!, site.clock.now(), true).join()).to.match(
       /^web.1 keeps running .* no free IPv4/,
     );
     await run(30);

@@ -32,7 +32,9 @@ export type Work = {
 /** Whether tasks that wait for a volume may get it now, or have another reason to wait. */
 const changesFence = ({ table, object, previous }: StateEvent): boolean => {
   if (table === "move") return object.phase !== previous?.phase;
-  return table === "backup" ? object.holdsTasks !== (previous?.holdsTasks ?? false) : table === "restore";
+  return table === "backup"
+    ? object.holdsTasks !== (previous?.holdsTasks ?? false)
+    : table === "restore" || table === "loss";
 };
 
 const pinsOf = (service: Service | undefined): string[] =>

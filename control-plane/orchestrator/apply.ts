@@ -4,7 +4,7 @@
 import { removedSecretOf, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import { getsUserNamespace } from "#control-plane/scheduler/user-namespaces.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
-import { type Service, Task, type TaskReason, TaskState, TaskStatus } from "#proto/gen/types.ts";
+import { ReplicaData, type Service, Task, type TaskReason, TaskState, TaskStatus } from "#proto/gen/types.ts";
 import { STACK_LABEL, specName } from "#proto/model/object-names.ts";
 import { isJob } from "#proto/model/service.ts";
 import { isAssigned, observed } from "#proto/model/task.ts";
@@ -13,6 +13,7 @@ import { isHeldBack } from "./rollout/stable-revision.ts";
 import type { EndState, NewTask, Step, TaskChange } from "./steps.ts";
 
 const BLANK = Task.fromPartial({});
+const NO_DATA = ReplicaData.fromPartial({});
 const BLANK_STATUS = TaskStatus.fromPartial({});
 
 /**
@@ -59,6 +60,7 @@ export const createTask = (tx: Tx, ctx: WriteContext, service: Service, slot: nu
     serviceTraits: {
       isJob: isJob(service.spec),
       dependsOn: service.spec?.dependsOn.map((dependency) => dependency.service) ?? [],
+      data: service.data ?? NO_DATA,
     },
   };
   tx.put("task", task);

@@ -1,6 +1,7 @@
 // Overlapping changes over time. plan-slot.test.ts has the single decisions.
+
 import { expect } from "chai";
-import { evictionWarnings } from "#control-plane/operations/services/replacement-warnings.ts";
+import { checkEvictions } from "#control-plane/operations/nodes/evictions.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
 import {
   FailureAction,
@@ -209,7 +210,7 @@ describe("the disruption budget", () => {
       drain(3);
       settle(0);
       close(1);
-      const [warning] = evictionWarnings(state, state.get("node", replica(1).nodeId), cluster.now);
+      const [warning] = checkEvictions(state, state.get("node", replica(1).nodeId), cluster.now, true);
       expect(warning).to.match(/^web.1 waits for web.3, which does not serve. Then it is stopped, and stays down: /);
       settle(BROKEN_AFTER_MS - 1);
       expect(serving.least).to.equal(2);

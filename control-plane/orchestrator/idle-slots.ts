@@ -23,6 +23,7 @@ import { hasToAdopt, isOccupied, isOutdated, slotsOf } from "./slot.ts";
 const settingsOf = (tx: Tx, service: Service): unknown => ({
   spec: { ...service.spec, replicas: 0, annotations: undefined },
   version: service.specVersion,
+  data: service.data,
   update: isUpdating(service) ? { ...service.updateStatus, message: "", progressAt: 0 } : undefined,
   rotation: service.interimRotation,
   updateConfig: updateConfigOf(service),

@@ -5,7 +5,9 @@ import { Service, ServiceMode, Task, TaskState } from "#proto/gen/types.ts";
 
 const job = Service.fromPartial({ spec: { serviceMode: ServiceMode.REPLICATED_JOB } });
 const state = { get: (_table, id) => (id === "job" ? job : undefined) } as Pick<ReadTx, "get">;
-const mounting = (type: string, readOnly: boolean) => ({ spec: { container: { mounts: [{ type, readOnly }] } } });
+const mounting = (type: string, readOnly: boolean) => ({
+  spec: { container: { mounts: [{ type, readOnly, source: type === "bind" ? "/srv/db" : "data", target: "/data" }] } },
+});
 
 describe("tasks that need patience with their node", () => {
   for (const [what, fields, expected] of [

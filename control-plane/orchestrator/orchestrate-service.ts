@@ -1,6 +1,8 @@
 // One service in one run of the orchestrator (docs/design/orchestrator.md).
 
 import { withoutReachedCopies } from "#control-plane/scheduler/awaited-copies.ts";
+import { withoutFormerNodes } from "#control-plane/scheduler/host-paths.ts";
+import { isUpgrading } from "#control-plane/state/node-versions.ts";
 import { type Service, type TaskReason, TaskState } from "#proto/gen/types.ts";
 import { stableRevisionOf } from "#proto/model/revision.ts";
 import { isSkipped } from "#proto/model/service.ts";
@@ -109,7 +111,8 @@ const removeService = ({ tx }: TaskPass, id: string): void => {
 };
 
 const recordNodes = ({ tx, tasks }: TaskPass, service: Service): Service => {
-  const recorded = withoutReachedCopies(service, tasks());
+  const isRecording = service.formerNodes !== undefined && !isUpgrading(tx);
+  const recorded = withoutReachedCopies(isRecording ? withoutFormerNodes(service, tasks()) : service, tasks());
   if (recorded !== service) tx.put("service", recorded);
   return recorded;
 };

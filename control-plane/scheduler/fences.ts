@@ -1,6 +1,7 @@
-// Keeps new tasks away from the volumes that a move, restore or backup works on, and from the copies that don't count.
+// Keeps new tasks away from the volumes that a move, restore or backup works on, from the copies that don't count, and from
+// new volumes in the place of lost ones.
 
-import { hasVolume } from "#control-plane/state/node-volumes.ts";
+import { hasVolume, volumeOn } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import {
   type BackupSeries,
@@ -8,15 +9,17 @@ import {
   type Node,
   RestorePhase,
   type Task,
+  type VolumeLoss,
   type VolumeMove,
   type VolumeRestore,
 } from "#proto/gen/types.ts";
 import { isRestoreOver, isUnfinished, seriesText } from "#proto/model/backup.ts";
+import { lossRemedy } from "#proto/model/lost-data.ts";
 import { nodeNameOr } from "#proto/model/object-names.ts";
 import { isReplica } from "#proto/model/task.ts";
 import { isOver, volumesText } from "#proto/model/volume-move.ts";
 import { staleNodeOf } from "./moving-volumes.ts";
-import { isOtherReplica, nodeOfCopy } from "./volumes.ts";
+import { dataFor, hasOneCopy, isOtherReplica, nodeOfCopy, othersServe } from "./volumes.ts";
 
 type Fence = {
   readonly volumes: readonly string[];
@@ -68,8 +71,27 @@ const backupFence = ({ volume, nodeId }: BackupSeries): Fence => ({
   closes: ({ id }) => id === nodeId,
 });
 
+const lossCloses = (tx: ReadTx, loss: VolumeLoss, task: Task, node: Node): boolean => {
+  const { volume, service, slot } = loss;
+  const isOfImage = dataFor(tx, task).some(({ kind, source }) => kind === "image" && source === volume);
+  const copy = volumeOn(tx, node, volume);
+  const hasBegunAnew = copy !== undefined && copy.createdAt !== loss.createdAt;
+  if (task.fixedNodeId !== "" || (isOfImage && (hasBegunAnew || othersServe(tx, task)))) return false;
+  const hasSlot = slot === 0 || slot === task.slot;
+  if (hasSlot && service === task.serviceName) return true;
+  // Others have not lost a copy that exists. Without one they mean the lost data, unless they are further replicas.
+  return copy === undefined && (hasSlot || hasOneCopy(tx.get("service", task.serviceId)));
+};
+
+const lossFence = (tx: ReadTx, loss: VolumeLoss): Fence => ({
+  volumes: [loss.volume],
+  text: `volume ${loss.volume} was lost with ${loss.node}. ${lossRemedy(loss.volume, loss.snapshot)}`,
+  closes: (node, task) => lossCloses(tx, loss, task, node),
+});
+
 export const fencesIn = (tx: ReadTx): Fence[] => [
   ...[...tx.all("move")].flatMap((move) => (isOver(move) ? [] : moveFence(tx, move))),
   ...[...tx.all("restore")].flatMap((restore) => (isRestoreOver(restore) ? [] : restoreFence(tx, restore))),
+  ...[...tx.all("loss")].flatMap((loss) => (loss.holdsTasks ? lossFence(tx, loss) : [])),
   ...tx.holdingBackups().map(backupFence),
 ];

@@ -8,6 +8,7 @@ import {
 } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { ServiceMode } from "#proto/gen/types.ts";
 import { isLive } from "#proto/model/task.ts";
+import { undecidedData } from "#specs/replica-data.ts";
 
 const UPLOADS = { type: "volume", source: "uploads", target: "/uploads", labels: { "tswarm.same-node": "true" } };
 const DATA = { type: "volume", source: "data", target: "/data" };
@@ -95,9 +96,9 @@ describe("a volume with the label tswarm.same-node", () => {
     expect(nodesOf("web")).to.eql(["n1", "n2", "n3"]);
   });
 
-  it("warns that the replicas share their other volumes too", () => {
+  it("leaves the other volumes of its replicas undecided", () => {
     const spec = specOf("web", 3, { mounts: [DATA, UPLOADS] });
-    expect(volumeWarnings(cluster.state, spec).join()).to.include("also share volume data");
+    expect(undecidedData(spec).map(({ source }) => source)).to.eql(["data"]);
   });
 
   it("is not confused with the copies of a global service", () => {

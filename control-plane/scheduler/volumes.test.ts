@@ -1,22 +1,10 @@
 import { expect } from "chai";
-import { volumeWarnings } from "#control-plane/operations/volumes/volume-warnings.ts";
 import { orchestrate } from "#control-plane/orchestrator/orchestrate.ts";
 import { makeNode } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { createState } from "#control-plane/state/state.ts";
 import { putNode } from "#control-plane/state/testing/reported-records.ts";
 import type { Tx } from "#control-plane/state/types.ts";
-import {
-  type DeepPartial,
-  type Node,
-  NodeState,
-  Service,
-  ServiceMode,
-  ServiceSpec,
-  Task,
-  type TaskSpec,
-  TaskState,
-  UpdateOrder,
-} from "#proto/gen/types.ts";
+import { type DeepPartial, type Node, NodeState, Service, Task, type TaskSpec, TaskState } from "#proto/gen/types.ts";
 import { schedule } from "./schedule.ts";
 
 const specWith = (source: string): DeepPartial<TaskSpec> => ({
@@ -82,21 +70,6 @@ describe("replicas of a service that is created again", () => {
     const nodes = [holder("a", [], ["data-1", "data-2"]), makeNode("b")];
     expect(place(nodes, [1, 2], specWith("data-{{.Task.Slot}}"))).to.deep.equal(["a", "a"]);
   });
-
-  it("cause a warning only if they will share a volume", () => {
-    const warnings = (source: string, more: DeepPartial<ServiceSpec>): string =>
-      volumeWarnings(clusterOf(three), ServiceSpec.fromPartial({ task: specWith(source), ...more })).join();
-    expect(warnings("data", { replicas: 3 }) + warnings("data-{{.Task.Slot}}", { replicas: 4 })).to.equal("");
-    expect(warnings("data", { replicas: 4 })).to.include("some share volume data");
-    expect(warnings("data", { update: { order: UpdateOrder.START_FIRST } })).to.include("at the same time");
-  });
-});
-
-it("a service with an anonymous volume causes a warning, and a job does not", () => {
-  const warnings = (more) =>
-    volumeWarnings(clusterOf([]), ServiceSpec.fromPartial({ task: specWith(""), ...more })).join();
-  expect(warnings({})).to.include("what it has written to /data");
-  expect(warnings({ serviceMode: ServiceMode.REPLICATED_JOB })).to.equal("");
 });
 
 describe("a service with volumes and one replica", () => {

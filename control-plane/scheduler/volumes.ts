@@ -23,6 +23,7 @@ import {
   isLive,
   isReplica,
   isStandalone,
+  isWorking,
   observed,
 } from "#proto/model/task.ts";
 import { MAX_OWNERS } from "#proto/model/volume-records.ts";
@@ -30,6 +31,7 @@ import { matchesPlacement } from "#specs/constraint.ts";
 import { sharedVolumes } from "#specs/same-node.ts";
 import { expandText, newBudget } from "#specs/templates.ts";
 import { awaitedBy } from "./awaited-copies.ts";
+import { formerNodeOf, isOnServer, mayBeOwnPath } from "./host-paths.ts";
 import { movesOf, staleNodeOf } from "./moving-volumes.ts";
 import { restoresOf, staleNodesOf } from "./saved-volumes.ts";
 
@@ -105,7 +107,13 @@ export const holdersOf = (
   for (const { node } of nodes) for (const name of names) if (volumeOn(tx, node, name)) add(node.id, [name]);
   for (const task of tasks) {
     const node = tx.get("node", task.nodeId);
-    if (node !== undefined && mayHaveCreated(task, node)) add(node.id, volumesOn(task));
+    if (node === undefined || !mayHaveCreated(task, node)) continue;
+    // A task starts after its node's report. If that lacks a bind mount, its source is a socket or a device.
+    const isOpen = ({ kind }: DataMount): boolean => kind !== "bind" || observed(task) < TaskState.TASK_STARTING;
+    add(
+      node.id,
+      dataOf(task).flatMap((mount) => (isOpen(mount) ? mount.source : [])),
+    );
   }
   const drop = (name: string, id: string): void => {
     holders.get(name)?.delete(id);
@@ -233,6 +241,25 @@ const sharedCopies = <C extends Candidate>(
   return choices.find((choice) => choice.length > 0) ?? holders;
 };
 
+/** Whether another replica serves, so that this one may begin anew in the volumes of its image. */
+export const othersServe = (tx: ReadTx, task: Task): boolean =>
+  tx
+    .tasksOfService(task.serviceId)
+    .some((other) => other.slot !== task.slot && isWorking(other) && !isLost(tx.get("node", other.nodeId)));
+
+/** Takes the nodes out of `holders` that don't tie the task. */
+const dropUntied = (tx: ReadTx, task: Task, mounts: readonly DataMount[], holders: Map<string, Set<string>>): void => {
+  for (const mount of mounts) {
+    const ids = holders.get(mount.source);
+    for (const id of ids ?? []) {
+      const node = tx.get("node", id)!;
+      const isLeftBehind = mount.kind === "image" && isLost(node) && othersServe(tx, task);
+      if (isLeftBehind || !mayBeOwnPath(tx, node, task, mount)) ids!.delete(id);
+    }
+    if (ids?.size === 0) holders.delete(mount.source);
+  }
+};
+
 export type DataPlacement<C> = {
   /** Empty if no node has all volumes that the task needs. */
   readonly nodes: readonly C[];
@@ -258,6 +285,19 @@ const splitData = (
     ([name, ids]) => `${name} is on ${namesOf(nodes.filter(({ node }) => ids.has(node.id)))}`,
   );
   return { nodes: [], text: `volume ${places.sort().join(", but ")}. ${MOVE_VOLUME}` };
+};
+
+/** If earlier tasks have found their paths on a server, the nodes that have mounted one there. Others would begin empty. */
+const withServers = <C extends Candidate>(
+  tx: ReadTx,
+  mounts: readonly DataMount[],
+  earlier: readonly Task[],
+  nodes: readonly C[],
+): DataPlacement<C> | undefined => {
+  const served = mounts.filter((mount) => earlier.some(({ nodeId }) => isOnServer(tx.get("node", nodeId), mount)));
+  if (served.length === 0) return undefined;
+  const text = `${served.map(({ hostPath }) => hostPath).join(", ")} must be on a network filesystem`;
+  return { nodes: nodes.filter(({ node }) => served.every((mount) => isOnServer(node, mount))), text };
 };
 
 /**
@@ -291,14 +331,18 @@ export const nodesWithData = <C extends Candidate>(
   const others = tasksNear(tx, task, sharers);
   const replicas = isStandalone(task) ? [] : tx.tasksOfService(task.serviceId).filter(({ id }) => id !== task.id);
   const byVolume = holdersOf(tx, names, nodes, [...replicas, ...others]);
-  if (byVolume.size === 0) return undefined;
+  dropUntied(tx, task, mounts, byVolume);
+  const former = awaitedBy(tx, task).length === 0 ? formerNodeOf(tx, task, mounts) : undefined;
+  if (former !== undefined) return only(nodes.filter(({ node }) => node.id === former.id));
+  if (byVolume.size === 0) return withServers(tx, mounts, replicas, nodes);
   const reads = (name: string): boolean => mounts.every(({ source, readOnly }) => source !== name || readOnly);
   const awaited = awaitedBy(tx, task).filter(({ volume, nodeId }) => byVolume.get(volume)?.has(nodeId));
   for (const [name, ids] of byVolume) if (reads(name)) byVolume.set(name, writtenCopies(name, ids, others));
   for (const { volume, nodeId } of awaited) byVolume.set(volume, new Set([nodeId]));
   const hasData = ({ node }: C): boolean => byVolume.values().some((ids) => ids.has(node.id));
+  const isReader = mounts.every(({ kind, source }) => kind !== "named" || reads(source));
   const isFed = (name: string): boolean =>
-    [...names].every(reads) && sharers.some((other) => writtenByService(other).includes(name));
+    isReader && reads(name) && sharers.some((other) => writtenByService(other).includes(name));
   const needed = [...byVolume.keys()].filter((name) => hasOneCopy(service) || isFed(name));
   const hasNeeded = ({ node }: C): boolean => needed.every((name) => byVolume.get(name)!.has(node.id));
   const holders = nodes.filter(hasData);

@@ -55,6 +55,7 @@ export const groupKey = {
   servicesByHostPort: (protocol: PortProtocol, port: number): string =>
     `services//host-port/${portKey(protocol, port)}`,
   servicesAvoiding: (name: string): string => `services//avoiding/${nameKey(name)}`,
+  servicesByDataName: (name: string): string => `services//data/${name}`,
   servicesWithPeer: (peer: string): string => `services//peer/${peer}`,
   containersWithPeer: (peer: string): string => `peer/${peer}`,
   stackServices: (stack: string): string => `services//stack/${stack}`,
@@ -257,6 +258,7 @@ const serviceGroups = (service: Service): string[] => {
   }
   for (const vip of service.vips) keys.push(groupKey.networkServices(vip.networkId));
   keys.push(...avoidedBy(service.spec?.task).map(groupKey.servicesAvoiding));
+  if (service.data?.name) keys.push(groupKey.servicesByDataName(service.data.name));
   keys.push(...peersOf(service.spec?.task).map(groupKey.servicesWithPeer));
   if (service.spec?.backups.length && !service.pendingDelete) keys.push(groupKey.servicesWithBackups);
   if (meshPorts(service).length > 0) keys.push(groupKey.publishedServices);

@@ -64,6 +64,10 @@ export class TableReader implements ReadTx {
     return this.group<Service>(groupKey.servicesAvoiding(name));
   }
 
+  servicesByDataName(name: string): readonly Service[] {
+    return this.group<Service>(groupKey.servicesByDataName(name));
+  }
+
   servicesWithPeer(peer: string): readonly Service[] {
     return this.group<Service>(groupKey.servicesWithPeer(peer));
   }

@@ -84,6 +84,8 @@ export interface ReadTx {
   pinningServices(networkId: string): readonly Service[];
   /** The services whose present spec avoids the service with this name. */
   servicesAvoiding(name: string): readonly Service[];
+  /** Those with `data.name`. The volumes of others have the service's own name. */
+  servicesByDataName(name: string): readonly Service[];
   /** Those whose policy has a rule with exactly this peer. */
   servicesWithPeer(peer: string): readonly Service[];
   containersWithPeer(peer: string): readonly Task[];

@@ -19,6 +19,7 @@ import { seriesOf } from "#proto/model/backup.ts";
 import { volumesOfService } from "#proto/model/data.ts";
 import { isLostCopy } from "#proto/model/lost-data.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
+import { isJob } from "#proto/model/service.ts";
 import { isLive } from "#proto/model/task.ts";
 import { expandText, newBudget } from "#specs/templates.ts";
 
@@ -66,7 +67,8 @@ export const taskFor = (service: Service, { owners }: Owned): Task => {
   const serviceName = objectName(service);
   const slot = owners.find((owner) => owner.service === serviceName)?.slot ?? 1;
   const task = Task.fromPartial({ serviceId: service.id, serviceName, slot, name: `${serviceName}.${slot}` });
-  return { ...task, spec: service.spec?.task };
+  const serviceTraits = { isJob: isJob(service.spec), dependsOn: [], data: service.data };
+  return { ...task, spec: service.spec?.task, serviceTraits };
 };
 
 const isTemplate = (source: string): boolean => source.includes("{{");

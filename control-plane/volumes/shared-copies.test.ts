@@ -1,6 +1,7 @@
 import { expect } from "chai";
 import { removeNode } from "#control-plane/operations/nodes/nodes.ts";
 import { giveUpVolumes } from "#control-plane/operations/volumes/lost-data.ts";
+import { acceptLosses } from "#control-plane/operations/volumes/volume-losses.ts";
 import { hasVolume } from "#control-plane/state/node-volumes.ts";
 import { MoveVolumeRequest, RestoreVolumeRequest, Volume } from "#proto/gen/control.ts";
 import { BackupSnapshot, NodeAvailability, NodeState, ServiceMode, TaskState } from "#proto/gen/types.ts";
@@ -52,7 +53,8 @@ const act = (operation) => {
 const recordOf = (table) => [...c.state.all(table)].findLast((record) => record.snapshot !== "");
 const step = (table, next) => act((tx) => tx.put(table, next(tx, recordOf(table))));
 const deploy = (services = {}) => {
-  for (const [name, spec] of Object.entries(services)) c[c.state.serviceByName(name) ? "update" : "create"](name, spec);
+  for (const [name, spec] of Object.entries(services))
+    c[c.state.serviceByName(name) ? "update" : "createUndecided"](name, spec);
   c.settle();
 };
 
@@ -98,6 +100,13 @@ const lose = () => {
 };
 const remove = () =>
   act((tx) => giveUpVolumes(tx, c.ctx, removeNode(tx, c.ctx, { ref: "n1", force: true, members: [] })));
+/** As with a loss that 0.4.0 has recorded. */
+const removeAndBeginEmpty = () => {
+  remove();
+  act((tx) => {
+    for (const loss of [...tx.all("loss")]) tx.put("loss", { ...loss, holdsTasks: undefined });
+  });
+};
 const restore = (node = "") => {
   const request = RestoreVolumeRequest.fromPartial({ name: "data", snapshot: "aaaa", node });
   act((tx) => beginRestore(tx, c.ctx, request, [snapshot]));
@@ -127,6 +136,12 @@ const WAYS = {
   "a restore after the removal of the node"() {
     lose();
     remove();
+    expect(usedNodes()).to.include("");
+    restore();
+  },
+  "a restore after the replicas have begun without it"() {
+    lose();
+    removeAndBeginEmpty();
     for (const id of usedNodes()) if (!hasVolume(c.state, id, "data")) report(id, ownersOn(id));
     restore();
   },
@@ -157,6 +172,7 @@ for (const [way, begin] of Object.entries(WAYS))
         c.settle();
         const awaitsOtherVolume = first.reader === CACHING && way.includes("after the loss");
         if (awaitsOtherVolume) remove();
+        if (first.reader === CACHING) act((tx) => acceptLosses(tx, "cache"));
         expect(usedNodes()).to.eql([destination()]);
         const bereft = [...c.state.all("service")].flatMap(({ lostData }) => lostData?.copies ?? []);
         expect([...c.state.all("loss"), ...bereft].filter(({ volume }) => volume === "data")).to.eql([]);
@@ -358,7 +374,7 @@ describe("the replicas that follow a volume", () => {
     const own = { ...PLAIN, source: "state-{{.Task.Slot}}", target: "/s" };
     start({ web: { replicas: 2, task: { container: { mounts: [PLAIN, own] } } } });
     lose();
-    remove();
+    removeAndBeginEmpty();
     for (const { nodeId, name, slot } of liveTasks()) c.report(nodeId, { data: name, [`state-${slot}`]: name });
     const [, from] = c.nodesOf("web");
     restore();
@@ -379,7 +395,7 @@ describe("the replicas that follow a volume", () => {
     start({ web: reserving(mounting(PLAIN, 3)) });
     resize({ n2: 1, n3: 1, n4: 3 });
     lose();
-    remove();
+    removeAndBeginEmpty();
     reportNewCopies();
     restore();
     step("restore", switchToRestored);
@@ -422,7 +438,7 @@ describe("the replicas that follow a volume", () => {
     startApart(PLAIN);
     deploy(jobOn("node.id!=n2"));
     lose();
-    remove();
+    removeAndBeginEmpty();
     deploy(jobOn("node.id==n2"));
     reportNewCopies();
     const [job] = c.running("job");

@@ -745,12 +745,21 @@ export interface RecordVolumesRequest {
   list: boolean;
   isComplete: boolean;
   isNeeded: boolean;
+  /** names of volumes */
+  askUsers: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** `users`: of the volumes in `ask_users` that services name. Absent: the leader does not tell. */
 export interface RecordVolumesResponse {
   isRecorded: boolean;
   names: string[];
+  users?: VolumeUsers | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface VolumeUsers {
+  services: VolumeOwner[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -7281,7 +7290,7 @@ export const RecordCopiesResponse: MessageFns<RecordCopiesResponse> = {
 };
 
 function createBaseRecordVolumesRequest(): RecordVolumesRequest {
-  return { volumes: [], removed: [], list: false, isComplete: false, isNeeded: false };
+  return { volumes: [], removed: [], list: false, isComplete: false, isNeeded: false, askUsers: [] };
 }
 
 export const RecordVolumesRequest: MessageFns<RecordVolumesRequest> = {
@@ -7300,6 +7309,9 @@ export const RecordVolumesRequest: MessageFns<RecordVolumesRequest> = {
     }
     if (message.isNeeded !== false) {
       writer.uint32(40).bool(message.isNeeded);
+    }
+    for (const v of message.askUsers) {
+      writer.uint32(50).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -7365,6 +7377,14 @@ export const RecordVolumesRequest: MessageFns<RecordVolumesRequest> = {
             message.isNeeded = reader.bool();
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.askUsers.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7399,6 +7419,7 @@ export const RecordVolumesRequest: MessageFns<RecordVolumesRequest> = {
     message.list = object.list ?? false;
     message.isComplete = object.isComplete ?? false;
     message.isNeeded = object.isNeeded ?? false;
+    message.askUsers = object.askUsers?.map((e) => e) || [];
     return message;
   },
 };
@@ -7414,6 +7435,9 @@ export const RecordVolumesResponse: MessageFns<RecordVolumesResponse> = {
     }
     for (const v of message.names) {
       writer.uint32(18).string(v!);
+    }
+    if (message.users !== undefined) {
+      VolumeUsers.encode(message.users, writer.uint32(26).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -7455,6 +7479,14 @@ export const RecordVolumesResponse: MessageFns<RecordVolumesResponse> = {
             message.names.push(reader.string());
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.users = VolumeUsers.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7486,6 +7518,84 @@ export const RecordVolumesResponse: MessageFns<RecordVolumesResponse> = {
     const message = createBaseRecordVolumesResponse();
     message.isRecorded = object.isRecorded ?? false;
     message.names = object.names?.map((e) => e) || [];
+    message.users = (object.users !== undefined && object.users !== null)
+      ? VolumeUsers.fromPartial(object.users)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseVolumeUsers(): VolumeUsers {
+  return { services: [] };
+}
+
+export const VolumeUsers: MessageFns<VolumeUsers> = {
+  encode(message: VolumeUsers, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.services) {
+      VolumeOwner.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): VolumeUsers {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseVolumeUsers();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.services.push(VolumeOwner.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<VolumeUsers>): VolumeUsers {
+    return VolumeUsers.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<VolumeUsers>): VolumeUsers {
+    const message = createBaseVolumeUsers();
+    message.services = object.services?.map((e) => VolumeOwner.fromPartial(e)) || [];
     return message;
   },
 };

@@ -633,7 +633,12 @@ export interface VolumeLoss {
   /** the last one of the lost data; empty: none is known */
   snapshot: string;
   /** no task starts without the volume. Absent: the replica has got another one */
-  holdsTasks?: boolean | undefined;
+  holdsTasks?:
+    | boolean
+    | undefined;
+  /** as in the last record of the volume, by which it is known if it returns */
+  createdAt?: number | undefined;
+  usedAt?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5933,6 +5938,12 @@ export const VolumeLoss: MessageFns<VolumeLoss> = {
     if (message.holdsTasks !== undefined) {
       writer.uint32(72).bool(message.holdsTasks);
     }
+    if (message.createdAt !== undefined) {
+      writer.uint32(80).uint64(message.createdAt);
+    }
+    if (message.usedAt !== undefined) {
+      writer.uint32(88).uint64(message.usedAt);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -6029,6 +6040,22 @@ export const VolumeLoss: MessageFns<VolumeLoss> = {
             message.holdsTasks = reader.bool();
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.createdAt = longToNumber(reader.uint64());
+            continue;
+          }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.usedAt = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6067,6 +6094,8 @@ export const VolumeLoss: MessageFns<VolumeLoss> = {
     message.at = object.at ?? 0;
     message.snapshot = object.snapshot ?? "";
     message.holdsTasks = object.holdsTasks ?? undefined;
+    message.createdAt = object.createdAt ?? undefined;
+    message.usedAt = object.usedAt ?? undefined;
     return message;
   },
 };

@@ -1,7 +1,7 @@
 // Data is whatever a replica can write that should outlive its container (docs/design/volume-records.md). Each kind of it is a
 // volume with a name, so that all kinds have the same records, and are placed, moved, saved and given up in the same way.
 
-import { Mount, type ReplicaData, type Service, type Task } from "#proto/gen/types.ts";
+import { Mount, type ReplicaData, type Service, type Task, type TaskStatus } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";
 
@@ -78,11 +78,43 @@ const asData = (mount: Mount, prefix: string | undefined): DataMount | undefined
   return isLocalVolume(named) ? { ...named, kind: "anonymous", hostPath: boundPath(mount) } : undefined;
 };
 
-const covers = ({ target }: Mount, path: string): boolean => `${path}/`.startsWith(`${target.replace(/\/$/, "")}/`);
+/** Whether the path is this folder, or in it. */
+export const isInside = (path: string, folder: string): boolean =>
+  `${path}/`.startsWith(`${folder.replace(/\/$/, "")}/`);
 
 /** The paths among an image's `VOLUME`s that no mount has or contains. Otherwise the volume would hide files of that mount. */
-export const unmountedPaths = (paths: readonly string[], mounts: readonly Mount[]): string[] =>
-  paths.filter((path) => !mounts.some((mount) => covers(mount, path)));
+const unmountedPaths = (paths: readonly string[], mounts: readonly Mount[]): string[] =>
+  paths.filter((path) => !mounts.some(({ target }) => isInside(path, target)));
+
+export const MOST_IMAGE_VOLUMES = 64;
+
+/** Whether a replica can have a volume at this path of its image. */
+export const isImageVolumePath = (path: string): boolean =>
+  /^(\/[^/\0]+)+$/.test(path) && path.length <= 1_024 && !path.includes("{{") && !/\/\.\.?(\/|$)/.test(path);
+
+/** Those of the paths that an image declares with VOLUME at which this task needs a volume of its own. */
+export const imageVolumesFor = ({ serviceId, serviceTraits, spec }: Task, declared: readonly string[]): string[] => {
+  if (declared.length === 0 || serviceId === "" || serviceTraits?.isJob) return [];
+  const { mounts, configs } = spec!.container!;
+  const isData = (path: string): boolean =>
+    isImageVolumePath(path) && !isScratch(path) && !configs.some(({ target }) => isInside(path, target));
+  return unmountedPaths(declared.filter(isData), mounts);
+};
+
+/** The paths in this status that the managers have not given to the task yet. */
+export const lackedImageVolumes = ({ serviceTraits }: Task, status: TaskStatus | undefined): string[] =>
+  status?.imageVolumes?.paths.filter((path) => !serviceTraits?.data?.imageVolumes.includes(path)) ?? [];
+
+export const withPaths = (data: ReplicaData | undefined, paths: readonly string[]): ReplicaData => ({
+  name: data?.name ?? "",
+  imageVolumes: [...new Set([...(data?.imageVolumes ?? []), ...paths])],
+});
+
+/** The replica with volumes at these paths of its image too. */
+export const withImagePaths = (task: Task, paths: readonly string[]): Task => {
+  const traits = task.serviceTraits ?? { isJob: false, dependsOn: [] };
+  return { ...task, serviceTraits: { ...traits, data: withPaths(task.serviceTraits?.data, paths) } };
+};
 
 const IMAGE_VOLUME = Mount.fromPartial({ type: "volume" });
 const NONE: readonly DataMount[] = [];
@@ -112,13 +144,19 @@ export const dataOf = (task: Task): readonly DataMount[] => {
 
 type ServiceData = Pick<Service, "spec"> & { readonly data?: ReplicaData | undefined };
 
+/** The names of the service's volumes without a name in its spec begin with this one. */
+export const dataNameOfService = ({ spec, data }: ServiceData): string => data?.name || specName(spec);
+
 /** The data of a service's next tasks. The names may have templates. */
 export const dataOfService = ({ spec, data }: ServiceData): readonly DataMount[] => {
   const mounts = spec?.task?.container?.mounts ?? [];
   const imageVolumes = data?.imageVolumes ?? [];
   if (mounts.length + imageVolumes.length === 0) return NONE;
   const slot = isGlobal(spec) ? GLOBAL_SLOT : "{{.Task.Slot}}";
-  return dataIn(mounts, { prefix: isJob(spec) ? undefined : `${data?.name || specName(spec)}.${slot}`, imageVolumes });
+  return dataIn(mounts, {
+    prefix: isJob(spec) ? undefined : `${dataNameOfService({ spec, data })}.${slot}`,
+    imageVolumes,
+  });
 };
 
 export const isWritable = ({ readOnly }: Mount): boolean => !readOnly;

@@ -13,7 +13,7 @@ export const changeNode = async (
   cli: Pick<Cli, "control" | "local">,
   ref: string,
   change: (spec: NodeSpec) => NodeSpec,
-  further: Pick<UpdateNodeRequest, "drainDeadlineMs" | "acceptHost"> = {},
+  further: Pick<UpdateNodeRequest, "drainDeadlineMs" | "acceptHost" | "allowDowntime"> = {},
   onWarnings?: (warnings: readonly string[]) => void,
 ): Promise<boolean> => {
   const control = await cli.control();

@@ -3,6 +3,7 @@
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { Task, VolumeMove } from "#proto/gen/types.ts";
 import { isAutoRemoved } from "#proto/model/container.ts";
+import { volumesOn } from "#proto/model/data.ts";
 import { isReady } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { isLive, isRunning, isStandalone } from "#proto/model/task.ts";
@@ -30,8 +31,9 @@ const movableVolumes = async (cli: Cli, nodeId: string): Promise<{ names: string
       "Wait until it is, or leave out the flag",
     );
   const { tasks } = await control.listTasks({ filters: [{ key: "node", values: [nodeId] }] });
-  const usersOf = (name: string): Task[] =>
-    tasks.filter(({ expanded, spec }) => (expanded ?? spec?.container)?.mounts.some(({ source }) => source === name));
+  const mounts = (task: Task, name: string): boolean =>
+    volumesOn(task).includes(name) || (task.spec?.container?.mounts.some(({ source }) => source === name) ?? false);
+  const usersOf = (name: string): Task[] => tasks.filter((task) => mounts(task, name));
   const isServed = (name: string): boolean => usersOf(name).some(isRunning);
   const stays = (name: string): boolean => {
     const users = usersOf(name);

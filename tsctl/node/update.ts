@@ -23,6 +23,7 @@ type Options = TimeoutOption & {
   role?: keyof typeof NODE_ROLES;
   wait?: true;
   moveVolumes?: true;
+  allowDowntime?: true;
   deadline?: number;
   acceptHost?: string;
   tunnel?: boolean;
@@ -74,6 +75,10 @@ export const nodeUpdate: Verb = (noun, cli) =>
     )
     .option("--wait", "with --availability drain: wait until the node's tasks have left")
     .option("--move-volumes", "with --availability drain: first move the node's volumes and their tasks to other nodes")
+    .option(
+      "--allow-downtime",
+      "drain the node, or change its labels, even if that leaves a service without any replica",
+    )
     .addOption(new Option("--role <role>", "promote or demote the node").choices(["worker", "manager"]))
     .option("--accept-host <address>", "let the refused host with a copy of the node's disk become the node")
     .option("--tunnel", "move the node's overlays into WireGuard, as soon as all nodes answer there")
@@ -105,11 +110,12 @@ export const nodeUpdate: Verb = (noun, cli) =>
           publicAddr: emptyIfNone(options.publicAddr) ?? spec.publicAddr,
         };
       };
-      const { deadline, acceptHost } = options;
+      const { deadline, acceptHost, allowDowntime } = options;
       const further = (drainDeadlineMs: number | undefined) => ({
         // A repeated drain is sent too, for its warnings.
         ...(options.availability === "drain" && { drainDeadlineMs }),
         ...(acceptHost !== undefined && { acceptHost }),
+        ...(allowDowntime && { allowDowntime }),
       });
       const update = (leftMs = deadline): Promise<boolean> =>
         changeNode(cli, ref, change, further(leftMs), (warnings) => warn(cli, ...warnings));

@@ -9,7 +9,7 @@ export const volumeAcceptLoss: Verb = (noun, cli) =>
     .addHelpText(
       "after",
       `
-The tasks keep their new volume, or get an empty one. The command deletes no files and no snapshots.
+The tasks get an empty volume, or an old copy if a node has one. The command deletes no files and no snapshots.
 To get the data back instead, use tsctl volume restore.`,
     )
     .action(async (names: string[]) => {

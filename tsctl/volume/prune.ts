@@ -16,7 +16,8 @@ export const volumePrune: Verb = (noun, cli) =>
     .action(async ({ filter, all, force }: Options) => {
       const filters = toFilters(filter);
       const which = all ? "all volumes" : "all anonymous volumes";
-      if (!force && !(await confirm(cli, `This will delete ${which} that no task uses, on all nodes.`))) return;
+      if (!force && !(await confirm(cli, `This will delete ${which} that no container or service uses, on all nodes.`)))
+        return;
       const bytes = await pruneVolumes(cli, filters, all ?? false);
       cli.out.write(`Total reclaimed space: ${humanSize(bytes)}\n`);
     });

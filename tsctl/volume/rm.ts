@@ -6,14 +6,14 @@ export const volumeRm: Verb = (noun, cli) =>
   noun
     .command("rm")
     .alias("remove")
-    .description("Delete volumes that no task uses, on all nodes")
+    .description("Delete volumes that no task uses and no service names, on all nodes")
     .argument("<volume...>", "name of a volume")
     .option("--node <node>", "delete them only on this node: name, hostname or id")
-    .option("-f, --force", "ignore missing volumes")
+    .option("-f, --force", "also delete volumes that a service names, and ignore missing ones")
     .action(async (names: string[], options: { node?: string; force?: true }) => {
       const control = await cli.control();
       await changeEach(cli, names, async (name) => {
-        const removal = control.removeVolume({ name, node: options.node ?? "" });
+        const removal = control.removeVolume({ name, node: options.node ?? "", ...(options.force && { force: true }) });
         await (options.force ? undefinedIfMissing(removal) : removal);
       });
     });

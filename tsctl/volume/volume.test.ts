@@ -118,7 +118,7 @@ describe("tsctl volume", () => {
     expect((await run("rm --force --node n2 db none")).code).to.equal(0);
     expect(removed).to.deep.equal([
       { name: "db", node: "" },
-      { name: "db", node: "n2" },
+      { name: "db", node: "n2", force: true },
     ]);
   });
 

@@ -85,7 +85,7 @@ describe("openings beyond the spec of one service", () => {
     });
 
     it("needs the image and the volume of one that keeps running", async () => {
-      const [image, volume] = ["image: shop-web", "volumes: ['files:/data']"];
+      const [image, volume] = ["image: shop-web", "volumes: ['files:/data:ro']"];
       await deploy({ db: `${image}, ${volume}, ${CLOSED}` });
       expect(await deploy({ a: image, b: volume }, { prune: false })).to.equal("");
       expect(await deploy({ next: `${image}, ${volume}` }, { prune: false })).to.contain(LOST);

@@ -131,7 +131,7 @@ const SERVICE: Rows = {
   ...within("schedule", free("cron timeZone overlap")),
   ...within(
     "backups",
-    free("schedule consistent before"),
+    free("schedule consistent before isExcluded"),
     within("keep", free("last hourly daily weekly monthly yearly")),
     { volume: is.savedVolume },
   ),

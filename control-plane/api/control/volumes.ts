@@ -3,6 +3,7 @@
 import { fieldError, firstOf, TswarmError } from "#base/errors.ts";
 import type { Broker } from "#control-plane/nodes/dispatcher/broker.ts";
 import { resolveNode } from "#control-plane/operations/references.ts";
+import { servicesNaming } from "#control-plane/operations/volumes/volume-users.ts";
 import { volumesOfNode } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { refuseIfMoving } from "#control-plane/volumes/move/begin.ts";
@@ -101,9 +102,10 @@ export const listVolumes = async (
   const found = await findVolumes(state, broker, { filters, size });
   const warnings = new Set(found.flatMap((one) => problemOf(one) ?? []));
   const saved = new Map([...state.all("backup")].map(({ nodeId, volume, last }) => [`${nodeId}/${volume}`, last]));
+  const servicesOf = servicesNaming(state);
   const volumes = found.map(({ volume }) => {
     const lastBackup = saved.get(`${volume.nodeId}/${volume.name}`);
-    return lastBackup ? { ...volume, lastBackup } : volume;
+    return { ...volume, services: servicesOf(volume.name), ...(lastBackup && { lastBackup }) };
   });
   return { volumes: selectVolumes(volumes, filters), warnings: [...warnings] };
 };
@@ -144,11 +146,11 @@ const howToEnd = (state: ReadTx, users: readonly Task[]): string => {
   return shown.length === 0 ? "Remove the tasks first" : `Remove the tasks first: ${shown.join("; ")}`;
 };
 
-/** Removes the volume from one node, or from all that have it. Removes nothing if a task on one of them uses it. */
+/** Removes the volume from one node, or from all that have it. Removes nothing if a task uses it, or a service names it. */
 export const removeVolume = async (
   state: ReadTx,
   broker: Asking,
-  { name, node }: RemoveVolumeRequest,
+  { name, node, force }: RemoveVolumeRequest,
 ): Promise<RemoveVolumeResponse> => {
   const chosen = node === "" ? undefined : resolveNode(state, node).id;
   const found = (await findVolumes(state, broker, named([name]))).filter(
@@ -167,6 +169,11 @@ export const removeVolume = async (
       return state.tasksOfNode(volume.nodeId).filter((task) => names.has(task.name));
     });
     throw fieldError("conflict", "volume", `${name} is in use by ${users.join(", ")}`, howToEnd(state, tasks));
+  }
+  const services = force ? [] : servicesNaming(state)(name);
+  if (services.length > 0) {
+    const remedy = `Remove the service first. To delete its data now: tsctl volume rm --force ${node && `--node ${node} `}${name}`;
+    throw fieldError("conflict", "volume", `${name} is in use by service ${services.join(", ")}`, remedy);
   }
   const request: AgentVolumesRequest["request"] = { $case: "remove", value: { name, node: "" } };
   await Promise.all(found.map(({ volume }) => askVolumes(broker, state.get("node", volume.nodeId)!, request)));

@@ -34,7 +34,8 @@ describe("a container of `service run`", () => {
       health: { test: ["CMD", "check"] },
     };
     const task = { container, reservations: { memoryBytes: 15e9 }, networks: [{ target: "net1", aliases: ["sql"] }] };
-    const service = c.create("db", { replicas: 2, task });
+    c.createUndecided("db", { replicas: 2, task });
+    const service = c.service("db");
     c.settle();
     const { id } = run({ slot: 2, env: { MODE: "{{.Task.Slot}}" } });
     c.settle();
@@ -61,7 +62,7 @@ describe("a container of `service run`", () => {
   });
 
   it("gets no new volume instead of one that it can't reach, and not that of another replica", () => {
-    c.create("db", { replicas: 2, task: { container: { mounts } } });
+    c.createUndecided("db", { replicas: 2, task: { container: { mounts } } });
     c.settle();
     for (const slot of [1, 2]) report(nodeOf(slot));
     expect(() => run({ slot: 3 })).to.throw(/db.3 has no volumes yet/);

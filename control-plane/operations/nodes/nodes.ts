@@ -10,6 +10,7 @@ import {
   translatedSource,
 } from "#control-plane/operations/networks/tunnels.ts";
 import { checkVersion, resolveNode, store } from "#control-plane/operations/references.ts";
+import { withImageVolumes } from "#control-plane/operations/volumes/image-volumes.ts";
 import { recordDescribedVolumes } from "#control-plane/operations/volumes/record-volumes.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { UpdateNodeRequest } from "#proto/gen/control.ts";
@@ -250,7 +251,12 @@ export const applyTaskStatuses = (
     if (task === undefined || task.nodeId !== nodeId || status === undefined) continue;
     if (!isNewer(status, task)) continue;
     const attachments = withLanAddresses(task.attachments, addresses);
-    const next = { ...task, status, attachments, runningSince: runningSince(status, task, ctx.now) };
+    const next = withImageVolumes(tx, {
+      ...task,
+      status,
+      attachments,
+      runningSince: runningSince(status, task, ctx.now),
+    });
     if (!sameData(next, task)) tx.put("task", next);
   }
 };

@@ -1,11 +1,12 @@
 import { expect } from "chai";
+import { checkEvictions } from "#control-plane/operations/nodes/evictions.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
 import { planRebalance } from "#control-plane/orchestrator/balance/rebalance.ts";
 import { makeNode } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { NodeAvailability, NodeState, UpdateState } from "#proto/gen/types.ts";
 import { hasEnded } from "#proto/model/task.ts";
 import { avoidWarnings } from "./avoid-warnings.ts";
-import { evictionWarnings, updateWarnings } from "./replacement-warnings.ts";
+import { updateWarnings } from "./replacement-warnings.ts";
 
 let c: ReturnType<typeof operatedCluster>;
 const spec = ({ avoid = [], node = "", volume = "", version = "1", replicas = 1 } = {}) => ({
@@ -167,7 +168,7 @@ describe("a service that avoids another one", () => {
     c.create("replica", spec({ avoid: ["db"] }));
     c.settle();
     setAvailability("n2", NodeAvailability.DRAIN);
-    expect(evictionWarnings(c.state, c.state.get("node", "n2"), c.cluster.now).join())
+    expect(checkEvictions(c.state, c.state.get("node", "n2"), c.cluster.now, true).join())
       .to.include("stays down")
       .and.include("it avoids db");
     c.settle();

@@ -24,7 +24,7 @@ const fallIll = (...slots) => {
 describe("tasks that wait for their health", () => {
   beforeEach(() => {
     c = operatedCluster(3);
-    c.create("kv", spec("1"));
+    c.createUndecided("kv", spec("1"));
     c.settle();
   });
 

@@ -1,5 +1,6 @@
 import { expect } from "chai";
 import * as ops from "#control-plane/operations/index.ts";
+import { checkEvictions } from "#control-plane/operations/nodes/evictions.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
 import { giveUpVolumes } from "#control-plane/operations/volumes/lost-data.ts";
 import { volumeWarnings } from "#control-plane/operations/volumes/volume-warnings.ts";
@@ -13,7 +14,7 @@ import {
   UpdateOrder,
   UpdateState,
 } from "#proto/gen/types.ts";
-import { evictionWarnings, updateWarnings } from "./replacement-warnings.ts";
+import { updateWarnings } from "./replacement-warnings.ts";
 
 const mount = (source, readOnly = false) => ({ type: "volume", source, target: `/${source}`, readOnly });
 const on = (node) => ({ constraints: node ? [`node.hostname==${node}`] : [] });
@@ -111,7 +112,7 @@ describe("the check before a task is replaced", () => {
       replicas: 2,
       task: { container: { mounts: [mount("data")], env: { version: text } }, placement: { constraints } },
     });
-    c.create("db", settings("1"));
+    c.createUndecided("db", settings("1"));
     c.settle();
     for (const id of nodesOf("db")) report(id, ["data"]);
     c.update("db", settings("bad"));
@@ -238,7 +239,7 @@ describe("the check before a task is replaced", () => {
       c.settle();
       setAvailability("n1", NodeAvailability.DRAIN);
       const kept = () =>
-        evictionWarnings(c.state, c.state.get("node", "n1"), c.cluster.now).flatMap(
+        checkEvictions(c.state, c.state.get("node", "n1"), c.cluster.now, true).flatMap(
           (text) => /^\S+(?= keeps running)/.exec(text) ?? [],
         );
       const announced = kept();
@@ -257,7 +258,7 @@ describe("the check before a task is replaced", () => {
     c.create("web", { replicas: 6 });
     c.settle();
     setAvailability(home, NodeAvailability.DRAIN);
-    const warnings = evictionWarnings(c.state, c.state.get("node", home), c.cluster.now);
+    const warnings = checkEvictions(c.state, c.state.get("node", home), c.cluster.now, true);
     expect(warnings.map((text) => text.split(":")[0])).to.deep.equal([
       "db.1 is stopped, and stays down",
       `first.1 keeps running on ${home}`,
@@ -265,7 +266,9 @@ describe("the check before a task is replaced", () => {
     ]);
     c.settle();
     expect(["db", "first", "once", "web"].map((name) => nodesOf(name).length)).to.deep.equal([0, 1, 0, 6]);
-    expect(evictionWarnings(c.state, c.state.get("node", home), c.cluster.now).join()).to.include("db.1 stays down");
+    expect(checkEvictions(c.state, c.state.get("node", home), c.cluster.now, true).join()).to.include(
+      "db.1 stays down",
+    );
   });
 });
 
@@ -317,7 +320,8 @@ describe("tasks with several volumes", () => {
   it("keep their own data apart, with a warning, if they also read the volume of another service", () => {
     c.create("certbot", using([mount("certs")], "n3"));
     c.settle();
-    const { spec } = c.create("db", using([mount("data"), mount("certs", true)], "", { replicas: 3 }));
+    c.createUndecided("db", using([mount("data"), mount("certs", true)], "", { replicas: 3 }));
+    const { spec } = c.service("db");
     c.settle();
     expect(nodesOf("db")).to.deep.equal(["n1", "n2", "n3"]);
     expect(volumeWarnings(c.state, spec).join()).to.include(
@@ -409,10 +413,9 @@ describe("the removal of a node", () => {
     );
     expect(warnings[0]).to.include("n2: data, old and unused");
     expect(warnings.slice(1).map((text) => text.split(".")[0])).to.have.members([
-      "db starts without the data of volume data",
-      "stopped starts without the data of volume old",
+      "db waits for the data of volume data",
+      "stopped waits for the data of volume old",
     ]);
-    expect(warnings.find((text) => text.startsWith("db"))).to.include("the files on n3 instead");
     const lost = events.filter(({ action }) => action === "data_lost").map(({ name, reason }) => `${name}: ${reason}`);
     expect(lost).to.have.members(["db: volume data was on n2", "stopped: volume old was on n2"]);
     expect(c.service("db").lostData).to.deep.include({ node: "n2", volumes: ["data"] });

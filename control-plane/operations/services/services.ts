@@ -17,6 +17,8 @@ import { checkRoutable, refuseRouteConflicts, routeWarnings } from "#control-pla
 import { resolveUsers } from "#control-plane/operations/routes/users.ts";
 import { resolveReferences } from "#control-plane/operations/secrets/files.ts";
 import { recordForDependents } from "#control-plane/operations/services/migrations.ts";
+import { checkData } from "#control-plane/operations/volumes/data-checks.ts";
+import { dataOfNewService } from "#control-plane/operations/volumes/data-names.ts";
 import { keepDeclarations } from "#control-plane/operations/volumes/stack-volumes.ts";
 import { volumeWarnings } from "#control-plane/operations/volumes/volume-warnings.ts";
 import { rescheduled } from "#control-plane/orchestrator/jobs/job-runs.ts";
@@ -32,6 +34,7 @@ import {
   dependsOnMigration,
 } from "#control-plane/orchestrator/rollout/completed-before.ts";
 import { withSharedCertificates } from "#control-plane/orchestrator/rollout/route-conflicts.ts";
+import { isStartFirst } from "#control-plane/orchestrator/rollout/status.ts";
 import { slotsOf } from "#control-plane/orchestrator/slot.ts";
 import { withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import { checkServiceUsers } from "#control-plane/scheduler/user-namespaces.ts";
@@ -50,7 +53,6 @@ import {
   type Task,
   type TaskSpec,
   TaskState,
-  UpdateOrder,
   UpdateState,
   type UpdateStatus,
 } from "#proto/gen/types.ts";
@@ -300,8 +302,9 @@ const storedSpec = (
  * Warns if an update with order start-first can block: the new task needs a node where the old task does not occupy its
  * port or its place.
  */
-const startFirstWarnings = (tx: ReadTx, spec: ServiceSpec | undefined): string[] => {
-  if (spec?.update?.order !== UpdateOrder.START_FIRST) return [];
+const startFirstWarnings = (tx: ReadTx, service: Service): string[] => {
+  if (!isStartFirst(service)) return [];
+  const spec = service.spec!;
   const warnings: string[] = [];
   const fixed = hostPorts(spec.ports).filter(({ published }) => published !== 0);
   if (fixed.length > 0)
@@ -325,7 +328,7 @@ export const serviceWarnings = (tx: ReadTx, service: Service, answers?: Registry
   return [
     ...imageWarnings(tx, spec!.task!.container!, answers),
     ...enforcementWarnings(tx, spec!.task),
-    ...startFirstWarnings(tx, spec),
+    ...startFirstWarnings(tx, service),
     ...volumeWarnings(tx, spec!),
     ...avoidWarnings(tx, spec!),
     ...canaryWarnings(tx, service),
@@ -382,9 +385,11 @@ export const createService = (tx: Tx, ctx: WriteContext, input: ServiceInput): S
     awaitsMigration,
     imagePlatforms,
     specVersion: 1,
+    data: dataOfNewService(tx, spec),
     vips,
     ...allocated,
   });
+  if (!input.restored) checkData(tx, undefined, created);
   checkServiceEnforceable(tx, created);
   if (mayBeMigration(spec)) resumeMigration(tx, created);
   return store(tx, "service", rescheduled(undefined, created, ctx.now));
@@ -456,7 +461,10 @@ export const updateService = (
     ...allocateServicePorts(tx, spec, service.ports, service.id),
     updateStatus: status(),
   };
-  if (!input.rollback && !input.restored) refuseUnsharedTraffic(service, updated);
+  if (!input.rollback && !input.restored) {
+    refuseUnsharedTraffic(service, updated);
+    checkData(tx, service, updated);
+  }
   // A rollback must be possible whatever the tasks are like that it replaces.
   const enforced = (of: Service): unknown => [liveSettings(of), of.spec?.task?.networks];
   checkServiceEnforceable(

@@ -1,33 +1,57 @@
 import { expect } from "chai";
 import { createFakeCluster, makeSpec, setSpec } from "#control-plane/orchestrator/testing/fake-cluster.ts";
+import { Service } from "#proto/gen/types.ts";
+import { volumesOfService } from "#proto/model/data.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
-import { SHIPPED_LABEL } from "#proto/model/shipped-files.ts";
-import { checkRenamedServices } from "./renamed-services.ts";
+import { followRenames } from "./renamed-services.ts";
 
-const specOf = (name, mount = {}) => {
-  const mounts = [{ type: "volume", source: "s_pgdata", target: "/data", ...mount }];
-  return makeSpec(name, 1, { container: { mounts } }, { annotations: { name, labels: { [STACK_LABEL]: "s" } } });
+const NAMED = { type: "volume", source: "s_pgdata", target: "/data" };
+const KINDS = {
+  "a named volume": [NAMED],
+  "a bind mount": [{ type: "bind", source: "/srv/pg", target: "/data" }],
+  "an anonymous volume": [{ type: "volume", target: "/data" }],
+  "a volume of its image": [],
 };
 
-describe("a deployment that leaves a service behind", () => {
-  const check = (specs, { prunes = false } = {}) => {
-    const { state, commit } = createFakeCluster(1, 1);
-    commit((tx) => setSpec(tx, "old", specOf("s_db")));
-    const tx = state.begin();
-    if (prunes) tx.put("service", { ...tx.get("service", "old"), pendingDelete: true });
-    return checkRenamedServices(state, tx, "s", specs);
-  };
-  const SHIPPED = { labels: { [SHIPPED_LABEL]: "./pgdata" } };
+const specOf = (name, mounts, image = "postgres:16") =>
+  makeSpec(name, 1, { container: { image, mounts } }, { annotations: { name, labels: { [STACK_LABEL]: "s" } } });
 
-  it("is refused if a new one writes its shipped folder, and warns of another volume", () => {
-    expect(() => check([specOf("s_postgres", SHIPPED)])).to.throw(/s_db is not in this release.*--prune/);
-    expect(check([specOf("s_postgres")]).join()).to.include("both write to volume s_pgdata");
-  });
+/** Deploys the specs beside s_db. Returns the volumes of s_db, and those of the first spec. */
+const deploy = (mounts, specs, { prunes = false } = {}) => {
+  const { state, commit } = createFakeCluster(1, 1);
+  commit((tx) => setSpec(tx, "s_db", specOf("s_db", mounts)));
+  commit((tx) => tx.put("service", { ...tx.get("service", "s_db"), data: { name: "", imageVolumes: ["/data"] } }));
+  const tx = state.begin();
+  if (prunes) tx.put("service", { ...tx.get("service", "s_db"), pendingDelete: true });
+  const services = specs.map((spec) => Service.fromPartial({ id: spec.annotations.name, spec }));
+  for (const service of services) if (service.id !== "s_db") tx.put("service", service);
+  followRenames(state, tx, "s", services);
+  return ["s_db", services[0].id].map((id) => volumesOfService(tx.get("service", id)));
+};
 
-  it("is accepted if it prunes, has both, only reads, or mounts the volume elsewhere", () => {
-    expect(check([specOf("s_postgres", SHIPPED)], { prunes: true })).to.eql([]);
-    expect(check([specOf("s_postgres", SHIPPED), specOf("s_db")])).to.eql([]);
-    for (const mount of [{ readOnly: true }, { target: "/backup" }])
-      expect(check([specOf("s_save", { ...SHIPPED, ...mount })])).to.eql([]);
+describe("a deployment that renames a service", () => {
+  for (const [kind, mounts] of Object.entries(KINDS)) {
+    it(`with ${kind} is refused without --prune`, () =>
+      expect(() => deploy(mounts, [specOf("s_pg", mounts)])).to.throw(/s_db is not in this release.*--prune/));
+
+    it(`with ${kind} gives the new one the data`, () => {
+      const [former, next] = deploy(mounts, [specOf("s_pg", mounts, "postgres:17")], { prunes: true });
+      expect(next).to.eql(former).and.have.length(1);
+    });
+  }
+
+  it("is refused if two services may be the new one", () =>
+    expect(() => deploy([], [specOf("s_a", []), specOf("s_b", [])], { prunes: true })).to.throw("s_a or s_b may be"));
+
+  it("gives the volume of an image to no other program", () =>
+    expect(deploy([], [specOf("s_cache", [], "redis:7")], { prunes: true })).to.eql([
+      ["s_db.{{.Task.Slot}}.data"],
+      [],
+    ]));
+
+  it("is accepted if it has both, only reads, or mounts the volume elsewhere", () => {
+    expect(() => deploy([NAMED], [specOf("s_pg", [NAMED]), specOf("s_db", [NAMED])])).not.to.throw();
+    for (const change of [{ readOnly: true }, { target: "/backup" }])
+      expect(() => deploy([NAMED], [specOf("s_save", [{ ...NAMED, ...change }], "restic")])).not.to.throw();
   });
 });

@@ -1,49 +1,76 @@
-// A service that is renamed in its stack file keeps running under its former name, unless the deployment prunes it.
-// Both would then write the same files, which destroys a database.
+// A stack file doesn't say that a service was renamed. So a new service counts as the successor of one that is no longer in the
+// file if it would use the same data in the same place.
 
 import { fieldError } from "#base/errors.ts";
-import type { ReadTx } from "#control-plane/state/types.ts";
-import type { Mount, Service, ServiceSpec } from "#proto/gen/types.ts";
-import { isLocalVolume } from "#proto/model/data.ts";
-import { specName } from "#proto/model/object-names.ts";
+import type { ReadTx, Tx } from "#control-plane/state/types.ts";
+import type { Service } from "#proto/gen/types.ts";
+import { type DataMount, dataNameOfService, dataOfService, isWritable } from "#proto/model/data.ts";
+import { objectName } from "#proto/model/object-names.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";
-import { SHIPPED_LABEL } from "#proto/model/shipped-files.ts";
+import { withoutDigest } from "#proto/model/used-images.ts";
+import { splitName } from "#specs/image-filters.ts";
 
-const writtenBy = (spec: ServiceSpec | undefined): Mount[] =>
-  (spec?.task?.container?.mounts ?? []).filter(
-    (mount) => isLocalVolume(mount) && !mount.readOnly && !mount.source.includes("{{"),
+const repositoryOf = ({ spec }: Service): string => splitName(withoutDigest(spec!.task!.container!.image)).repository;
+
+const isUnnamed = ({ kind }: DataMount): boolean => kind === "anonymous" || kind === "image";
+
+/** The data of `former` that `next` means too. Without a name for it, the image must say that both are the same program. */
+const commonData = (former: Service, next: Service): DataMount | undefined => {
+  const data = { name: dataNameOfService(former), imageVolumes: former.data?.imageVolumes ?? [] };
+  const written = dataOfService({ spec: next.spec, data }).filter(isWritable);
+  const same = dataOfService(former).filter(
+    (mount) =>
+      isWritable(mount) && written.some(({ source, target }) => source === mount.source && target === mount.target),
   );
-
-const placeOf = ({ source, target }: Mount): string => `${source}:${target}`;
+  const isNamed = (mount: DataMount): boolean => !isUnnamed(mount) && !mount.source.includes(".Service.");
+  return same.find(isNamed) ?? (repositoryOf(former) === repositoryOf(next) ? same.find(isUnnamed) : undefined);
+};
 
 const keepsRunning = ({ spec, pendingDelete }: Service): boolean =>
-  !pendingDelete && !isJob(spec) && (isGlobal(spec) || spec!.replicas > 0);
+  !pendingDelete && (isGlobal(spec) || spec!.replicas > 0);
+
+const refuseSecondWriter = (former: Service, next: Service, mount: DataMount): never => {
+  const [old, name] = [objectName(former), objectName(next)];
+  const files = mount.kind === "bind" ? mount.hostPath : `volume ${mount.source}`;
+  const outcome = isUnnamed(mount)
+    ? `${name} would begin without its files in ${mount.target}`
+    : `it and ${name} would both write to ${files}`;
+  const remedy = "If it was renamed, add --prune. To run both, deploy them together";
+  throw fieldError("conflict", "services", `${old} is not in this release, but stays, so ${outcome}`, remedy);
+};
+
+const refuseAmbiguous = (formers: readonly Service[], nexts: readonly Service[]): never => {
+  const [olds, names] = [formers, nexts].map((services) => services.map(objectName).join(" or "));
+  const reason = `${names} may be the new name of ${olds}, so it is unclear which service gets the data`;
+  throw fieldError("conflict", "services", reason, "Rename, add and remove these services in separate deployments");
+};
 
 /**
- * Finds new services that mount a volume in the same place as a service that is no longer in the file. Throws `conflict` for
- * a volume of shipped files. Other volumes may be shared on purpose, so they only cause a warning.
+ * Gives each renamed service the volumes of its former name. Throws `conflict` if the former service stays.
  * @param before the state without the deployment
+ * @param deployed the services of the release, as they were written
  */
-export const checkRenamedServices = (
-  before: ReadTx,
-  tx: ReadTx,
-  stack: string,
-  specs: readonly ServiceSpec[],
-): string[] => {
-  const names = new Set(specs.map(specName));
-  const left = tx
+export const followRenames = (before: ReadTx, tx: Tx, stack: string, deployed: readonly Service[]): void => {
+  const names = new Set(deployed.map(objectName));
+  const left = before
     .servicesOfStack(stack)
-    .filter((service) => keepsRunning(service) && !names.has(specName(service.spec)));
-  const writers = new Map(left.flatMap(({ spec }) => writtenBy(spec).map((mount) => [placeOf(mount), specName(spec)])));
-  const isNew = (spec: ServiceSpec): boolean => before.serviceByName(specName(spec))?.pendingDelete ?? true;
-  return specs.filter(isNew).flatMap((spec) =>
-    writtenBy(spec).flatMap((mount) => {
-      const former = writers.get(placeOf(mount));
-      if (former === undefined) return [];
-      const reason = `${former} is not in this release, but keeps running, so it and ${specName(spec)} both write to volume ${mount.source}`;
-      const remedy = `If it was renamed, add --prune, or run tsctl service rm ${former} first`;
-      if (!(SHIPPED_LABEL in mount.labels)) return `${reason}. ${remedy}`;
-      throw fieldError("conflict", "services", reason, `${remedy}. To run both, deploy them together`);
+    .filter((service) => !service.pendingDelete && !isJob(service.spec) && !names.has(objectName(service)))
+    .map(({ id }) => tx.get("service", id)!);
+  const added = deployed.filter((service) => before.serviceByName(objectName(service))?.pendingDelete ?? true);
+  const renames = left.flatMap((former) =>
+    added.flatMap((next) => {
+      const mount = commonData(former, next);
+      return mount === undefined ? [] : { former, next, mount };
     }),
   );
+  const carried = renames.filter(({ former, next }) => dataOfService(former).some(isUnnamed) && !isJob(next.spec));
+  for (const { former, next, mount } of renames)
+    if (keepsRunning(former) || (!former.pendingDelete && isUnnamed(mount))) refuseSecondWriter(former, next, mount);
+  for (const { former, next } of carried.filter((rename) => rename.former.pendingDelete)) {
+    const rivals = carried.filter((other) => other.former === former || other.next === next);
+    if (rivals.length > 1)
+      refuseAmbiguous([...new Set(rivals.map((each) => each.former))], [...new Set(rivals.map((each) => each.next))]);
+    const data = { name: dataNameOfService(former), imageVolumes: former.data?.imageVolumes ?? [] };
+    tx.put("service", { ...next, data });
+  }
 };

@@ -46,6 +46,12 @@ export const operatedCluster = (nodes: number) => {
     live: (name: string): Task[] => tasks(name).filter(isLive),
     create: (name: string, settings: Settings = {}): Service =>
       run((tx) => ops.createService(tx, ctx, { spec: specOf(name, settings) })),
+    /** With replicas that have not chosen whether they share their volumes, which 0.4.0 has accepted. */
+    createUndecided: (name: string, settings: Settings): void =>
+      run((tx) => {
+        const service = ops.createService(tx, ctx, { spec: specOf(name, { ...settings, replicas: 1 }) });
+        tx.put("service", { ...service, spec: { ...service.spec!, replicas: settings.replicas ?? 1 } });
+      }),
     update: (name: string, settings: Settings): Service => change(name, specOf(name, settings)),
     rollBack: (name: string): Service => change(name, undefined),
     rotate: (ref: string, value: string) =>

@@ -1,20 +1,22 @@
-// The removal of a node gives up its volumes. Their services then start without the data, which must not go unnoticed.
+// The removal of a node gives up its volumes. The replicas that had data there wait for a restore, or until a user accepts the loss.
 
 import { sameData } from "#base/same-data.ts";
 import { naturalOrder } from "#base/text/natural-order.ts";
 import { someOf } from "#base/text/some-of.ts";
 import { awaitedBy, awaitedOn } from "#control-plane/scheduler/awaited-copies.ts";
+import { isOnServer } from "#control-plane/scheduler/host-paths.ts";
 import { restoresOf } from "#control-plane/scheduler/saved-volumes.ts";
-import { volumeKey, volumesBy, volumesOfNode } from "#control-plane/state/node-volumes.ts";
+import { volumeKey, volumeOn, volumesBy, volumesOfNode } from "#control-plane/state/node-volumes.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
-import type { LostCopy, Node, Service, Task, VolumeRecord } from "#proto/gen/types.ts";
+import type { LostCopy, Node, Service, Task, VolumeOwner, VolumeRecord } from "#proto/gen/types.ts";
 import { isUnfinished } from "#proto/model/backup.ts";
-import { volumesOfService, volumesOn } from "#proto/model/data.ts";
+import { type DataMount, dataOf, volumesOfService, volumesOn } from "#proto/model/data.ts";
 import { lossRemedy, withLoss } from "#proto/model/lost-data.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { isGlobal } from "#proto/model/service.ts";
 import { byAge, hasEnded, isAssigned } from "#proto/model/task.ts";
-import { recordLoss, recordLosses } from "./volume-losses.ts";
+import { recordLoss } from "./volume-losses.ts";
+import { servicesNaming } from "./volume-users.ts";
 
 /** A message names at most this many volumes. */
 const MOST_NAMED = 20;
@@ -38,11 +40,23 @@ const hasReturned = (tx: Tx, { description }: Node, former: VolumeRecord): boole
       !other.isMissing,
   );
 
-/** The volumes of a task that no move or restore has put on another node since. */
-const volumesLeftBy = (tx: Tx, task: Task): string[] => {
-  const elsewhere = awaitedBy(tx, task).filter(({ nodeId }) => nodeId !== task.nodeId);
-  return volumesOn(task).filter((name) => !elsewhere.some(({ volume }) => volume === name));
+/** A bind mount without a record is a socket or a device, or its files are on a server. */
+const volumesKeptBy = (tx: Tx, node: Node, task: Task): string[] => {
+  const hasNoRecords = tx.get("service", task.serviceId)?.formerNodes?.bySlot[task.slot] === node.id;
+  const isData = (mount: DataMount): boolean =>
+    !isOnServer(node, mount) &&
+    (mount.kind !== "bind" || hasNoRecords || volumeOn(tx, node, mount.source) !== undefined);
+  return dataOf(task).flatMap((mount) => (isData(mount) ? mount.source : []));
 };
+
+/** The volumes of a task that no move or restore has put on another node since. */
+const volumesLeftBy = (tx: Tx, node: Node, task: Task): string[] => {
+  const elsewhere = awaitedBy(tx, task).filter(({ nodeId }) => nodeId !== task.nodeId);
+  return volumesKeptBy(tx, node, task).filter((name) => !elsewhere.some(({ volume }) => volume === name));
+};
+
+const hasOtherCopy = (tx: Tx, owner: VolumeOwner): boolean =>
+  volumesBy(tx, volumeKey.name(owner.volume)).some(({ owners }) => owners.some((each) => sameData(each, owner)));
 
 /** Records in each service which of its volumes were on a node that has just been removed. Returns the warnings for the user. */
 export const giveUpVolumes = (tx: Tx, ctx: WriteContext, node: Node): string[] => {
@@ -50,7 +64,7 @@ export const giveUpVolumes = (tx: Tx, ctx: WriteContext, node: Node): string[] =
   const records = volumesOfNode(tx, node);
   const volumes = new Set([
     ...records.map(({ name }) => name),
-    ...tasks.filter((task) => !hasEnded(task)).flatMap(volumesOn),
+    ...tasks.filter((task) => !hasEnded(task)).flatMap((task) => volumesKeptBy(tx, node, task)),
   ]);
   for (const record of records) if (hasReturned(tx, node, record)) volumes.delete(record.name);
   if (volumes.size === 0) return [];
@@ -58,6 +72,11 @@ export const giveUpVolumes = (tx: Tx, ctx: WriteContext, node: Node): string[] =
     volumesBy(tx, volumeKey.name(name)).map(({ nodeId }) => tx.get("node", nodeId)!);
   const saved = [...tx.all("backup")].filter(({ nodeId, last }) => nodeId === node.id && last !== undefined);
   const snapshots = new Map(saved.map(({ volume, last }) => [volume, last!.id]));
+  const lose = (copy: LostCopy, service: string): void => {
+    const { createdAt, usedAt } = volumeOn(tx, node, copy.volume) ?? {};
+    const last = { snapshot: snapshots.get(copy.volume) ?? "", createdAt, usedAt };
+    recordLoss(tx, { ...copy, ...last, service, node: nodeName(node), at: ctx.now, holdsTasks: true });
+  };
   const isLastOfSlot = ({ id, serviceId, slot }: Task): boolean =>
     tx
       .tasksOfService(serviceId)
@@ -71,7 +90,7 @@ export const giveUpVolumes = (tx: Tx, ctx: WriteContext, node: Node): string[] =
   const usersOf = ({ id }: Service): Task[] =>
     (byService.get(id) ?? []).filter((task) => volumesOn(task).length > 0 && isLastOfSlot(task));
   const copiesOf = (service: Service): LostCopy[] => [
-    ...usersOf(service).flatMap((task) => volumesLeftBy(tx, task).map((volume) => ({ volume, slot: task.slot }))),
+    ...usersOf(service).flatMap((task) => volumesLeftBy(tx, node, task).map((volume) => ({ volume, slot: task.slot }))),
     ...awaitedOn(service, node.id).map(({ volume, slot }) => ({ volume, slot })),
   ];
   const lostBy = (service: Service): string[] => {
@@ -93,25 +112,16 @@ export const giveUpVolumes = (tx: Tx, ctx: WriteContext, node: Node): string[] =
       const slots = new Set(used.flatMap((copy) => (copy.volume === volume ? copy.slot : [])));
       return slots.size === 0 ? { volume, slot: 0 } : [...slots].map((slot) => ({ volume, slot }));
     });
-    const bereft = { ...service, lostData: withLoss(service.lostData, { node: name, at: ctx.now }, losses) };
-    tx.put("service", bereft);
-    recordLosses(tx, bereft, snapshots);
-    const copies = [...new Set(lost.flatMap(holdersOf))];
-    const instead =
-      copies.length === 0 ? "" : ` It may get the files on ${listed(copies.map(nodeName))} instead, which can be old.`;
-    const remedy = tx.cluster()?.spec?.backup
-      ? lost
-          .slice(0, MOST_NAMED)
-          .map((volume) => lossRemedy(volume, snapshots.get(volume)))
-          .join(". ")
-      : "To restore a backup, scale it to 0 and use tsctl volume restore";
-    warnings.push(`${objectName(service)} starts without the data of volume ${listed(lost)}.${instead} ${remedy}`);
+    tx.put("service", { ...service, lostData: withLoss(service.lostData, { node: name, at: ctx.now }, losses) });
+    for (const copy of losses) lose(copy, objectName(service));
+    const remedies = lost.slice(0, MOST_NAMED).map((volume) => lossRemedy(volume, snapshots.get(volume)));
+    warnings.push(`${objectName(service)} waits for the data of volume ${listed(lost)}. ${remedies.join(". ")}`);
   }
-  // A replica that is removed or scaled down now would begin empty later, and its backups would hide the last good one.
-  for (const owner of records.flatMap(({ owners }) => owners.slice(0, 1))) {
-    const snapshot = snapshots.get(owner.volume);
-    if (snapshot !== undefined && volumes.has(owner.volume) && !awaited.has(owner.volume))
-      recordLoss(tx, { ...owner, snapshot, node: name, at: ctx.now });
-  }
+  // A replica that is scaled down now would begin empty later. So would one of a removed service, whose backups would hide the last good one.
+  const servicesOf = servicesNaming(tx);
+  const isNeeded = (owner: VolumeOwner): boolean =>
+    snapshots.has(owner.volume) || (servicesOf(owner.volume).includes(owner.service) && !hasOtherCopy(tx, owner));
+  for (const { service, ...copy } of records.flatMap(({ owners }) => owners.slice(0, 1)).filter(isNeeded))
+    if (volumes.has(copy.volume) && !awaited.has(copy.volume)) lose(copy, service);
   return warnings;
 };

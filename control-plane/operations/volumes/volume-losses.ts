@@ -2,7 +2,7 @@
 
 import { volumeKey, volumesBy } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
-import type { Service, ServiceSpec, VolumeLoss, VolumeOwner, VolumeRestore } from "#proto/gen/types.ts";
+import type { Service, ServiceSpec, VolumeLoss, VolumeOwner, VolumeRecord, VolumeRestore } from "#proto/gen/types.ts";
 import { seriesOf } from "#proto/model/backup.ts";
 import { volumesOfService } from "#proto/model/data.ts";
 import { copiesOf, lossRemedy, lossText, withoutLoss } from "#proto/model/lost-data.ts";
@@ -14,7 +14,9 @@ type Owned = { readonly volume: string; readonly owners: readonly VolumeOwner[] 
 /** If the successor of a lost volume is lost too, the first loss stays. */
 export const recordLoss = (tx: Tx, loss: Omit<VolumeLoss, "id" | "meta">): void => {
   const id = seriesOf(loss.volume, [loss], "");
-  if (tx.get("loss", id) === undefined) tx.put("loss", { ...loss, id, meta: undefined });
+  const first = tx.get("loss", id);
+  if (first === undefined) tx.put("loss", { ...loss, id, meta: undefined });
+  else if (loss.holdsTasks && !first.holdsTasks) tx.put("loss", { ...first, holdsTasks: true });
 };
 
 /** Records what the service's `lostData` says. @param snapshots by volume, the last ones of the lost data */
@@ -38,17 +40,26 @@ export const endLosses = (tx: Tx, restore: VolumeRestore): void => {
     if (!restore.isRecovery || snapshot === restore.snapshot) tx.delete("loss", id);
 };
 
+const dropLosses = (tx: Tx, losses: readonly VolumeLoss[]): void => {
+  for (const loss of losses) {
+    tx.delete("loss", loss.id);
+    const service = tx.serviceByName(loss.service);
+    if (service?.lostData) tx.put("service", { ...service, lostData: withoutLoss(service.lostData, loss) });
+  }
+};
+
 /** Ends the losses of all replicas. Returns whether there was one. */
 export const acceptLosses = (tx: Tx, volume: string): boolean => {
   const losses = lossesOf(tx, { volume, owners: [] });
-  for (const { id } of losses) tx.delete("loss", id);
-  const services = [...tx.all("service")].filter(({ lostData }) => lostData?.volumes.includes(volume));
-  for (const service of services) {
-    let { lostData } = service;
-    for (const { slot } of copiesOf(lostData)) lostData &&= withoutLoss(lostData, { volume, slot });
-    tx.put("service", { ...service, lostData });
-  }
-  return losses.length + services.length > 0;
+  dropLosses(tx, losses);
+  return losses.length > 0;
+};
+
+/** The host of a removed node may join again. An earlier time of use means the original of a move, or a disk from a backup. */
+export const endLossByReturn = (tx: Tx, { name, createdAt, usedAt, isMissing }: VolumeRecord): void => {
+  if (tx.count("loss") === 0 || createdAt === 0 || isMissing) return;
+  const isBack = (loss: VolumeLoss): boolean => loss.createdAt === createdAt && usedAt >= loss.usedAt!;
+  dropLosses(tx, lossesOf(tx, { volume: name, owners: [] }).filter(isBack));
 };
 
 /** For a volume of this node that has got the files of an archive. Returns warnings if a loss of that name stays. */

@@ -1,6 +1,6 @@
 // Replaces outdated tasks. ../rollout/update.ts decides whether the update goes on, and with which slots.
 
-import { type Task, type TaskReason, TaskState, UpdateOrder, UpdateState } from "#proto/gen/types.ts";
+import { type Task, type TaskReason, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { isJob } from "#proto/model/service.ts";
 import { isRecovering, isRunning, isWorking, observed } from "#proto/model/task.ts";
 import { withoutLiveSettings } from "#specs/policy/live-settings.ts";
@@ -10,7 +10,7 @@ import type { View } from "../pass.ts";
 import { type Batch, imageWaitOf, isPendingReplacement } from "../rollout/batch.ts";
 import { hasSucceeded } from "../rollout/completed-before.ts";
 import { adoptsAfterMigrations } from "../rollout/dependencies.ts";
-import { batchSize, updateConfigOf, updateReasonOf, updateStateOf } from "../rollout/status.ts";
+import { batchSize, updateConfigOf, updateReasonOf, updateStartsFirst, updateStateOf } from "../rollout/status.ts";
 import { awaitedSecretsOf } from "../rollout/tried-secrets.ts";
 import { hasToAdopt, isFinal, isOccupied, isOutdated, runsOnce } from "../slot.ts";
 import { amend, stop, type TaskBase, type TaskChange } from "../steps.ts";
@@ -50,7 +50,7 @@ type Rollout = {
 /** Replaces the outdated tasks of a batch, and of the slots that earlier batches have begun. */
 export function* replaceOutdated(view: View, { batch, evicted, reason, baseOf }: Rollout): Iterable<Wish> {
   const common = { kind: "wish", reason, terms: termsOf(view, batch, evicted), hasOwnPace: true } as const;
-  const isStartFirst = updateConfigOf(view.service).order === UpdateOrder.START_FIRST;
+  const isStartFirst = updateStartsFirst(view.service);
   const outdatedIn = (slot: ClassifiedSlot): Task[] =>
     slot.live.filter((task) => !slot.current.includes(task) && !slot.held.includes(task));
 

@@ -3,7 +3,7 @@
 import { formerSecretsOf } from "#control-plane/scheduler/present-secrets.ts";
 import { createRoom, type Obstacle, type Room } from "#control-plane/scheduler/replacement.ts";
 import { hasVolumes } from "#control-plane/scheduler/volumes.ts";
-import { type Task, UpdateOrder } from "#proto/gen/types.ts";
+import type { Task } from "#proto/gen/types.ts";
 import { isRollback } from "#proto/model/service.ts";
 import { changedAt, isAssigned, isLive, isRecovering, isRunning, isWorking } from "#proto/model/task.ts";
 import { absenceOf, plannedReplacement } from "../absence.ts";
@@ -11,7 +11,14 @@ import type { ClassifiedSlot } from "../classify.ts";
 import type { ImageWait, View } from "../pass.ts";
 import { isOutdated, type Slot, settledSince } from "../slot.ts";
 import { hasFailed } from "./failure.ts";
-import { batchSize, DEFAULT_UPDATE, isUpdateReason, updateConfigOf, updateStateOf } from "./status.ts";
+import {
+  batchSize,
+  DEFAULT_UPDATE,
+  isUpdateReason,
+  updateConfigOf,
+  updateStartsFirst,
+  updateStateOf,
+} from "./status.ts";
 
 /** Other services of a deployment may release what this one needs. A lack of room halts an update only after this time. */
 const ROOM_MS = 5_000;
@@ -76,7 +83,7 @@ export const isStable = ({ ctx, wake }: View, slot: Slot, forMs: number): boolea
 
 /** The old task runs until the new one does. */
 const keepsOld = ({ service }: View, slot: ClassifiedSlot): boolean =>
-  slot.held.length > 0 || (updateConfigOf(service).order === UpdateOrder.START_FIRST && slot.live.some(isWorking));
+  slot.held.length > 0 || (updateStartsFirst(service) && slot.live.some(isWorking));
 
 /** Reserves a node for the slot's new task, or returns why there is none. */
 export const reserveFor = (view: View, room: Room, slot: ClassifiedSlot): Obstacle | undefined =>

@@ -10,6 +10,7 @@ import {
   type UpdateStatus,
 } from "#proto/gen/types.ts";
 import { isInProgress, isPaused, isRollback } from "#proto/model/service.ts";
+import { needsOneWriter } from "#specs/replica-data.ts";
 
 /** The update settings of services without any: one task at a time, each monitored for 5 s. */
 export const DEFAULT_UPDATE: UpdateConfig = UpdateConfig.fromPartial({ parallelism: 1, monitorMs: 5000 });
@@ -31,7 +32,12 @@ export const updateReasonOf = (service: Service): TaskReason =>
 /** How many slots may be replaced at the same time. */
 export const batchSize = ({ parallelism }: UpdateConfig = DEFAULT_UPDATE): number => parallelism || Infinity;
 
-export const isStartFirst = (service: Service): boolean => service.spec?.update?.order === UpdateOrder.START_FIRST;
+/** Whether a new task starts while the old one runs. A replica with data of its own stops first, whatever the order says. */
+export const isStartFirst = (service: Service, config = service.spec?.update): boolean =>
+  config?.order === UpdateOrder.START_FIRST && !needsOneWriter(service);
+
+/** The same for the update or rollback in progress. */
+export const updateStartsFirst = (service: Service): boolean => isStartFirst(service, updateConfigOf(service));
 
 /** An update or rollback is in progress, or was paused. */
 export const isUpdating = (service: Service): boolean =>

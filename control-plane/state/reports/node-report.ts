@@ -35,6 +35,7 @@ import {
   type VolumeOwner,
   type VolumeRecord,
 } from "#proto/gen/types.ts";
+import { isImageVolumePath, MOST_IMAGE_VOLUMES } from "#proto/model/data.ts";
 import { MAX_OWNERS, MOST_DESCRIBED_VOLUMES, volumeId } from "#proto/model/volume-records.ts";
 import { MOST_HOOKS } from "#specs/container/hooks.ts";
 import { isVolumeName } from "#specs/container/mount-text.ts";
@@ -407,6 +408,11 @@ export const acceptDescription = (given: NodeDescription): AcceptedDescription =
     ...(given.linkMac !== undefined && { linkMac: read.text("linkMac", given.linkMac, WORD, 128) }),
     ...(given.tunnel && { tunnel: readTunnel(given.tunnel, read) }),
     ...(given.addressMissing && { addressMissing: true }),
+    ...(given.networkMounts && {
+      networkMounts: {
+        paths: read.list("networkMounts", given.networkMounts.paths, 100, (path) => oneLine(path, 512)),
+      },
+    }),
     ...(given.clusterVersion !== undefined && {
       clusterVersion: read.count("clusterVersion", given.clusterVersion, MOST_VERSIONS),
     }),
@@ -511,6 +517,9 @@ const acceptStatus = (given: TaskStatus): TaskStatus | undefined => {
     oomKills: oomKills && { count: amount(oomKills.count), lastAt: time(oomKills.lastAt) },
     files: files && { specVersion: amount(files.specVersion), error: oneLine(files.error, STATUS_BYTES) },
     transfer: transfer && acceptTransfer(transfer),
+    imageVolumes: given.imageVolumes && {
+      paths: given.imageVolumes.paths.slice(0, MOST_IMAGE_VOLUMES).filter(isImageVolumePath),
+    },
     attempts: attempts && { count: attempts.count, since: time(attempts.since) },
   };
 };

@@ -194,7 +194,7 @@ const SERVICE = kindsOf("service", [
   },
   {
     action: "data_lost",
-    text: "The node with a volume of a service was removed, so the service starts without that data.",
+    text: "The node with a volume of a service was removed, so its replicas wait for a restore, or until the loss is accepted.",
     find: ({ before, after }) => {
       const lost = after?.lostData;
       // A restore of one of several volumes changes the record too.

@@ -135,7 +135,7 @@ describe("the phases of a move", () => {
     const owner = (slot) => [{ volume: "part", service: "kv", slot }];
     report("n1", ["part"], owner(1));
     report("n2", ["part"], owner(2));
-    c.create("kv", using(["part"], { replicas: 2 }));
+    c.createUndecided("kv", using(["part"], { replicas: 2 }));
     c.settle();
     expect(() => begin({ name: "part", to: "n3" })).to.throw(/--from/);
     expect(() => begin({ name: "part", from: "n2", to: "n1" })).to.throw(/has a volume part already/);
@@ -151,7 +151,7 @@ describe("the phases of a move", () => {
     const owner = (slot) => [{ volume: "part", service: "kv", slot }];
     report("n1", ["part"], owner(1));
     report("n2", ["part"], owner(2));
-    c.create("kv", using(["part"], { replicas: 2 }));
+    c.createUndecided("kv", using(["part"], { replicas: 2 }));
     c.settle();
     for (const [slot, from, to] of [
       [1, "n1", "n3"],

@@ -171,7 +171,7 @@ describe("the restore of a volume", () => {
 
   it("touches only the replica of the snapshot", () => {
     c.report("n2", { data: "db.2" });
-    c.update("db", using(["data"], { replicas: 2 }));
+    c.run((tx) => tx.put("service", { ...c.service("db"), spec: { ...c.service("db").spec, replicas: 2 } }));
     c.settle();
     const snapshots = [snapshot("aaaa1111", "data", "db"), snapshot("bbbb2222", "data", "db", 2)];
     expect(() => begin({}, snapshots)).to.throw(/aaaa1111 \(volume data of db.1\) and bbbb2222/);
@@ -294,7 +294,7 @@ describe("the volumes of a restored cluster", () => {
 
   it("stay on a node that returns, wait for a host that answers, and are not shared by replicas", () => {
     for (const slot of [1, 2, 3]) c.report(`n${slot}`, { data: `kv.${slot}` });
-    c.create("kv", using(["data"], { replicas: 3 }));
+    c.createUndecided("kv", using(["data"], { replicas: 3 }));
     recover([1, 2, 3].map((slot) => snapshot(`${slot}`, "data", "kv", slot)));
     c.run((tx) => applyNodeSession(tx, c.ctx, "n1", { description: undefined, addr: undefined }));
     setStatus("n2", NodeState.NODE_DOWN, silent(true));
@@ -312,7 +312,7 @@ describe("the volumes of a restored cluster", () => {
 
   it("are given up only where there is no snapshot, and a failed attempt of the user leaves the tasks waiting", () => {
     for (const slot of [1, 2]) c.report(`n${slot}`, { data: `kv.${slot}` });
-    c.create("kv", using(["data"], { replicas: 2 }));
+    c.createUndecided("kv", using(["data"], { replicas: 2 }));
     const older = snapshot("aaaa", "data", "kv");
     recover([snapshot("bbbb", "data", "kv")]);
     lose("n1", "n2", "n3");

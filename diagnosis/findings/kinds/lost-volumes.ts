@@ -34,9 +34,8 @@ export const dataLost = declareKind({
   example: { service: "db", node: "node2", volumes: ["data"], snapshot: "3f2a91c0" } as Loss,
   title: ({ service, volumes }) => `${service} has lost the data of volume ${volumes.join(", ")}`,
   text: ({ node, volumes, snapshot }) =>
-    `It was on ${node}, which was removed. The service gets a new volume, or an old copy on another node. ` +
-    `To restore a snapshot: ${restore(volumes[0]!, snapshot)}. For an archive, scale it to 0, ` +
-    `remove that volume, use tsctl volume restore, and scale it up. To accept the loss: ${accept(volumes[0]!)}`,
+    `It was on ${node}, which was removed. To restore a snapshot: ${restore(volumes[0]!, snapshot)}. ` +
+    `For an archive, use tsctl volume restore --input. To go on with an empty volume or an old copy: ${accept(volumes[0]!)}`,
   remedy: ({ volumes }) => commandLine`tsctl volume ls --filter ${`name=${volumes[0]}`}`,
   find: (cluster) => losses(cluster, true),
 });

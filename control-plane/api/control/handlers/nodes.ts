@@ -5,7 +5,7 @@ import { refuseOlderClient } from "#control-plane/api/control/older-clients.ts";
 import { followSpecVersions } from "#control-plane/api/control/spec-versions.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { strandedClients } from "#control-plane/operations/networks/vpn-clients.ts";
-import { evictionWarnings } from "#control-plane/operations/services/replacement-warnings.ts";
+import { checkEvictions } from "#control-plane/operations/nodes/evictions.ts";
 import { giveUpVolumes } from "#control-plane/operations/volumes/lost-data.ts";
 import { reservedBy } from "#control-plane/scheduler/candidate.ts";
 import { checkManagerAddress, comesFrom } from "#control-plane/state/reports/node-report.ts";
@@ -13,6 +13,7 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import type { ReplicatedLog } from "#control-plane/store/log/log.ts";
 import type { NodeView } from "#proto/gen/control.ts";
 import type { Node } from "#proto/gen/types.ts";
+import { isDrained } from "#proto/model/node.ts";
 import type { ControlHandlers, StateAccess } from "./state-access.ts";
 
 const nodeView = (state: ReadTx, log: ReplicatedLog, node: Node): NodeView => {
@@ -37,7 +38,9 @@ export const nodeHandlers = ({ state, read, writeAlone, current }: StateAccess, 
         const node = ops.resolveNode(tx, request.id);
         refuseOlderClient(tx, call);
         const updated = ops.updateNode(tx, ctx, { ...request, version: presentVersion(node.id, request.version) });
-        return { updated, warnings: evictionWarnings(tx, updated, ctx.now) };
+        // The user has accepted the drain and its deadline before.
+        const goesOn = isDrained(node) && isDrained(updated) && request.drainDeadlineMs === undefined;
+        return { updated, warnings: checkEvictions(tx, updated, ctx.now, goesOn || request.allowDowntime === true) };
       });
       return { node: current("node", updated), warnings };
     },

@@ -26,7 +26,7 @@ import { openPortWarnings } from "#control-plane/operations/services/host-bindin
 import { updateWarnings } from "#control-plane/operations/services/replacement-warnings.ts";
 import { silenceWarnings } from "#control-plane/operations/services/silence-warnings.ts";
 import { canaryWarnings } from "#control-plane/operations/services/traffic.ts";
-import { checkRenamedServices } from "#control-plane/operations/stacks/renamed-services.ts";
+import { followRenames } from "#control-plane/operations/stacks/renamed-services.ts";
 import { shippingWarnings } from "#control-plane/operations/stacks/shipping-warnings.ts";
 import { recordDeployment } from "#control-plane/operations/tags/record.ts";
 import { declareVolumes } from "#control-plane/operations/volumes/stack-volumes.ts";
@@ -93,7 +93,7 @@ export const stackHandlers = (
       ...resets(),
       ...newSubnetWarnings(tx),
     ];
-    warnings.push(...checkRenamedServices(state, tx, stack, specs));
+    followRenames(state, tx, stack, written);
     const room = createRoom(tx);
     yield* forEachInSteps(specs, (spec, i) => {
       warnings.push(

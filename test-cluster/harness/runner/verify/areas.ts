@@ -96,7 +96,7 @@ const CONTROL_PLANE = [
   ),
   area(
     `specs/stack/shipping/** tsctl/stack/project.ts proto/file-tree.ts
-     node-agent/tasks/reconcile/{shared-files,shipped-files}.ts control-plane/scheduler/former-node.ts`,
+     node-agent/tasks/reconcile/{shared-files,shipped-files}.ts control-plane/scheduler/host-paths.ts`,
     "e2e/data/shipped-files.long",
   ),
   area(

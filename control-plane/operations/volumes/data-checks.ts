@@ -1,0 +1,87 @@
+// Refuses changes of a service after which a replica would start without its data, or with that of another one.
+
+import { fieldError } from "#base/errors.ts";
+import { isOnServer } from "#control-plane/scheduler/host-paths.ts";
+import { volumeKey, volumesBy } from "#control-plane/state/node-volumes.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
+import { type Service, ServiceMode, type ServiceSpec, type VolumeRecord } from "#proto/gen/types.ts";
+import { type DataMount, dataNameOf, dataOfService, volumesOfService } from "#proto/model/data.ts";
+import { nodeNameOr, objectName } from "#proto/model/object-names.ts";
+import { isLive } from "#proto/model/task.ts";
+import { mostReplicas, sharingRemedy, undecidedData } from "#specs/replica-data.ts";
+import { mayBeVolume } from "./stack-volumes.ts";
+
+const fieldOf = ({ task }: ServiceSpec, { target }: DataMount): string =>
+  `task.container.mounts[${task!.container!.mounts.findIndex((mount) => mount.target === target)}]`;
+
+const nodeOf = (tx: ReadTx, { nodeId }: VolumeRecord): string => nodeNameOr(tx.get("node", nodeId), nodeId);
+
+const removal = (tx: ReadTx, volume: VolumeRecord): string =>
+  `tsctl volume rm --force --node ${nodeOf(tx, volume)} ${volume.name}`;
+
+/** Replicas that have their copies already keep them, so only further replicas and new mounts must choose. */
+const refuseUndecided = (tx: ReadTx, before: Service | undefined, service: Service): void => {
+  const spec = service.spec!;
+  const grows = before === undefined || mostReplicas(spec) > mostReplicas(before.spec!);
+  const known = grows ? [] : undecidedData(before.spec!).map(({ source }) => source);
+  const isShared = (mount: DataMount): boolean => Iterator.from(tx.all("node")).some((node) => isOnServer(node, mount));
+  const mount = undecidedData(spec).find((each) => !known.includes(each.source) && !isShared(each));
+  if (mount === undefined) return;
+  const what = mount.kind === "bind" ? mount.hostPath : `volume ${mount.source}`;
+  const reason = `the replicas of ${objectName(service)} write to ${what}, and would share it only if they meet on a node`;
+  throw fieldError("conflict", fieldOf(spec, mount), reason, sharingRemedy(mount));
+};
+
+/** A new mount must not cover the files that a replica has at its target without one, or in an anonymous volume. */
+const refuseCovering = (tx: ReadTx, before: Service, service: Service): void => {
+  const [former, next] = [dataOfService(before), volumesOfService(service)];
+  const owned = (): VolumeRecord[] => volumesBy(tx, volumeKey.owner(objectName(service)));
+  for (const { kind, source, target } of former) {
+    if (kind === "named" || kind === "bind" || next.includes(source)) continue;
+    const mount = dataOfService(service).find((each) => each.target === target);
+    const left = mount?.kind === "named" && owned().find(({ name }) => mayBeVolume(source, name));
+    if (!left || mount.source.includes("{{") || volumesBy(tx, volumeKey.name(mount.source)).length > 0) continue;
+    throw fieldError(
+      "conflict",
+      fieldOf(service.spec!, mount),
+      `the files of ${target} are in volume ${left.name}, and ${mount.source} would begin without them`,
+      `Scale ${objectName(service)} to 0, and run tsctl volume clone ${left.name} ${mount.source}. To begin empty instead: tsctl volume create --node ${nodeOf(tx, left)} ${mount.source}`,
+    );
+  }
+};
+
+/** Replicas that are stopped together may need this long to end. */
+const SAME_STOP_MS = 300_000;
+
+/** Scaling down can keep a high slot. If the service later starts from nothing, only the user knows whose files count. */
+const refuseOutdated = (tx: ReadTx, service: Service): void => {
+  const { spec } = service;
+  const name = objectName(service);
+  const owned = volumesBy(tx, volumeKey.owner(name)).filter(({ usedAt }) => usedAt > 0);
+  if (owned.length < 2 || spec!.serviceMode !== ServiceMode.REPLICATED) return;
+  if (tx.tasksOfService(service.id).some(isLive)) return;
+  const slotOf = ({ owners }: VolumeRecord): number => owners.find((owner) => owner.service === name)!.slot;
+  const sources = volumesOfService(service);
+  /** The same for the copies that replicas have of one mount. Undefined if the service no longer mounts it. */
+  const mountOf = ({ name: volume }: VolumeRecord): string | undefined =>
+    dataNameOf(volume) ? volume.replace(/\.\d+\./, ".") : sources.find((source) => mayBeVolume(source, volume));
+  for (const [mount, copies] of Map.groupBy(owned, mountOf)) {
+    const [newest] = copies.sort((a, b) => b.usedAt - a.usedAt) as [VolumeRecord];
+    const chosen = copies.find((copy) => slotOf(copy) <= spec!.replicas);
+    if (mount === undefined || chosen === undefined || newest.usedAt - chosen.usedAt <= SAME_STOP_MS) continue;
+    const clone = chosen.name === newest.name ? "" : ` && tsctl volume clone ${newest.name} ${chosen.name}`;
+    throw fieldError(
+      "conflict",
+      "replicas",
+      `${name}.${slotOf(chosen)} would start with volume ${chosen.name} on ${nodeOf(tx, chosen)}, but ${name}.${slotOf(newest)} has used ${newest.name} on ${nodeOf(tx, newest)} later`,
+      `To go on with the later files: ${removal(tx, chosen)}${clone}. With the earlier ones: ${removal(tx, newest)}. To keep both, start ${slotOf(newest)} replicas`,
+    );
+  }
+};
+
+/** Throws `conflict`. @param before undefined for a new service */
+export const checkData = (tx: ReadTx, before: Service | undefined, service: Service): void => {
+  refuseUndecided(tx, before, service);
+  if (before !== undefined) refuseCovering(tx, before, service);
+  refuseOutdated(tx, service);
+};

@@ -1,0 +1,171 @@
+import { expect } from "chai";
+import { checkEvictions } from "#control-plane/operations/nodes/evictions.ts";
+import { applyTaskStatuses, removeNode } from "#control-plane/operations/nodes/nodes.ts";
+import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
+import { giveUpVolumes } from "#control-plane/operations/volumes/lost-data.ts";
+import { recordVolumes } from "#control-plane/operations/volumes/record-volumes.ts";
+import { acceptLosses } from "#control-plane/operations/volumes/volume-losses.ts";
+import { servicesNaming } from "#control-plane/operations/volumes/volume-users.ts";
+import { RecordVolumesRequest } from "#proto/gen/dispatcher.ts";
+import { NodeAvailability, NodeState, UpdateOrder } from "#proto/gen/types.ts";
+import { volumesOn } from "#proto/model/data.ts";
+
+const BIND = { type: "bind", source: "/srv/db", target: "/data" };
+const KINDS = {
+  "a named volume": { mounts: [{ type: "volume", source: "data", target: "/data" }], volume: "data" },
+  "a volume on a local device": {
+    mounts: [{ type: "volume", source: "data", target: "/data", driverOpts: { type: "ext4", device: "/dev/sdb" } }],
+    volume: "data",
+  },
+  "an anonymous volume": { mounts: [{ type: "volume", target: "/data" }], volume: "db.1.data" },
+  "a bind mount": { mounts: [BIND], volume: "bind.srv.db" },
+  "a volume of its image": { mounts: [], paths: ["/data"], volume: "db.1.data" },
+};
+
+let c: ReturnType<typeof operatedCluster>;
+const specOf = (mounts, task = {}, rest = {}) => ({ task: { container: { mounts }, ...task }, ...rest });
+const nodes = () => c.running("db").map(({ nodeId }) => nodeId);
+const change = (id, part, fields) => {
+  c.changeNode(id, (node) => ({ ...node, [part]: { ...node[part], ...fields } }));
+  c.settle(600_000);
+};
+const record = (nodeId, name, slot, fields = {}) => {
+  const owners = [{ volume: name, service: "db", slot }];
+  const request = RecordVolumesRequest.fromPartial({ volumes: [{ name, owners, createdAt: 5, usedAt: 9, ...fields }] });
+  c.run((tx) => recordVolumes(tx, nodeId, request));
+};
+
+/** Starts db, and reports what agents would. Other tasks then make its first node the least attractive one. */
+const start = ({ mounts, paths }, rest = {}, recorded = true) => {
+  c = operatedCluster(3);
+  c.create("db", specOf(mounts, {}, rest));
+  c.settle();
+  for (const { id: taskId, nodeId, status } of paths ? c.running("db") : [])
+    c.run((tx) =>
+      applyTaskStatuses(tx, c.ctx, nodeId, [{ taskId, status: { ...status, imageVolumes: { paths } }, addresses: [] }]),
+    );
+  for (const task of recorded ? c.running("db") : [])
+    for (const name of volumesOn(task)) record(task.nodeId, name, task.slot);
+  const [home] = nodes();
+  c.create("load", { replicas: 5, task: { placement: { constraints: [`node.id==${home}`] } } });
+  c.settle();
+  return home;
+};
+const remove = (ref) => {
+  c.run((tx) => giveUpVolumes(tx, c.ctx, removeNode(tx, c.ctx, { ref, force: true, members: [] })));
+  c.settle(600_000);
+};
+
+for (const [title, kind] of Object.entries(KINDS))
+  describe(`a replica with ${title}`, () => {
+    const { mounts, volume } = kind;
+
+    it("stays with it in an update, and after scaling to zero", () => {
+      const home = start(kind);
+      for (const spec of [specOf(mounts, { forceUpdate: 1 }), specOf(mounts, {}, { replicas: 0 }), specOf(mounts)]) {
+        c.update("db", spec);
+        c.settle(600_000);
+        expect(servicesNaming(c.state)(volume)).to.eql(["db"]);
+        expect(nodes()).to.eql(spec.replicas === 0 ? [] : [home]);
+      }
+      expect(c.running("db").flatMap(volumesOn)).to.eql([volume]);
+    });
+
+    it("stops first, although its order is start-first", () => {
+      const update = { order: UpdateOrder.START_FIRST };
+      const home = start(kind, { update });
+      let most = 0;
+      c.state.watch(() => {
+        most = Math.max(most, c.running("db").length);
+      });
+      c.update("db", specOf(mounts, { forceUpdate: 1 }, { update }));
+      c.settle(600_000);
+      expect([most, nodes(), c.running("db")[0].spec.forceUpdate]).to.eql([1, [home], 1]);
+    });
+
+    it("refuses a drain, and waits if that is allowed", () => {
+      const home = start(kind);
+      c.update("load", { replicas: 0 });
+      const node = c.state.get("node", home);
+      const drained = { ...node, spec: { ...node.spec, availability: NodeAvailability.DRAIN } };
+      const tx = c.state.begin();
+      tx.put("node", drained);
+      expect(() => checkEvictions(tx, drained, c.ctx.now, false)).to.throw(/db would be left.*--move-volumes/);
+      change(home, "spec", { availability: NodeAvailability.DRAIN });
+      expect(nodes()).to.eql([]);
+      change(home, "spec", { availability: NodeAvailability.ACTIVE });
+      expect(nodes()).to.eql([home]);
+    });
+
+    it("waits after the removal of its node, also through an update, until the loss is accepted", () => {
+      remove(start(kind));
+      c.update("db", specOf(mounts, { forceUpdate: 1 }));
+      c.settle(600_000);
+      expect(c.live("db").map(({ nodeId }) => nodeId)).to.eql([""]);
+      expect(c.live("db")[0].status.error).to.include(`tsctl volume accept-loss ${volume}`);
+      c.run((tx) => acceptLosses(tx, volume));
+      c.settle(600_000);
+      expect(nodes()).to.have.length(1);
+    });
+
+    it("goes on when the removed host returns with it, but not with an older copy", () => {
+      const home = start(kind);
+      remove(home);
+      const [older, same] = ["n1", "n2", "n3"].filter((id) => id !== home);
+      record(older, volume, 1, { usedAt: 8 });
+      c.settle();
+      expect(nodes()).to.eql([]);
+      record(same, volume, 1);
+      c.settle();
+      expect(nodes()).to.eql([same]);
+    });
+  });
+
+describe("a replica without data", () => {
+  for (const [title, mount] of Object.entries({
+    "a socket": { ...BIND, source: "/var/run/docker.sock", target: "/var/run/docker.sock" },
+    "a log folder": { ...BIND, source: "/var/log/web" },
+    "a volume at /tmp": { type: "volume", target: "/tmp" },
+    "a folder that all nodes have": { ...BIND, sameOnAllNodes: true },
+  }))
+    it(`leaves a lost node with ${title}`, () => {
+      const home = start({ mounts: [mount] });
+      change(home, "status", { state: NodeState.NODE_DOWN });
+      expect(c.live("db").map(({ nodeId }) => nodeId))
+        .to.have.length(1)
+        .and.not.have.members([home])
+        .and.not.include("");
+    });
+});
+
+describe("a replica with a bind mount on a network filesystem", () => {
+  it("leaves a drained node only for one that has mounted it too", () => {
+    const home = start({ mounts: [BIND] }, {}, false);
+    const other = ["n3", "n2"].find((id) => id !== home);
+    change(home, "description", { networkMounts: { paths: ["/srv"] } });
+    change(home, "spec", { availability: NodeAvailability.DRAIN });
+    expect(nodes()).to.eql([]);
+    change(other, "description", { networkMounts: { paths: ["/srv"] } });
+    expect(nodes()).to.eql([other]);
+  });
+});
+
+describe("replicas with a volume of their image", () => {
+  it("don't wait for a lost node while another one serves", () => {
+    const home = start(KINDS["a volume of its image"], { replicas: 2 });
+    change(home, "status", { state: NodeState.NODE_DOWN });
+    const placed = c.live("db").map(({ nodeId }) => nodeId);
+    expect(placed).to.have.length(2).and.not.include(home).and.not.include("");
+  });
+});
+
+describe("several replicas with one name for their data", () => {
+  for (const [title, { mounts }] of Object.entries(KINDS).filter(([, { mounts }]) => mounts[0]?.source))
+    it(`must choose, with ${title}`, () => {
+      start({ mounts });
+      expect(() => c.update("db", specOf(mounts, {}, { replicas: 3 }))).to.throw("max_replicas_per_node: 1");
+      c.update("db", specOf(mounts, { placement: { maxReplicasPerNode: 1 } }, { replicas: 3 }));
+      c.settle(600_000);
+      expect(nodes()).to.have.members(["n1", "n2", "n3"]);
+    });
+});

@@ -1,0 +1,34 @@
+// What is special about data in a path of the host: it may be on a server, and other nodes may use that path for other data.
+
+import { volumeOn } from "#control-plane/state/node-volumes.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
+import type { Node, Service, Task } from "#proto/gen/types.ts";
+import { type DataMount, isInside } from "#proto/model/data.ts";
+import { isRunning } from "#proto/model/task.ts";
+import { matchesPlacement } from "#specs/constraint.ts";
+
+/** Whether the node has a network filesystem at the mount's path. */
+export const isOnServer = (node: Node | undefined, { hostPath }: DataMount): boolean =>
+  hostPath !== "" && (node?.description?.networkMounts?.paths.some((point) => isInside(hostPath, point)) ?? false);
+
+/** Whether the files at this path of the node can be the task's. Services that are pinned to other nodes often use the same path. */
+export const mayBeOwnPath = (tx: ReadTx, node: Node, task: Task, mount: DataMount): boolean => {
+  if (isOnServer(node, mount)) return false;
+  if (mount.kind !== "bind" || matchesPlacement(node, task.spec?.placement)) return true;
+  return volumeOn(tx, node, mount.source)?.owners.some(({ service }) => service === task.serviceName) ?? false;
+};
+
+/** The node with a replica's bind mounts, while it has no records of them. */
+export const formerNodeOf = (tx: ReadTx, task: Task, mounts: readonly DataMount[]): Node | undefined => {
+  const node = tx.get("node", tx.get("service", task.serviceId)?.formerNodes?.bySlot[task.slot] ?? "");
+  return mounts.some((mount) => mount.kind === "bind" && !isOnServer(node, mount)) ? node : undefined;
+};
+
+/** Forgets the slots that run, because their nodes have recorded their bind mounts. Returns the same object if there are none. */
+export const withoutFormerNodes = (service: Service, tasks: readonly Task[]): Service => {
+  const known = Object.entries(service.formerNodes?.bySlot ?? {});
+  const running = new Set(known.length === 0 ? [] : tasks.filter(isRunning).map(({ slot }) => slot));
+  const left = known.filter(([slot]) => !running.has(Number(slot)));
+  if (left.length === known.length) return service;
+  return { ...service, formerNodes: left.length === 0 ? undefined : { bySlot: Object.fromEntries(left) } };
+};
