@@ -7,10 +7,10 @@ import type { Control } from "#client/connection.ts";
 import { fakeControl } from "#client/testing/fake-control.ts";
 import { CLUSTER, oldState } from "#control-plane/manager/recovery/testing/old-manager.ts";
 import { encodeBackup } from "#control-plane/store/backup-file/format.ts";
-import { GetNodeResponse, GetUnlockKeyResponse, ListNodesResponse } from "#proto/gen/control.ts";
-import { InfoResponse } from "#proto/gen/node.ts";
+import { GetNodeResponse, GetUnlockKeyResponse, ListNodesResponse, ListServicesResponse } from "#proto/gen/control.ts";
+import { InfoResponse, InspectImageResponse } from "#proto/gen/node.ts";
 import { QuorumStatusResponse } from "#proto/gen/quorum.ts";
-import { Node, NodeRole, NodeState } from "#proto/gen/types.ts";
+import { type DeepPartial, type Mount, Node, NodeRole, NodeState, Service, Task, TaskState } from "#proto/gen/types.ts";
 import { CLUSTER_VERSION, PREVIOUS_VERSION } from "#proto/versions.ts";
 import type { NodeLocal, Quorum, RemoteHost, ScriptOptions } from "#tsctl/cli.ts";
 import { type CommandResult, FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";
@@ -44,6 +44,7 @@ class Host implements RemoteHost {
   freeMb = 10_000;
   /** The fields of the package that was copied last. */
   copied = "";
+  accepted = "";
   onRestart = (): void => {};
   /** Ends the script that holds the lock. */
   loseLock = (): void => {};
@@ -66,6 +67,8 @@ class Host implements RemoteHost {
     if (script.startsWith("df")) return `Avail Mounted on\n${this.freeMb} /\n${this.freeMb} /`;
     if (script.startsWith("if cat")) this.copied = await text(input!);
     if (script.startsWith("rm -f")) this.copied = "";
+    if (script.startsWith("cat >")) this.accepted = await text(input!);
+    if (script.includes(".accepted")) return this.accepted;
     if (script.includes("tsctl-upgrade")) {
       onLine!(this.isLockedByOther ? "busy" : "locked");
       if (!this.isLockedByOther) await new Promise<void>((resolve) => Object.assign(this, { loseLock: resolve }));
@@ -88,7 +91,11 @@ class Host implements RemoteHost {
         state: this.state,
         version: description!.engineVersion,
       });
-    return { info } as NodeLocal;
+    const inspectImage: NodeLocal["inspectImage"] = async ({ ref }) => {
+      const Volumes = ref === "postgres" ? { "/var/lib/postgresql/data/": {}, "/tmp": {} } : null;
+      return InspectImageResponse.fromPartial({ config: JSON.stringify({ config: { Volumes } }) });
+    };
+    return { info, inspectImage } as NodeLocal;
   }
 
   async control(): Promise<Control> {
@@ -107,6 +114,8 @@ class World {
   /** "backup", and the nodes whose agents were restarted. */
   readonly log: string[] = [];
   readonly saved = new Map<string, Uint8Array>();
+  readonly services: Service[] = [];
+  readonly tasks: Task[] = [];
   leader = "m1";
   requiredVersion = 0;
   backup = BACKUP;
@@ -119,12 +128,24 @@ class World {
   readonly control: Partial<Control> = {
     listNodes: async () => ListNodesResponse.fromPartial({ nodes: this.hosts.map(({ node }) => ({ node })) }),
     getNode: async ({ ref }) => GetNodeResponse.fromPartial({ node: { node: this.host(ref).node } }),
-    listTasks: async () => ({ tasks: [] }),
+    listServices: async () =>
+      ListServicesResponse.fromPartial({ services: this.services.map((service) => ({ service })) }),
+    listTasks: async () => ({ tasks: this.tasks }),
     getUnlockKey: async () => GetUnlockKeyResponse.fromPartial({}),
   };
 
   host(id: string): Host {
     return this.hosts.find(({ node }) => node.id === id)!;
+  }
+
+  /** With a replica on the worker. */
+  addService(name: string, image: string, mounts: DeepPartial<Mount>[] = []): void {
+    const spec = { container: { image, mounts } };
+    const state = TaskState.TASK_RUNNING;
+    this.services.push(Service.fromPartial({ id: name, spec: { annotations: { name }, replicas: 1, task: spec } }));
+    this.tasks.push(
+      Task.fromPartial({ id: name, serviceId: name, nodeId: "w1", spec, desiredState: state, status: { state } }),
+    );
   }
 
   stop(id: string): void {
@@ -313,6 +334,55 @@ describe("tsctl cluster upgrade", () => {
     expect(await refusal()).to.contain("backup");
     world.host("m2").isLockedByOther = true;
     expect(await refusal()).to.contain("another upgrade is running");
+  });
+
+  describe("from the previous release", () => {
+    const BIND = { type: "bind", source: "/srv/wiki", target: "/data" };
+    beforeEach(() => {
+      for (const { node } of world.hosts) node.description!.engineVersion = "0.4.0";
+      world.addService("web", "nginx");
+    });
+
+    it("needs no flag if no service is affected by a new default", async () => {
+      const { code, out } = await world.upgrade();
+      expect(out).not.to.contain("defaults");
+      expect(code).to.equal(0);
+    });
+
+    it("lists the affected services, also by their images, and changes nothing without --accept-changes", async () => {
+      world.addService("wiki", "nginx", [BIND]);
+      world.addService("db", "postgres");
+      for (const flags of [[], ["--dry-run"]]) expect(await refusal(...flags)).to.contain("add --accept-changes");
+      expect(await world.upgrade("--dry-run", "--accept-changes")).to.include({ code: 0 });
+      expect(await refusal()).to.contain("add --accept-changes");
+      const { code, out } = await world.upgrade("--accept-changes");
+      expect(out).to.match(/\n {2}wiki +\/srv\/wiki\nTo keep it as it is, .*x-same-on-all-nodes: true/);
+      expect(out).to.match(/\n {2}db +\/var\/lib\/postgresql\/data\nTo keep it as it is, mount a tmpfs/);
+      expect(out).not.to.contain("web");
+      expect(code).to.equal(0);
+    });
+
+    it("asks although a node has joined with the new version", async () => {
+      world.addService("wiki", "nginx", [BIND]);
+      world.host("w1").node.description!.engineVersion = NEW;
+      expect(await refusal()).to.contain("add --accept-changes");
+    });
+
+    it("asks again after an interruption only if another service is affected", async () => {
+      world.addService("wiki", "nginx", [BIND]);
+      for (const id of ["w1", "m2"]) world.host(id).onRestart = () => world.interrupt.abort();
+      expect(await world.upgrade("--accept-changes")).to.include({ code: 130 });
+      expect(await world.upgrade()).to.include({ code: 130 });
+      world.addService("db", "postgres");
+      expect((await world.upgrade()).err).to.contain("add --accept-changes");
+      expect(world.log).to.deep.equal(["backup", "w1", "backup", "m2"]);
+    });
+
+    it("does not ask on the way back", async () => {
+      world.addService("wiki", "nginx", [BIND]);
+      world.host("w1").node.description!.engineVersion = NEW;
+      expect(await world.upgrade("--package", "/0.4.0.deb", "--allow-downgrade")).to.include({ code: 0 });
+    });
   });
 
   const faults: readonly [string, (worker: Host) => void, string][] = [

@@ -6,6 +6,8 @@ import { nodeName } from "#proto/model/object-names.ts";
 import { readFlags } from "#specs/flags/amounts.ts";
 import type { Cli, RemoteHost, Verb } from "#tsctl/cli.ts";
 import { saveBackup, tryBackup } from "#tsctl/cluster/backup-file.ts";
+import { type ChangedDefault, changeText } from "#tsctl/cluster/changed-defaults.ts";
+import { bringsNewDefaults, readChanges, recordAcceptance, wereAccepted } from "#tsctl/cluster/upgrade-changes.ts";
 import { asIssue, awaitHealth, readState, readWorkload, stopFor } from "#tsctl/cluster/upgrade-health.ts";
 import { agentCheck, createHosts, type Hosts, type NodeHost, UpgradeRunning } from "#tsctl/cluster/upgrade-hosts.ts";
 import {
@@ -47,6 +49,7 @@ type Options = {
   readonly monitor: string;
   readonly healthTimeout: string;
   readonly allowDowngrade?: true;
+  readonly acceptChanges?: true;
   readonly dryRun?: true;
 };
 
@@ -196,6 +199,22 @@ const printPlan = ({ cli, ssh }: Upgrade, state: ClusterState, pending: readonly
     cli.err.write("Warning: with fewer than three managers, the API does not answer while one restarts.\n");
 };
 
+/** Runs `work` on the same host in each run of an upgrade. */
+const onFirstLocked = <T>({ hosts, skipped }: Upgrade, state: ClusterState, work: (remote: RemoteHost) => Promise<T>) =>
+  hosts.on(lockedNodes(state, skipped)[0]!, ({ remote }) => work(remote));
+
+/** Lists and returns the changes that no earlier run has accepted. Throws unless this one does. */
+const checkChanges = async (upgrade: Upgrade, state: ClusterState): Promise<ChangedDefault[]> => {
+  const { cli, options, hosts, skipped } = upgrade;
+  const changes = await readChanges(cli, hosts, state, includedNodes(state, skipped));
+  if (changes.length === 0 || (await onFirstLocked(upgrade, state, (host) => wereAccepted(host, changes)))) return [];
+  cli.out.write(`The new version has other defaults.\n\n${changes.map(changeText).join("\n")}\n`);
+  if (options.acceptChanges) return changes;
+  const remedy =
+    "To go on, add --accept-changes. Settings that only the new version knows can be set after the upgrade";
+  throw new TswarmError("conflict", `${REFUSED} The changes above are not accepted. ${remedy}.`);
+};
+
 /** A repeated command must not replace the backup from before the first host was changed. */
 const backupName = (now: number): string => `tswarm-${new Date(now).toISOString().replace(/[-:]|\.\d+/g, "")}.backup`;
 
@@ -263,6 +282,7 @@ const upgradeCluster = async (upgrade: Upgrade, first: ClusterState): Promise<vo
   const pending = pendingNodes(state, skipped, target.version);
   if (pending.length === 0) return printResult(upgrade, state, target.version);
   printPlan(upgrade, state, pending, target.version);
+  const changes = bringsNewDefaults(target.version, pending) ? await checkChanges(upgrade, state) : [];
   const backup = join(options.backupDir, backupName(cli.now()));
   if (options.dryRun) {
     await tryBackup(cli, backup, options.keyFile);
@@ -270,6 +290,7 @@ const upgradeCluster = async (upgrade: Upgrade, first: ClusterState): Promise<vo
     return cli.out.write("All checks have passed. Nothing was changed, because of --dry-run.\n");
   }
   await saveBackup(cli, backup, options.keyFile);
+  if (changes.length > 0) await onFirstLocked(upgrade, state, (host) => recordAcceptance(host, changes));
   try {
     await upgradeHosts(upgrade, target, state);
   } catch (error) {
@@ -290,6 +311,7 @@ export const clusterUpgrade: Verb = (noun, cli) =>
       [],
     )
     .option("--dry-run", "check the cluster and all hosts, and show the plan")
+    .option("--accept-changes", "go on although services will behave differently with the new defaults")
     .option("--ssh <node=host>", "reach a node at this [user@]host[:port] (repeatable)", collect, [])
     .option("--ssh-user <user>", "log in as this user; users other than root need sudo without a password")
     .option("--skip <node>", "leave a node as it is, also if it is down (repeatable)", collect, [])

@@ -126,8 +126,12 @@ describe("tsctl cluster upgrade", () => {
 
   it("upgrades all hosts across a crash of tsctl, and loses no container and no request", async () => {
     await tsctl("image", "load", "-i", (await usualArchives()).find((path) => path.endsWith("busybox-1.tar"))!);
-    const asker = ["--mode", "global", "--network", "net", "localhost/busybox:1", "sh", "-c", ASK_BY_NAME];
+    mkdirSync(join(dir, "asker"));
+    writeFileSync(join(dir, "asker/Dockerfile"), "FROM localhost/busybox:1\nVOLUME /notes\n");
+    await tsctl("build", "-t", "localhost/asker:1", "asker");
+    const asker = ["--mode", "global", "--network", "net", "localhost/asker:1", "sh", "-c", ASK_BY_NAME];
     await tsctl("service", "create", "--name", "asker", ...asker);
+    expect(await run(1, "cluster", "upgrade")).to.match(/\n {2}asker +\/notes\n.*tmpfs.*add --accept-changes/s);
     const containers = liveContainers(cluster);
     expect(containers).to.have.length(8);
     const vip = JSON.parse(await tsctl("service", "inspect", "web"))[0].vips[0].ipv4.split("/")[0];
@@ -141,7 +145,7 @@ describe("tsctl cluster upgrade", () => {
       const inManagers = (name: string): string[] =>
         cluster.layout.nodes.slice(0, 3).map((node) => join(node.dir, "data", name));
       for (const path of inManagers("hold")) writeFileSync(path, "");
-      const first = start("cluster", "upgrade");
+      const first = start("cluster", "upgrade", "--accept-changes");
       const installing = eventually("a manager installs the package", 60_000, () =>
         inManagers("held").some(existsSync),
       );

@@ -1,0 +1,94 @@
+import { expect } from "chai";
+import {
+  ClusterSpec,
+  type DeepPartial,
+  type Mount,
+  Service,
+  ServiceMode,
+  type ServiceSpec,
+  UpdateOrder,
+} from "#proto/gen/types.ts";
+import { STACK_LABEL } from "#proto/model/object-names.ts";
+import { changedDefaults, changeText } from "#tsctl/cluster/changed-defaults.ts";
+
+const NAMED = { type: "volume", source: "data", target: "/data" };
+const SHARED = { ...NAMED, labels: { "tswarm.same-node": "true" } };
+const BIND = { type: "bind", source: "/srv/db", target: "/data" };
+const DISK = { ...NAMED, driverOpts: { type: "ext4", device: "/dev/sdb" } };
+const NFS = { ...NAMED, driverOpts: { type: "nfs", device: ":/export" } };
+const START_FIRST = { order: UpdateOrder.START_FIRST };
+const WITH_REPOSITORY = ClusterSpec.fromPartial({ backup: { repository: "/backups", schedule: "0 * * * *" } });
+
+const serviceOf = (mounts: DeepPartial<Mount>[], { task, ...spec }: DeepPartial<ServiceSpec> = {}): Service =>
+  Service.fromPartial({
+    spec: {
+      annotations: { name: "db" },
+      serviceMode: ServiceMode.REPLICATED,
+      replicas: 1,
+      ...spec,
+      task: { ...task, container: { mounts } },
+    },
+  });
+
+/** Each change as its detail and the setting that keeps the service as it is. */
+const listed = (service: Service, cluster?: ClusterSpec): string =>
+  changedDefaults({ cluster, services: [service] })
+    .map(({ affected, keep }) => `${affected[0]![1]}: ${keep}`)
+    .join("\n");
+
+describe("changed defaults", () => {
+  const unaffected: Record<string, Service> = {
+    "no mount": serviceOf([], { replicas: 3, update: START_FIRST }),
+    "one replica with a named volume": serviceOf([NAMED]),
+    "a read-only bind mount": serviceOf([{ ...BIND, readOnly: true }], { replicas: 3 }),
+    "a socket, a log folder and scratch space": serviceOf(
+      [
+        { type: "bind", source: "/var/run/docker.sock", target: "/docker.sock" },
+        { type: "bind", source: "/var/log/app", target: "/logs" },
+        { type: "volume", target: "/tmp" },
+      ],
+      { replicas: 3, update: START_FIRST },
+    ),
+    "replicas that share NFS": serviceOf([NFS], { replicas: 3, update: START_FIRST }),
+    "replicas that share a volume by its label": serviceOf([SHARED], { replicas: 3, update: START_FIRST }),
+    "a volume for each slot": serviceOf([{ ...NAMED, source: "data-{{.Task.Slot}}" }], { replicas: 3 }),
+    "one replica on each node": serviceOf([NAMED], { replicas: 3, task: { placement: { maxReplicasPerNode: 1 } } }),
+    "a global service with a bind mount": serviceOf([BIND], { serviceMode: ServiceMode.GLOBAL }),
+    "a service that is being removed": { ...serviceOf([BIND]), pendingDelete: true },
+  };
+  for (const [name, service] of Object.entries(unaffected))
+    it(`leave out ${name}`, () => expect(listed(service)).to.equal(""));
+
+  const inStack = { annotations: { name: "db", labels: { [STACK_LABEL]: "shop" } } };
+  const affected: Record<string, [Service, RegExp]> = {
+    "a writable bind mount": [serviceOf([BIND]), /^\/srv\/db: .*x-same-on-all-nodes: true.*$/],
+    "a volume on a local disk": [serviceOf([DISK]), /^data: .*x-same-on-all-nodes: true.*$/],
+    "an anonymous volume": [serviceOf([{ type: "volume", target: "/data" }]), /^\/data: mount a tmpfs there$/],
+    "an image's VOLUME": [{ ...serviceOf([]), data: { name: "", imageVolumes: ["/d"] } }, /^\/d: mount a tmpfs there$/],
+    "start-first with a volume": [serviceOf([NAMED], { update: START_FIRST }), /^update: .*tswarm.same-node=true.*$/],
+    "start-first with NFS": [serviceOf([NFS], { rollback: START_FIRST }), /^rollback: .*x-same-on-all-nodes: true$/],
+    "replicas with one name for their volumes": [serviceOf([NAMED], { replicas: 2 }), /^data: set max_replicas.*$/],
+    "a bind mount of a stack": [serviceOf([{ ...BIND, readOnly: true }], inStack), /^\/srv\/db: .*x-ship: bind$/],
+  };
+  for (const [name, [service, expected]] of Object.entries(affected))
+    it(`list ${name}`, () => expect(listed(service)).to.match(expected));
+
+  it("list the volumes without a schedule, if the cluster has a repository", () => {
+    expect(listed(serviceOf([NAMED]), WITH_REPOSITORY)).to.equal("data: give the volume or mount x-backup: false");
+    const scheduled = serviceOf([NAMED], { backups: [{ volume: "data", schedule: "0 * * * *" }] });
+    for (const service of [scheduled, serviceOf([NFS])]) expect(listed(service, WITH_REPOSITORY)).to.equal("");
+  });
+
+  it("list the cluster if it has a repository without a schedule", () => {
+    const cluster = ClusterSpec.fromPartial({ backup: { repository: "/backups" } });
+    expect(listed(serviceOf([]), cluster)).to.equal("no schedule: run tsctl cluster update --backup-schedule none");
+  });
+
+  it("are printed with each service on a line", () => {
+    const services = ["web10", "web2"].map((name) => serviceOf([BIND], { annotations: { name } }));
+    const [text] = changedDefaults({ cluster: undefined, services }).map(changeText);
+    expect(text).to.match(
+      /^A replica stays .*:\n {2}web2 +\/srv\/db\n {2}web10 +\/srv\/db\nTo keep it as it is, .*\.\n$/,
+    );
+  });
+});

@@ -1,0 +1,119 @@
+// What behaves differently in this release than in the previous one, although nobody changes a setting. No I/O.
+
+import { naturalOrder } from "#base/text/natural-order.ts";
+import { type ClusterSpec, type Service, UpdateOrder } from "#proto/gen/types.ts";
+import { type DataMount, dataOfService, isDataBind } from "#proto/model/data.ts";
+import { objectName, STACK_LABEL } from "#proto/model/object-names.ts";
+import { isGlobal } from "#proto/model/service.ts";
+import { needsOneWriter, undecidedData } from "#specs/replica-data.ts";
+import { SAME_NODE_LABEL } from "#specs/same-node.ts";
+import { layoutTable } from "#tsctl/output/table.ts";
+
+/** A cluster of the previous release. Its services have the `data` that their images will give them. */
+export type Inventory = { readonly cluster: ClusterSpec | undefined; readonly services: readonly Service[] };
+
+/** Such as a service, and its mounts to which the change applies. */
+export type Affected = readonly [name: string, detail: string];
+
+type Rule = {
+  readonly change: string;
+  /** The setting that keeps the former behaviour. */
+  readonly keep: string;
+  find(inventory: Inventory): Affected[];
+};
+
+export type ChangedDefault = Pick<Rule, "change" | "keep"> & { readonly affected: readonly Affected[] };
+
+/** @param detailsOf returns nothing for a service that stays as it is */
+const servicesWith =
+  (detailsOf: (service: Service, inventory: Inventory) => readonly string[]): Rule["find"] =>
+  (inventory) =>
+    inventory.services.flatMap((service): Affected[] => {
+      const details = service.pendingDelete ? [] : [...new Set(detailsOf(service, inventory))];
+      return details.length === 0 ? [] : [[objectName(service), details.join(", ")]];
+    });
+
+const isUnnamed = ({ kind }: DataMount): boolean => kind === "anonymous" || kind === "image";
+
+/** As the user has written it. */
+const textOf = (mount: DataMount): string => {
+  if (isUnnamed(mount)) return mount.target;
+  return mount.kind === "bind" ? mount.hostPath : mount.source;
+};
+
+const newlyTied = (service: Service): string[] => {
+  const wasMobile = ({ kind, driverOpts }: DataMount): boolean =>
+    kind === "bind" || (kind === "named" && Object.keys(driverOpts).length > 0);
+  return isGlobal(service.spec) ? [] : dataOfService(service).filter(wasMobile).map(textOf);
+};
+
+const stoppingFirst = (service: Service): string[] =>
+  needsOneWriter(service)
+    ? (["update", "rollback"] as const).filter((key) => service.spec![key]?.order === UpdateOrder.START_FIRST)
+    : [];
+
+const newlySaved = (service: Service, { cluster }: Inventory): string[] => {
+  const hasSchedule = ({ source }: DataMount): boolean =>
+    service.spec!.backups.some(({ volume, schedule }) => volume === source && schedule !== "");
+  const unsaved = dataOfService(service).filter((mount) => !hasSchedule(mount));
+  return cluster?.backup?.repository ? unsaved.map(textOf) : [];
+};
+
+/** A spec has only absolute paths, so it does not tell how the file has written them. */
+const pathsOfStack = ({ spec }: Service): string[] => {
+  if (!(STACK_LABEL in spec!.annotations!.labels)) return [];
+  return spec!.task!.container!.mounts.flatMap((mount) =>
+    isDataBind({ ...mount, readOnly: false }) ? mount.source : [],
+  );
+};
+
+const RULES: readonly Rule[] = [
+  {
+    change: "A replica stays on the node with these files, and waits while that is down or drained",
+    keep: "give the mount x-same-on-all-nodes: true, or make a bind mount read-only",
+    find: servicesWith(newlyTied),
+  },
+  {
+    change: "The files in an anonymous volume or an image's VOLUME outlive the task, and tie its replica to their node",
+    keep: "mount a tmpfs there",
+    find: servicesWith((service) => dataOfService(service).filter(isUnnamed).map(textOf)),
+  },
+  {
+    change: "A replica with data stops before its next task starts, although the order is start-first",
+    keep: `give a named volume the label ${SAME_NODE_LABEL}=true, or a bind mount or network volume x-same-on-all-nodes: true`,
+    find: servicesWith(stoppingFirst),
+  },
+  {
+    change:
+      "The service gets no more replicas, and can't be created again, until it says whether they share these files",
+    keep: `set max_replicas_per_node: 1 for separate files. To share them, give a volume the label ${SAME_NODE_LABEL}=true, or pin a service with a bind mount to its node`,
+    find: servicesWith(({ spec }) => undecidedData(spec!).map(textOf)),
+  },
+  {
+    change: "These files are saved in the backup repository, every night or on the cluster's schedule",
+    keep: "give the volume or mount x-backup: false",
+    find: servicesWith(newlySaved),
+  },
+  {
+    change: "The state of the cluster is saved in the backup repository every night",
+    keep: "run tsctl cluster update --backup-schedule none",
+    find: ({ cluster }) =>
+      cluster?.backup?.repository && cluster.backup.schedule === "" ? [["cluster", "no schedule"]] : [],
+  },
+  {
+    change:
+      "If the stack file has a relative path for these mounts, its next deployment must choose whether to ship them",
+    keep: "give the mount x-ship: bind",
+    find: servicesWith(pathsOfStack),
+  },
+];
+
+/** The changes that affect this cluster. */
+export const changedDefaults = (inventory: Inventory): ChangedDefault[] =>
+  RULES.flatMap(({ change, keep, find }) => {
+    const affected = find(inventory).sort(([a], [b]) => naturalOrder(a, b));
+    return affected.length === 0 ? [] : { change, keep, affected };
+  });
+
+export const changeText = ({ change, keep, affected }: ChangedDefault): string =>
+  `${change}:\n${layoutTable(affected).replace(/^(?=.)/gm, "  ")}To keep it as it is, ${keep}.\n`;
