@@ -36,7 +36,7 @@ const prepare = (cluster: TestCluster, volumes: number): void => {
   ageVolumes(cluster, "node2", volumes);
   runAll(cluster, [
     `secret create restic ${secretFile}`,
-    `cluster update --backup-repository ${url} --backup-secret restic`,
+    `cluster update --backup-repository ${url} --backup-secret restic --backup-schedule none`,
     "volume create --node node2 shop",
     `${service("shop")} ${PROGRAM}`,
   ]);

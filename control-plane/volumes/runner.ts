@@ -9,6 +9,7 @@ import { updateRestores } from "#control-plane/volumes/restore/phases.ts";
 import { removeLostNodes } from "#control-plane/volumes/restore/recovery.ts";
 import { updateSeries } from "#control-plane/volumes/series.ts";
 import type { Node } from "#proto/gen/types.ts";
+import { dataOfService } from "#proto/model/data.ts";
 import { recordActivities } from "./activity.ts";
 import { checkJobs } from "./backup/check-job.ts";
 import { createCleanup } from "./backup/cleanup-job.ts";
@@ -37,8 +38,9 @@ const matters = (state: ReadTx, { table, action, object, previous }: StateEvent)
   if (table === "volume") return true;
   if (table === "move") return object.phase !== previous?.phase;
   if (table !== "service") return table === "cluster" || table === "backup" || table === "restore";
-  const hasPolicy = Boolean(object.spec?.backups.length || previous?.spec?.backups.length);
-  return (hasPolicy || state.count("restore") > 0) && (object.pendingDelete || !sameData(object.spec, previous?.spec));
+  const isChanged = !sameData(object.spec, previous?.spec) || !sameData(object.data, previous?.data);
+  if (!object.pendingDelete && !isChanged) return false;
+  return state.count("restore") > 0 || [object, previous].some((each) => each && dataOfService(each).length > 0);
 };
 
 const isUsed = (state: ReadTx): boolean =>

@@ -52,7 +52,7 @@ describe("the series of backups", () => {
     c.run((tx) => requestBackups(tx, 1, []));
     const images = [SavedImage.fromPartial({ name: "app:1", isInUse: true, error: "no node has it" })];
     c.run((tx) => tx.put("backup", { ...tx.get("backup", "cluster"), schedule: "0 * * * *", images }));
-    expect(codesAt(1)).to.eql(["backup_incomplete"]);
+    expect(codesAt(1)).to.eql(["backup_missing", "backup_incomplete"]);
   });
 
   it("exist for each replica, also with a template in the name", () => {
@@ -90,13 +90,16 @@ describe("the series of backups", () => {
     expect(() => c.run((tx) => requestBackups(tx, 1, ["data", "dta"]))).to.throw("there is no volume dta");
   });
 
-  it("have a finding and a metric when they are late or fail", () => {
+  it("have a finding and a metric when they have no snapshot, are late or fail", () => {
     const [series] = update();
     const late = HOUR + LATE_AFTER_MS;
-    expect([codesAt(late - 1), codesAt(late)]).to.deep.equal([[], ["backup_late"]]);
+    expect([codesAt(late - 1), codesAt(late)]).to.deep.equal([["backup_missing"], ["backup_late"]]);
     expect(backupMetrics(c.state, late).tswarm_cluster_backup_late).to.deep.equal({ "data/db.1": 1, cluster: 0 });
     c.run((tx) => tx.put("backup", afterFailure(series, attempt(series, HOUR), "no luck", false)));
     expect(codesAt(late)).to.deep.equal(["backup_failed"]);
+    const failed = c.state.get("backup", series.id);
+    c.run((tx) => tx.put("backup", afterSuccess(failed, attempt(failed, late), BackupSnapshot.fromPartial({}))));
+    expect(codesAt(late)).to.deep.equal([]);
   });
 
   it("keep a new task waiting only while the leader saves its volume", () => {

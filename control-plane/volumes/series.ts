@@ -4,10 +4,12 @@ import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { repositoryOf } from "#control-plane/operations/cluster/backup-settings.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
-import { type BackupFailure, BackupSeries, type BackupSnapshot, Schedule } from "#proto/gen/types.ts";
-import { isFailing, isRequested, lateAt, STATE_SERIES } from "#proto/model/backup.ts";
+import { type BackupFailure, BackupSeries, BackupSnapshot, RestorePhase, Schedule } from "#proto/gen/types.ts";
+import { clusterSchedule, isFailing, isRequested, isUnsaved, lateAt, STATE_SERIES } from "#proto/model/backup.ts";
 import { hasFailedCheck, unsavedImages } from "#proto/model/backup-checks.ts";
+import { volumeId } from "#proto/model/volume-records.ts";
 import { nextRun } from "#specs/schedule.ts";
+import { allPoliciesIn } from "./backup/policies.ts";
 import { type Copy, currentCopies, policiesIn } from "./copies.ts";
 import { isOutstanding, restingOriginal } from "./shared-stop.ts";
 
@@ -37,16 +39,32 @@ const updated = (tx: ReadTx, source: Source, now: number): BackupSeries => {
   return { ...before, ...source, dueAt, repository, ...moved };
 };
 
-/** The series that have a policy, and those that `alsoWanted` selects. */
+/** The series of the volumes that are not excluded, and those that `alsoWanted` selects. */
 const sourcesOf = (tx: ReadTx, names: ReadonlySet<string>, alsoWanted: (copy: Copy) => boolean): Source[] => {
-  const policies = policiesIn(tx);
   const settings = tx.cluster()?.spec?.backup;
+  // Without a repository, only those fail that have asked for backups.
+  const policies = settings ? allPoliciesIn(tx) : policiesIn(tx);
+  const common = clusterSchedule(settings);
   const volumes = currentCopies(tx, (name) => names.has(name) || policies.concerns(name)).flatMap((copy) => {
-    const schedule = policies.of(copy)[0]?.policy.schedule;
-    if (schedule === undefined && !alsoWanted(copy)) return [];
-    return { id: copy.series, volume: copy.volume, nodeId: copy.node.id, schedule: schedule ?? "" };
+    const policy = policies.of(copy)[0]?.policy;
+    const isSaved = policy !== undefined && !policy.isExcluded;
+    if (!isSaved && !alsoWanted(copy)) return [];
+    const schedule = isSaved ? policy.schedule || common : "";
+    return { id: copy.series, volume: copy.volume, nodeId: copy.node.id, schedule };
   });
-  return settings ? [...volumes, { id: STATE_SERIES, volume: "", nodeId: "", schedule: settings.schedule }] : volumes;
+  return settings ? [...volumes, { id: STATE_SERIES, volume: "", nodeId: "", schedule: common }] : volumes;
+};
+
+/** The snapshot from which a recovery has made this volume. */
+const recoveredSnapshot = (tx: ReadTx, source: Source): BackupSnapshot | undefined => {
+  const restore = Iterator.from(tx.all("restore")).find(
+    ({ series, nodeId, isRecovery, phase }) =>
+      series === source.id && nodeId === source.nodeId && isRecovery && phase <= RestorePhase.RESTORE_DONE,
+  );
+  if (!restore?.snapshot) return undefined;
+  const { snapshot: id, snapshotAt: at, series, volume, owners, bytes } = restore;
+  const { createdAt } = tx.get("volume", volumeId(source.nodeId, volume))!;
+  return BackupSnapshot.fromPartial({ id, at, series, volume, owners, bytes, createdAt, clusterId: tx.cluster()!.id });
 };
 
 /**
@@ -58,6 +76,7 @@ export const updateSeries = (tx: Tx, now: number, isRunning: (id: string) => boo
   const names = new Set([...left.values()].map(({ volume }) => volume));
   for (const source of sourcesOf(tx, names, ({ series }) => left.has(series))) {
     const next = updated(tx, source, now);
+    if (left.get(next.id)?.nodeId !== next.nodeId) next.last ??= recoveredSnapshot(tx, source);
     next.original = restingOriginal(tx, next);
     next.holdsTasks &&= isRunning(next.id);
     if (next.budgetWait !== undefined && !isRunning(next.id)) next.budgetWait = undefined;
@@ -167,6 +186,7 @@ export const troubledSeries = (tx: Pick<ReadTx, "all">, now: number): BackupSeri
   [...tx.all("backup")].filter(
     (series) =>
       isFailing(series) ||
+      isUnsaved(series) ||
       lateAt(series) <= now ||
       series.cleanupError !== "" ||
       hasFailedCheck(series) ||

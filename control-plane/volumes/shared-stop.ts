@@ -7,7 +7,8 @@ import { type BackupSeries, MovePhase, type VolumeMove } from "#proto/gen/types.
 import { isRequested } from "#proto/model/backup.ts";
 import { hasSwitched } from "#proto/model/volume-move.ts";
 import { LONGEST_DELAY_MS } from "./await-turn.ts";
-import { policiesIn, policyOf } from "./copies.ts";
+import { allPoliciesIn } from "./backup/policies.ts";
+import { policyOf } from "./copies.ts";
 
 /** A backup runs, waits, or will be tried again. */
 export const isOutstanding = (series: BackupSeries, now: number): boolean =>
@@ -15,7 +16,7 @@ export const isOutstanding = (series: BackupSeries, now: number): boolean =>
 
 /** What `before` writes must be in the snapshot, and it needs a task that runs. */
 const canShare = (tx: ReadTx, series: BackupSeries): boolean => {
-  const policy = policyOf(tx, policiesIn(tx), series)?.policy;
+  const policy = policyOf(tx, allPoliciesIn(tx), series)?.policy;
   return policy?.consistent === "stop" && policy.before.length === 0;
 };
 

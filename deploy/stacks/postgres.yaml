@@ -70,6 +70,8 @@ volumes:
       # The restored server then has less of its log to replay.
       before: psql -c CHECKPOINT
   replica:
+    # It copies the primary again.
+    x-backup: false
 
 secrets:
   pg_password: { external: true }

@@ -143,6 +143,7 @@ const FAULTS: Readonly<Record<string, Changes>> = {
   },
   backup_failed: backup({ error: "x" }),
   backup_late: backup({ lateAt: 1 }),
+  backup_missing: backup({ unsavedSince: 1 }),
   backup_incomplete: backup({ unsavedImages: ["app:1 (no node has it)"] }),
   backup_cleanup_failed: backup({ cleanupError: "x" }),
   backup_damaged: backup({ verified: [{ series: "a/a.1", snapshot: "1", at: 1, damage: "x" }] }),

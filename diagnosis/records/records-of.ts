@@ -25,7 +25,7 @@ import {
   type VolumeRestore,
 } from "#proto/gen/types.ts";
 import { isAutoscaled } from "#proto/model/autoscale.ts";
-import { isFailing, lateAt, seriesText } from "#proto/model/backup.ts";
+import { isFailing, isUnsaved, lateAt, seriesText } from "#proto/model/backup.ts";
 import { hasFailedCheck, unsavedImages } from "#proto/model/backup-checks.ts";
 import { isObserved } from "#proto/model/canary.ts";
 import { CERTIFICATE_FAILURES, isLocalName } from "#proto/model/certificate.ts";
@@ -407,6 +407,7 @@ const backupRecord = (series: BackupSeries) => ({
   dueAt: series.dueAt,
   lateAt: lateAt(series),
   cleanupError: series.cleanupError,
+  ...(isUnsaved(series) && { unsavedSince: series.meta?.createdAt ?? 0 }),
   ...(hasFailedCheck(series) && { verified: series.verified }),
   ...(unsavedImages(series).length > 0 && { unsavedImages: unsavedImages(series) }),
   ...(series.check && { check: series.check }),

@@ -1,7 +1,9 @@
 // Questions about backups and restores, and the tags by which snapshots describe themselves.
 import { fieldError } from "#base/errors.ts";
 import {
+  type BackupPolicy,
   type BackupSeries,
+  type BackupSettings,
   type BackupSnapshot,
   RestorePhase,
   type VolumeOwner,
@@ -10,6 +12,16 @@ import {
 
 /** The id of the series with the cluster's state. */
 export const STATE_SERIES = "cluster";
+
+export const DEFAULT_SCHEDULE = "0 3 * * *";
+
+/** When the state is saved, and the volumes without a schedule of their own. Empty: only on request. */
+export const clusterSchedule = (settings: BackupSettings | undefined): string =>
+  settings === undefined || settings.isUnscheduled ? "" : settings.schedule || DEFAULT_SCHEDULE;
+
+/** A policy that has a schedule but no `keep` keeps all snapshots. */
+export const hasDefaultRetention = ({ schedule, keep, isExcluded }: BackupPolicy): boolean =>
+  schedule === "" && keep === undefined && !isExcluded;
 
 /** The only file in its snapshots. */
 export const STATE_FILE = "cluster.backup";
@@ -54,6 +66,10 @@ export const lateAt = ({ dueAt, durationMs }: BackupSeries): number =>
 /** Without a schedule, only the user who has asked for a backup expects one. */
 export const isFailing = ({ failure, schedule }: BackupSeries): boolean => failure !== undefined && schedule !== "";
 
+/** A volume that waits for its first scheduled backup. */
+export const isUnsaved = ({ volume, schedule, last }: BackupSeries): boolean =>
+  volume !== "" && schedule !== "" && last === undefined;
+
 export const isRequested = ({ requested, answered }: BackupSeries): boolean => requested > answered;
 
 /** Tasks don't use the restored files yet. */
@@ -68,6 +84,9 @@ export const isRestoreOver = ({ phase }: VolumeRestore): boolean => phase >= Res
 export const seriesTags = ({ clusterId, series, createdAt }: BackupSnapshot, isUnscheduled = false): string =>
   `tswarm-cluster=${clusterId},series=${series},${isUnscheduled ? "unscheduled=true" : `created=${createdAt}`}`;
 
+/** The default retention removes no others, such as those that were made while a policy kept all. */
+export const EXPIRING_TAG = "expires=true";
+
 /** The flags of `restic backup` that describe a snapshot. */
 export const snapshotFlags = (snapshot: BackupSnapshot, isUnscheduled = false): string[] => {
   const { volume, owners, node, bytes, image, imageIds } = snapshot;
@@ -79,6 +98,7 @@ export const snapshotFlags = (snapshot: BackupSnapshot, isUnscheduled = false): 
     ...(volume === "" ? [] : [`volume=${volume}`]),
     ...owners.map((owner) => `owner=${ownerName(owner)}`),
     ...(snapshot.followsLoss ? ["follows-loss=true"] : []),
+    ...(snapshot.expires ? [EXPIRING_TAG] : []),
     ...(snapshot.deployed ? [`deployed=${snapshot.deployed}`] : []),
     `bytes=${bytes}`,
     `format=${FORMAT}`,

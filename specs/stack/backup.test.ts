@@ -21,8 +21,28 @@ describe("x-backup", () => {
     expect(checkServiceSpec({ ...spec, task: parse("{}", "[]").services[0].task }).backups).to.deep.equal([]);
   });
 
-  it("warns if it saves nothing by itself", () => {
-    expect(parse("{ x-backup: }").warnings.join()).to.include("has no schedule");
+  it("excludes a volume with false, also one of a server", () => {
+    const { services, warnings } = parse("{ x-backup: false }");
+    const changes = serviceChanges(String, parse("{}").services[0], checkServiceSpec(services[0]));
+    expect(changes).to.deep.include({ field: "x-backup", before: "", after: "s_data: false" });
+    expect(warnings).to.deep.equal([]);
+    expect(parse('{ x-backup: false, driver_opts: { type: nfs, device: ":/x" } }').services[0].backups).to.eql([]);
+  });
+
+  it("is read from mounts, where it comes before that of the volume", () => {
+    const mounts = `[{ type: bind, source: /srv/media, target: /m, x-backup: false },
+      { type: volume, target: /a, x-backup: { consistent: none } },
+      { type: volume, source: data, target: /d, x-backup: { consistent: stop } }]`;
+    const spec = checkServiceSpec(parse("{ x-backup: false }", mounts).services[0]);
+    expect(spec.backups.map(({ volume, consistent, isExcluded }) => `${volume} ${isExcluded ?? consistent}`)).to.eql([
+      "/m true",
+      "/a none",
+      "s_data stop",
+    ]);
+    expect(() => parse("{}", "[{ type: tmpfs, target: /t, x-backup: {} }]")).to.throw("no data on a node");
+  });
+
+  it("warns if it saves nothing", () => {
     expect(parse('{ x-backup: { schedule: "@daily" } }', "[]").warnings.join()).to.include("no service mounts it");
   });
 

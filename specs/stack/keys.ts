@@ -54,7 +54,19 @@ export const RETENTION = keys("keep of x-backup", RETENTION_KEYS);
 
 export const MOUNT = keys(
   "volumes of a service",
-  ["type", "source", "target", "read_only", "bind", "image", "tmpfs", "volume", "x-ship", "x-same-on-all-nodes"],
+  [
+    "type",
+    "source",
+    "target",
+    "read_only",
+    "bind",
+    "image",
+    "tmpfs",
+    "volume",
+    "x-ship",
+    "x-same-on-all-nodes",
+    "x-backup",
+  ],
   { ignored: ["consistency"] },
 );
 export const BIND = keys("bind", ["propagation", "recursive", "create_host_path"], { ignored: ["selinux"] });

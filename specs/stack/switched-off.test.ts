@@ -8,7 +8,7 @@ const parse = (service, volume) =>
 
 describe("an extension", () => {
   it("is turned off by false", () => {
-    const parsed = parse("x-canary: false, x-autoscale: off, x-request-log: false", "x-backup: false");
+    const parsed = parse("x-canary: false, x-autoscale: off, x-request-log: false", "");
     expect(parsed).to.deep.include({ services: parse("", "").services, warnings: [] });
   });
 

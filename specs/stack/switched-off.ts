@@ -8,6 +8,11 @@ const WITH_OPTIONS = ["x-autoscale", "x-backup", "x-canary"];
 /** Those with a single value. */
 const WITH_TEXT = ["x-deadline", "x-on-unhealthy", "x-request-log", "x-silent-node-timeout"];
 
+export const isFalse = (value: Value | undefined): boolean =>
+  value?.node.kind === "text" &&
+  value.node.problem === undefined &&
+  ownValue(FLAGS, value.node.text.toLowerCase()) === false;
+
 /** Undefined if the value turns one of these extensions off. */
 export const unlessSwitchedOff = (value: Value | undefined): Value | undefined => {
   if (isNothing(value)) return value;
@@ -15,8 +20,7 @@ export const unlessSwitchedOff = (value: Value | undefined): Value | undefined =
   if (node.kind !== "text" || node.problem !== undefined) return value;
   const key = path.slice(path.lastIndexOf(".") + 1);
   if (key === "x-request-log" && node.text === "off") return value;
-  const isFalse = ownValue(FLAGS, node.text.toLowerCase()) === false;
   // Empty values have a warning of their own.
-  if (WITH_OPTIONS.includes(key)) return isFalse || isBlank(value) ? undefined : value;
-  return isFalse && WITH_TEXT.includes(key) ? undefined : value;
+  if (WITH_OPTIONS.includes(key)) return isFalse(value) || isBlank(value) ? undefined : value;
+  return isFalse(value) && WITH_TEXT.includes(key) ? undefined : value;
 };

@@ -54,12 +54,12 @@ const followBackups = async (cli: Cli, begun: readonly BackupSeries[], signal: A
 export const backupNow: Verb = (noun, cli) =>
   timeoutOption(noun.command("now"))
     .description("Save volumes and the state of the cluster in the repository")
-    .argument("[volume...]", "names of volumes (default: all that have x-backup, and the state)")
+    .argument("[volume...]", "names of volumes (default: all volumes of services, and the state)")
     .option("-d, --detach", "return without waiting for the backups")
     .addHelpText(
       "after",
       `
-A volume without x-backup can be saved too. Its containers are paused for a moment, and all its snapshots are kept.
+A volume that is excluded, or belongs to no service, is saved only by its name. All its snapshots are kept.
 Set the repository with: tsctl cluster update --backup-repository URL --backup-secret NAME`,
     )
     .action(async (volumes: string[], { detach, ...limit }: TimeoutOption & { detach?: true }) => {

@@ -4,6 +4,7 @@ import type { Command } from "commander";
 import { fieldError } from "#base/errors.ts";
 import { isFolder } from "#base/restic-repository.ts";
 import type { BackupSettings } from "#proto/gen/types.ts";
+import { DEFAULT_SCHEDULE } from "#proto/model/backup.ts";
 import { DEFAULT_CHECK_SCHEDULE } from "#proto/model/backup-checks.ts";
 import { readFlags } from "#specs/flags/amounts.ts";
 import { readSwitch } from "#tsctl/cluster/route-flags.ts";
@@ -34,7 +35,7 @@ export const backupOptions = (command: Command): Command =>
     )
     .option(
       "--backup-schedule <cron>",
-      `when to save the cluster's state there, in UTC, such as "0 * * * *". "none" ends it`,
+      `when to save the state, and all volumes without a schedule of their own, in UTC (default "${DEFAULT_SCHEDULE}"). "none" ends it`,
     )
     .option("--backup-secret <secret>", "secret with the variables of restic, such as a line RESTIC_PASSWORD=…");
 
@@ -52,7 +53,7 @@ export const changedBackup = (before: BackupSettings | undefined, flags: BackupF
     if (!Object.keys(flags).some((name) => name.startsWith("backup"))) return undefined;
     throw fieldError("invalid", "--backup-repository", "the cluster has none", "Add --backup-repository URL");
   }
-  const schedule = backupSchedule === "none" ? "" : (backupSchedule ?? before?.schedule ?? "");
+  const isUnscheduled = backupSchedule === undefined ? before?.isUnscheduled : backupSchedule === "none";
   const checkSchedule = checkScheduleOf(flags.backupCheckSchedule) ?? before?.checkSchedule;
   const removes =
     readFlags((read) => readSwitch(read, "--backup-retention", flags.backupRetention)) ?? !before?.keepsAll;
@@ -62,7 +63,8 @@ export const changedBackup = (before: BackupSettings | undefined, flags: BackupF
     ...before,
     repository,
     secret: backupSecret ?? before?.secret ?? "",
-    schedule,
+    schedule: isUnscheduled ? "" : (backupSchedule ?? before?.schedule ?? ""),
+    isUnscheduled: isUnscheduled || undefined,
     checkSchedule,
     withoutImages: savesImages ? undefined : true,
     keepsAll: removes ? undefined : true,
@@ -75,14 +77,11 @@ export const backupWarnings = (
   flags: BackupFlags,
 ): string[] => {
   if (settings === undefined || flags.backupRepository === undefined) return [];
-  const { repository, schedule } = settings;
+  const { repository } = settings;
   return [
     ...(before && before.repository !== repository ? [`the snapshots in ${before.repository} are no longer used`] : []),
     ...(isFolder(repository)
       ? [`${repository} must be the same folder on all nodes, such as an NFS mount, and must outlive them`]
-      : []),
-    ...(schedule === ""
-      ? ["only tsctl backup now saves the cluster's state. To save it regularly, add --backup-schedule"]
       : []),
   ];
 };

@@ -59,6 +59,6 @@ export const refuseBackupSecret = (tx: ReadTx, secret: SharedFile): void => {
 export const backupWarnings = (tx: ReadTx, { backups }: ServiceSpec): string[] =>
   tx.cluster()?.spec?.backup
     ? []
-    : backups.map(
-        ({ volume }) => `volume ${volume} has x-backup, but the cluster has no repository. ${SET_REPOSITORY}`,
-      );
+    : backups
+        .filter(({ isExcluded }) => !isExcluded)
+        .map(({ volume }) => `volume ${volume} has x-backup, but the cluster has no repository. ${SET_REPOSITORY}`);

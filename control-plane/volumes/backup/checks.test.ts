@@ -2,6 +2,7 @@ import { expect } from "chai";
 import { changeSeries, updateSeries } from "#control-plane/volumes/series.ts";
 import { savedCluster, using } from "#control-plane/volumes/testing/saved-cluster.ts";
 import { BackupSnapshot, PortConfig } from "#proto/gen/types.ts";
+import { excludingPolicy } from "#specs/backup-policy.ts";
 import { checkJobs } from "./check-job.ts";
 import { createCleanup } from "./cleanup-job.ts";
 import { changeCheck, noteChecked, noteVerified } from "./damage.ts";
@@ -34,7 +35,9 @@ describe("checks of backups", () => {
     c.report("n1", { data: "db.1", cache: "db.1", leftover: "" });
     c.create(
       "db",
-      using(["data", "cache"], { backups: [{ volume: "data", schedule: "0 3 * * *", consistent: "none" }] }),
+      using(["data", "cache"], {
+        backups: [{ volume: "data", schedule: "0 3 * * *", consistent: "none" }, excludingPolicy("cache")],
+      }),
     );
     c.settle();
     set({});

@@ -4,17 +4,18 @@ import { TswarmError } from "#base/errors.ts";
 import { requireRemovableLocks, restic } from "#base/linux/restic.ts";
 import { repositoryOf } from "#control-plane/operations/cluster/backup-settings.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
-import { policiesIn, policyOf } from "#control-plane/volumes/copies.ts";
+import { type Policies, policyOf } from "#control-plane/volumes/copies.ts";
 import { type Job, type JobContext, write } from "#control-plane/volumes/job.ts";
 import { changeSeries } from "#control-plane/volumes/series.ts";
 import { type BackupSeries, Retention } from "#proto/gen/types.ts";
-import { isUnfinished, STATE_SERIES, seriesTags } from "#proto/model/backup.ts";
+import { EXPIRING_TAG, hasDefaultRetention, isUnfinished, STATE_SERIES, seriesTags } from "#proto/model/backup.ts";
 import { retentionRules } from "#specs/backup-policy.ts";
 import { nextCheck } from "./check-job.ts";
 import { changeCheck, isDamaged } from "./damage.ts";
+import { allPoliciesIn } from "./policies.ts";
 import { forgetUnusedImages } from "./save-images.ts";
 
-const STATE_RETENTION = Retention.fromPartial({ last: 10, daily: 7, weekly: 4, monthly: 12 });
+const DEFAULT_RETENTION = Retention.fromPartial({ last: 10, daily: 7, weekly: 4, monthly: 12 });
 const UNSCHEDULED_RETENTION = Retention.fromPartial({ last: 10, hourly: 24, daily: 7 });
 /** Pruning reads the whole index, and keeps backups waiting. */
 const DAY_MS = 86_400_000;
@@ -23,16 +24,20 @@ const DAY_MS = 86_400_000;
 const patienceAfter = (urgentMs: number): number => 60_000 + urgentMs / 24;
 
 /** The arguments for each run of restic. None if all snapshots stay. */
-const forgetCommands = (tx: ReadTx, series: BackupSeries): string[][] => {
+export const forgetCommands = (tx: ReadTx, policies: Policies, series: BackupSeries): string[][] => {
   const { id, last, schedule } = series;
   if (tx.cluster()?.spec?.backup?.keepsAll || last === undefined) return [];
   const keeping = (keep: Retention | undefined, tags = seriesTags(last)): string[][] => {
     const rules = retentionRules(keep).map(([key, count]) => `--keep-${key}=${count}`);
     return rules.length === 0 ? [] : [["forget", "--json", "--group-by=", `--tag=${tags}`, ...rules]];
   };
-  if (id !== STATE_SERIES) return keeping(policyOf(tx, policiesIn(tx), series)?.policy.keep);
+  if (id !== STATE_SERIES) {
+    const policy = policyOf(tx, policies, series)?.policy;
+    const isDefault = policy !== undefined && hasDefaultRetention(policy);
+    return isDefault ? keeping(DEFAULT_RETENTION, `${seriesTags(last)},${EXPIRING_TAG}`) : keeping(policy?.keep);
+  }
   const unscheduled = schedule === "" ? [] : keeping(UNSCHEDULED_RETENTION, seriesTags(last, true));
-  return [...keeping(STATE_RETENTION), ...unscheduled];
+  return [...keeping(DEFAULT_RETENTION), ...unscheduled];
 };
 
 /** Returns whether it has removed a snapshot. */
@@ -62,8 +67,9 @@ export const createCleanup = (): ((state: ReadTx, now: number) => Job[]) => {
     };
     const run = async (context: JobContext): Promise<void> => {
       const { signal, clock } = context;
+      const policies = allPoliciesIn(state);
       const commands = due.flatMap((series) => {
-        const runs = forgetCommands(state, series);
+        const runs = forgetCommands(state, policies, series);
         return runs.length > 0 ? { id: series.id, runs } : [];
       });
       if (commands.length === 0) return write(context, (tx) => end(tx));

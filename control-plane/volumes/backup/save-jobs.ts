@@ -4,13 +4,14 @@ import { crc32 } from "node:zlib";
 import { isPassing } from "#control-plane/nodes/dispatcher/ask-node.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { teamOf } from "#control-plane/volumes/admission.ts";
-import { copyOf, policiesIn, policyOf } from "#control-plane/volumes/copies.ts";
+import { copyOf, policyOf } from "#control-plane/volumes/copies.ts";
 import { type Job, write } from "#control-plane/volumes/job.ts";
 import { afterFailure, afterSuccess, changeSeries, nextAttempt } from "#control-plane/volumes/series.ts";
 import { awaitsMove } from "#control-plane/volumes/shared-stop.ts";
 import type { BackupPolicy } from "#proto/gen/types.ts";
 import { isUnfinished, STATE_SERIES } from "#proto/model/backup.ts";
 import { verifyingIn } from "./check-job.ts";
+import { allPoliciesIn } from "./policies.ts";
 import { saveState } from "./save-state.ts";
 import { saveVolume } from "./save-volume.ts";
 import { awaitBackupTurn, backupDelay, type Waited } from "./turn.ts";
@@ -23,7 +24,7 @@ const versionOf = (policy: BackupPolicy | undefined): number =>
 
 export const saveJobs = (tx: ReadTx, now: number, waited: Waited, changes: UnsavedChanges): Job[] => {
   for (const id of waited.keys()) if (tx.get("backup", id) === undefined) waited.delete(id);
-  const policies = policiesIn(tx);
+  const policies = allPoliciesIn(tx);
   const restored = new Set([...tx.all("restore")].filter(isUnfinished).map(({ series }) => series));
   return [...tx.all("backup")].flatMap((series): Job | [] => {
     const { id, repository, answered, original } = series;

@@ -12,7 +12,6 @@ import {
   awaitsUpdate,
   type Copy,
   copyOf,
-  policiesIn,
   type ServicePolicy,
   servicesWith,
   tasksWith,
@@ -21,10 +20,12 @@ import { type JobContext, until, write } from "#control-plane/volumes/job.ts";
 import { changeSeries } from "#control-plane/volumes/series.ts";
 import { type AgentBackupRequest, VolumeStep } from "#proto/gen/dispatcher.ts";
 import { type BackupSeries, BackupSnapshot } from "#proto/gen/types.ts";
+import { hasDefaultRetention } from "#proto/model/backup.ts";
 import { lossRemedy } from "#proto/model/lost-data.ts";
 import { isLost, isReady } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { hasEnded, isLive, isRunning, isWithdrawn } from "#proto/model/task.ts";
+import { allPoliciesIn } from "./policies.ts";
 import { stopWriters } from "./stop-writers.ts";
 
 /** For tasks to stop, and to run again. */
@@ -45,7 +46,7 @@ const requestFor = (tx: ReadTx, series: BackupSeries): AgentBackupRequest => {
   if (copy === undefined) throw new TswarmError("not_found", "the volume was removed");
   const { volume, owners, node } = copy;
   if (isLost(node)) throw new TswarmError("conflict", `${nodeName(node)} is down`);
-  const found = policiesIn(tx).of(copy);
+  const found = allPoliciesIn(tx).of(copy);
   const [loss] = lossesOf(tx, copy);
   const bereft = loss && servicesWith(tx, copy).find((service) => awaitsUpdate(service, copy));
   // Once an update has followed, the new data is worth saving. Its snapshots say that they follow a loss.
@@ -56,7 +57,8 @@ const requestFor = (tx: ReadTx, series: BackupSeries): AgentBackupRequest => {
   }
   const { consistent = "pause", before = [] } = found[0]?.policy ?? {};
   const about = { series: series.id, volume, owners: [...owners], node: nodeName(node), clusterId: tx.cluster()!.id };
-  const snapshot = BackupSnapshot.fromPartial({ ...about, followsLoss: loss && true });
+  const expires = (found[0] && hasDefaultRetention(found[0].policy)) || undefined;
+  const snapshot = BackupSnapshot.fromPartial({ ...about, followsLoss: loss && true, expires });
   const common = { repository, snapshot, reportsSteps: true, companions: [] };
   // No task uses the original of a move, so it needs no copy.
   if (series.original !== undefined) return { ...common, consistent: "none", before: [], taskId: "" };

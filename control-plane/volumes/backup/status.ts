@@ -2,7 +2,7 @@
 
 import { lossesOf } from "#control-plane/operations/volumes/volume-losses.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { type Copy, currentCopies, policiesIn, servicesWith } from "#control-plane/volumes/copies.ts";
+import { type Copy, currentCopies } from "#control-plane/volumes/copies.ts";
 import { type NeededImage, neededImages } from "#control-plane/volumes/needed-images.ts";
 import type { Listing } from "#control-plane/volumes/repository.ts";
 import { BackupStatus } from "#proto/gen/control.ts";
@@ -13,6 +13,7 @@ import { usedImages, withoutDigest } from "#proto/model/used-images.ts";
 import { lastCheck, lastVerified } from "./damage.ts";
 import { deployedDigest } from "./deployed.ts";
 import { latestSnapshots } from "./latest.ts";
+import { allPoliciesIn } from "./policies.ts";
 
 type Judged = Partial<BackupStatus>;
 
@@ -69,9 +70,9 @@ const judgeSeries = ({ tx, now, latest, isComplete }: Known, id: string): Judged
   return saved;
 };
 
-const judgeVolume = (known: Known, copy: Copy, hasPolicy: boolean, isLost: boolean): Judged => {
+const judgeVolume = (known: Known, copy: Copy, isExcluded: boolean, isLost: boolean): Judged => {
   const judged = judgeSeries(known, copy.series);
-  if (judged.state === "unsaved" && !hasPolicy) return { state: "excluded", reason: "It has no x-backup" };
+  if (judged.state === "unsaved" && isExcluded) return { state: "excluded", reason: "Its services exclude it" };
   if (judged.isProblem) return judged;
   if (isLost) return { ...judged, ...problem("outdated", "It has lost its data. See `tsctl status`") };
   if (copy.record.createdAt > judged.snapshot!.createdAt)
@@ -92,12 +93,12 @@ const judgeVolume = (known: Known, copy: Copy, hasPolicy: boolean, isLost: boole
 };
 
 const volumeRows = (known: Known): Judged[] => {
-  const policies = policiesIn(known.tx);
+  const policies = allPoliciesIn(known.tx);
   const rows = currentCopies(known.tx, () => true).flatMap((copy) => {
-    const services = servicesWith(known.tx, copy);
-    if (services.length === 0) return [];
+    const [found] = policies.of(copy);
+    if (found === undefined) return [];
     const isLost = lossesOf(known.tx, copy).length > 0 || copy.record.isMissing;
-    const judged = judgeVolume(known, copy, policies.of(copy).length > 0, isLost);
+    const judged = judgeVolume(known, copy, found.policy.isExcluded ?? false, isLost);
     return { kind: "volume", name: copy.volume, series: copy.series, ...judged };
   });
   return rows.sort((a, b) => a.series.localeCompare(b.series));

@@ -3,13 +3,14 @@
 import { TswarmError } from "#base/errors.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { awaitTurn, LONGEST_DELAY_MS } from "#control-plane/volumes/await-turn.ts";
-import { policiesIn, policyOf, type ServicePolicy, tasksWith } from "#control-plane/volumes/copies.ts";
+import { policyOf, type ServicePolicy, tasksWith } from "#control-plane/volumes/copies.ts";
 import { type Delay, delayOf, delayUntilServing, withWait } from "#control-plane/volumes/hold.ts";
 import { type JobContext, write } from "#control-plane/volumes/job.ts";
 import { changeSeries } from "#control-plane/volumes/series.ts";
 import type { BackupSeries, Task } from "#proto/gen/types.ts";
 import { isLost } from "#proto/model/node.ts";
 import { isLive, isRunning, isStoppedForBackup } from "#proto/model/task.ts";
+import { allPoliciesIn } from "./policies.ts";
 import { backupHold } from "./stop-writers.ts";
 
 /** How long the present attempt of each series has waited under this leader (ms). It may lose its turn several times. */
@@ -44,7 +45,7 @@ export const awaitBackupTurn = async (context: JobContext, series: BackupSeries,
   await awaitTurn(context, {
     limitMs: LONGEST_DELAY_MS - earlierMs,
     delay() {
-      const delay = backupDelay(state, clock.now(), series, policyOf(state, policiesIn(state), series));
+      const delay = backupDelay(state, clock.now(), series, policyOf(state, allPoliciesIn(state), series));
       if (!delay?.isLasting) return delay;
       const { service, replicas } = delay.wait;
       const { name } = backupHold(state, series).tasks.find(({ serviceName }) => serviceName === service)!;

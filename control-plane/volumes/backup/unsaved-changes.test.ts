@@ -34,7 +34,10 @@ describe("the next backup of the state", () => {
   const setSchedule = (schedule) =>
     c.run((tx) => {
       const { spec } = tx.cluster();
-      tx.put("cluster", { ...tx.cluster(), spec: { ...spec, backup: { ...spec.backup, schedule } } });
+      tx.put("cluster", {
+        ...tx.cluster(),
+        spec: { ...spec, backup: { ...spec.backup, schedule, isUnscheduled: schedule === "" } },
+      });
       updateSeries(tx, now, () => false);
     });
 

@@ -3,7 +3,7 @@
 import { sameData } from "#base/same-data.ts";
 import type { ReadTx, StateEvent } from "#control-plane/state/types.ts";
 import type { BackupSeries } from "#proto/gen/types.ts";
-import { STATE_SERIES } from "#proto/model/backup.ts";
+import { clusterSchedule, STATE_SERIES } from "#proto/model/backup.ts";
 import { isInProgress } from "#proto/model/service.ts";
 import { changesDeployed, deployedDigest } from "./deployed.ts";
 
@@ -50,7 +50,7 @@ export const followUnsavedChanges = (state: ReadTx, monotonic: () => number): Un
   return {
     note(event) {
       const { table, object, previous } = event;
-      if (table === "task" || !state.cluster()?.spec?.backup?.schedule) return;
+      if (table === "task" || clusterSchedule(state.cluster()?.spec?.backup) === "") return;
       const hasNewSettings = table === "cluster" && !sameData(object.spec?.backup, previous?.spec?.backup);
       if (hasNewSettings || changesDeployed(event)) pending = changed();
       if (table !== "backup" || object.id === STATE_SERIES || !previous) return;

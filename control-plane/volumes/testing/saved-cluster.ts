@@ -1,7 +1,7 @@
 // A fake cluster with a repository for backups, whose nodes report the volumes that a test gives them.
 import { createFile } from "#control-plane/operations/secrets/files.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
-import { Cluster, type DeepPartial, type ServiceSpec, SharedFileSpec } from "#proto/gen/types.ts";
+import { type BackupSettings, Cluster, type DeepPartial, type ServiceSpec, SharedFileSpec } from "#proto/gen/types.ts";
 
 type Settings = DeepPartial<ServiceSpec>;
 
@@ -16,11 +16,17 @@ export const savedCluster = (nodes: number) => {
     const secret = { annotations: { name: "restic" }, secret: true, data: Buffer.from("RESTIC_PASSWORD=x") };
     createFile(tx, cluster.ctx, { spec: SharedFileSpec.fromPartial(secret) });
     const before = tx.cluster() ?? Cluster.fromPartial({ id: "cluster", spec: {} });
-    const backup = { repository: "/backups", secret: "restic", schedule: "" };
+    const backup = { repository: "/backups", secret: "restic", schedule: "", isUnscheduled: true };
     tx.put("cluster", { ...before, spec: { ...before.spec!, backup } });
   });
   return {
     ...cluster,
+    configure(settings: Partial<BackupSettings>): void {
+      cluster.run((tx) => {
+        const { spec, ...rest } = tx.cluster()!;
+        tx.put("cluster", { ...rest, spec: { ...spec!, backup: { ...spec!.backup!, ...settings } } });
+      });
+    },
     /** @param owners by volume, such as "db.1". Empty: it has none */
     report(id: string, owners: Readonly<Record<string, string>>): void {
       const volumeOwners = Object.entries(owners).flatMap(([volume, owner]) => {

@@ -45,14 +45,33 @@ const late = declareKind({
     ),
 });
 
-const MOST_IMAGES = 3;
+const MOST_NAMED = 3;
+
+const missing = declareKind({
+  code: "backup_missing",
+  severity: "wrong",
+  example: { subjects: [EXAMPLE.subject] },
+  title: ({ subjects }) =>
+    `${subjects.length === 1 ? "A volume has" : `${subjects.length} volumes have`} no backup yet`,
+  text: ({ subjects }) => `Until the first scheduled backup, a lost disk loses ${someOf(subjects, MOST_NAMED)}`,
+  remedy: () => "tsctl backup now",
+  find(cluster) {
+    // The others have a finding of their own.
+    const waiting = backupsOf(cluster).filter(
+      ({ unsavedSince, error, lateAt }) => unsavedSince !== undefined && !error && lateAt > cluster.now,
+    );
+    if (waiting.length === 0) return [];
+    const since = Math.min(...waiting.map(({ unsavedSince }) => unsavedSince!));
+    return [{ args: { subjects: waiting.map(({ subject }) => subject) }, since, about: ["events"] }];
+  },
+});
 
 const incomplete = declareKind({
   code: "backup_incomplete",
   severity: "wrong",
   example: { images: ["localhost/app:1 (from node2: the node is not ready)"] },
   title: () => "The last backup lacks images that services use",
-  text: ({ images }) => `A recovery would not bring back ${someOf(images, MOST_IMAGES)}. The next backup tries again`,
+  text: ({ images }) => `A recovery would not bring back ${someOf(images, MOST_NAMED)}. The next backup tries again`,
   remedy: () => "tsctl backup now",
   find: (cluster) =>
     backupsOf(cluster).flatMap(({ unsavedImages: images }) =>
@@ -135,6 +154,7 @@ const restoreWaits = declareKind({
 export const BACKUP_KINDS: readonly Kind[] = [
   failed,
   late,
+  missing,
   incomplete,
   notCleaned,
   damaged,

@@ -16,7 +16,6 @@ const DATA =
 
 /** What an empty value means, where the default is the risky choice. */
 const RISKS: readonly (readonly [path: RegExp, effect: string])[] = [
-  [/x-backup(\.schedule)?$/, "no backup is scheduled"],
   [/x-backup\.keep\.\w+$/, "this rule keeps no snapshot"],
   [/x-backup\.before$/, "no command runs before a backup"],
   [/x-canary$/, "updates have no canary"],

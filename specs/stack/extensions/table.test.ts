@@ -15,7 +15,16 @@ const FILE = {
       healthcheck: { test: "true" },
       logging: { driver: "journald" },
       ports: [{ target: 80 }],
-      volumes: [{ type: "volume", source: "a", target: "/a", read_only: true, volume: {} }],
+      volumes: [
+        {
+          type: "volume",
+          source: "a",
+          target: "/a",
+          read_only: true,
+          volume: {},
+          "x-backup": { keep: { last: 1, daily: 7 } },
+        },
+      ],
       networks: { a: {} },
       secrets: [{ source: "a" }],
       configs: [{ source: "a" }],

@@ -49,6 +49,8 @@ const MAPPINGS: readonly Mapping[] = [
   { path: "services.*.secrets", keys: namesOf(USED_FILE), place: "in an item of a service's secrets" },
   { path: "services.*.configs", keys: namesOf(USED_FILE), place: "in an item of its configs" },
   { path: "services.*.volumes", keys: namesOf(MOUNT), place: "in an item of a service's volumes" },
+  { path: "services.*.volumes.x-backup", keys: namesOf(BACKUP) },
+  { path: "services.*.volumes.x-backup.keep", keys: namesOf(RETENTION) },
   { path: "networks.*", keys: namesOf(NETWORK), place: "in a network" },
   { path: "networks.*.x-policy", keys: namesOf(NETWORK_POLICY) },
   { path: "volumes.*", keys: namesOf(VOLUME), place: "directly in a volume of the top-level volumes" },

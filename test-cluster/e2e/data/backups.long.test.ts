@@ -85,7 +85,7 @@ describe("the backup of a volume", function () {
     cluster = await startCluster("backups", 175, 5, 3);
     storage = folderStorage(cluster);
     at(`secret create restic ${storage.secretFile}`);
-    at(`cluster update --backup-repository ${storage.url} --backup-secret restic`);
+    at(`cluster update --backup-repository ${storage.url} --backup-secret restic --backup-schedule none`);
     deploy({});
     writeFileSync(join(volumesDir(task().Node), "data/_data/large"), randomBytes(48 << 20));
   });

@@ -21,7 +21,9 @@ describe("the state of a cluster that has changed", function () {
   it("is saved after a volume, and pushes out only snapshots of its own kind", async () => {
     at(`secret create restic ${storage.secretFile}`);
     at("service create --name db --mount type=volume,source=data,target=/data localhost/tools:1 sleep infinity");
-    at(`cluster update --backup-repository ${storage.url} --backup-secret restic --backup-images=false`);
+    at(
+      `cluster update --backup-repository ${storage.url} --backup-secret restic --backup-schedule none --backup-images=false`,
+    );
     at("backup now");
     const [{ id, tags }] = tagged("series=cluster");
     const extra = [...tags.filter((tag) => !tag.startsWith("created=")), "unscheduled=true"].join();

@@ -18,6 +18,7 @@ services:
     deploy: { update_config: { monitor: 100ms } }
 volumes:
   cache:
+    x-backup: false
   data:
     name: data
     x-backup: { schedule: "0 3 1 1 *", consistent: none }
@@ -85,7 +86,9 @@ describe("a damaged repository", function () {
   it("is sound at first", () => {
     expect(states()).to.include({ repository: "missing", state: "unsaved", data: "unsaved" });
     at(`secret create restic ${storage.secretFile}`);
-    at(`cluster update --backup-repository ${storage.url} --backup-secret restic --backup-retention=false`);
+    at(
+      `cluster update --backup-repository ${storage.url} --backup-secret restic --backup-schedule none --backup-retention=false`,
+    );
     saveData();
     pack = largestPack(storage.url);
     expect(refusal("backup verify")).to.include("the cluster's state: it has no snapshot");

@@ -72,7 +72,7 @@ const SHOP = {
   volumes: {
     data: { "x-backup": { schedule: "0 3 1 1 *" } },
     uploads: { labels: { "tswarm.same-node": "true" }, "x-backup": { schedule: "0 3 1 1 *", consistent: "none" } },
-    cache: {},
+    cache: { "x-backup": false },
   },
 };
 
@@ -182,7 +182,7 @@ describe("tsctl host restore", function () {
     );
     storage = folderStorage(cluster);
     on("node1", `secret create restic ${storage.secretFile}`);
-    on("node1", `cluster update --backup-repository ${storage.url} --backup-secret restic`);
+    on("node1", `cluster update --backup-repository ${storage.url} --backup-secret restic --backup-schedule none`);
     token = on(
       "node1",
       `user create ci --role deployer --stack shop --allow-host shop.test --allow-image ${BASE}`,

@@ -52,7 +52,7 @@ describe("the jobs for volumes", function () {
     cluster = await startCluster("jobs", 141, 3, 1);
     storage = folderStorage(cluster);
     for (const name of ["restic", "key"]) at(`secret create ${name} ${storage.secretFile}`);
-    at(`cluster update --backup-repository ${storage.url} --backup-secret restic`);
+    at(`cluster update --backup-repository ${storage.url} --backup-secret restic --backup-schedule none`);
     deploy("b", { before: "touch /data/dump" });
   });
   after(async () => {
@@ -63,7 +63,11 @@ describe("the jobs for volumes", function () {
   it("save another stack's volume while a command hangs, and end it on request", async () => {
     const command = await hang();
     expect(at("backup now --timeout 60s b_data")).to.include("Saved");
-    await eventually("there is a finding", 60_000, () => at("status").includes("tsctl backup cancel a_data"));
+    await eventually("there is a finding", 60_000, async () => {
+      const status = start("status");
+      await status.exit;
+      return status.text().includes("tsctl backup cancel a_data");
+    });
     at("backup cancel a_data");
     expect(await command.exit).to.equal(1);
     expect(command.text()).to.include("it was cancelled");

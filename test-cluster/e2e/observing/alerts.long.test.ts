@@ -82,7 +82,9 @@ describe("alerts of a real cluster", function () {
     storage = folderStorage(cluster);
     at(`secret create restic ${storage.secretFile}`);
     at(`secret create tls ${await certificate(1)}`);
-    at(`cluster update --backup-repository ${storage.url} --backup-secret restic --backup-images=false`);
+    at(
+      `cluster update --backup-repository ${storage.url} --backup-secret restic --backup-schedule none --backup-images=false`,
+    );
     at("node update --availability pause node4");
     const server = { image: IMAGE, command: "httpd -f -vv -h /etc", init: true };
     const stack = {

@@ -10,7 +10,7 @@ export const setRepository = (tx: Tx, ctx: WriteContext): void => {
   const secret = { annotations: { name: "restic" }, secret: true, data: Buffer.from("RESTIC_PASSWORD=simulated") };
   createFile(tx, ctx, { spec: SharedFileSpec.fromPartial(secret) });
   const cluster = tx.cluster()!;
-  const backup = { repository: "/simulated", secret: "restic", schedule: "" };
+  const backup = { repository: "/simulated", secret: "restic", schedule: "", isUnscheduled: true };
   tx.put("cluster", { ...cluster, spec: { ...cluster.spec!, backup } });
 };
 
