@@ -17,3 +17,12 @@ export const mountPoints = (prefix: string): string[] => {
 };
 
 export const isMounted = (target: string): boolean => mountPoints(target).includes(target);
+
+/** Returns the mount points of the filesystems whose type is accepted. */
+export const mountsOfTypes = (accepts: (type: string) => boolean): string[] =>
+  readFileSync("/proc/self/mountinfo", "utf8")
+    .split("\n")
+    .flatMap((line) => {
+      const [mount = "", filesystem] = line.split(" - ");
+      return filesystem && accepts(filesystem.split(" ")[0]!) ? unescapeField(mount.split(" ")[4]!) : [];
+    });

@@ -11,6 +11,7 @@ export const MS_NOEXEC = 0x8;
 export const MS_REMOUNT = 0x20;
 export const MS_NOSYMFOLLOW = 0x100;
 export const MS_BIND = 0x1000;
+export const MS_REC = 0x4000;
 export const MS_PRIVATE = 0x4_0000;
 
 export const MNT_DETACH = 0x2;

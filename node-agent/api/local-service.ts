@@ -12,6 +12,7 @@ import type { Builder } from "#node-agent/build/build-image.ts";
 import type { BuildNetworks } from "#node-agent/build/build-network.ts";
 import type { ClusterNode } from "#node-agent/cluster/membership/cluster-node.ts";
 import { detectCgroups } from "#node-agent/containers/runtime/cgroup.ts";
+import type { VolumeReports } from "#node-agent/reports/description/volume-reports.ts";
 import { type DiskOptions, imageUse, manageDisk } from "#node-agent/reports/usage/disk.ts";
 import { writtenBytes } from "#node-agent/reports/usage/written-bytes.ts";
 import { checkPlatform } from "#node-agent/storage/images/platform.ts";
@@ -35,7 +36,8 @@ export type LocalOptions = {
   readonly registry: Registry;
   readonly builder: Builder;
   readonly tags: TagReports;
-  readonly volumes: Pick<Volumes, "list" | "create" | "fill" | "remove" | "watch">;
+  readonly volumes: Pick<Volumes, "list" | "create" | "fill" | "remove" | "watch"> &
+    Pick<VolumeReports, "refuseIfNamed">;
   readonly description: () => Promise<NodeDescription>;
   readonly tasks: Pick<TaskRunner, "running">;
   readonly containers: Pick<ContainerFeed, "list" | "watch">;
@@ -134,6 +136,7 @@ export const createLocalService = (
   },
   watchVolumes: (_request, { signal }) => volumes.watch(signal),
   async removeVolume({ name }) {
+    await volumes.refuseIfNamed(name);
     await volumes.remove(name);
     return {};
   },

@@ -65,17 +65,22 @@ export const dataNameOf = (volume: string): string | undefined => /^([^.]+)\.\d+
 /** The tasks of a job end anyway, so they get no volumes of their own. They have no `prefix`. */
 type Scope = { readonly prefix: string | undefined; readonly imageVolumes: readonly string[] };
 
-const boundPath = ({ driverOpts: { o = "", device = "" } }: Mount): string =>
+/** The folder of the host that a volume with these driver options stands for, or "". */
+export const boundPath = ({ o = "", device = "" }: Mount["driverOpts"]): string =>
   /(^|,)r?bind(,|$)/.test(o) ? device : "";
+
+/** Whether the files of a volume are in a folder of its node. */
+export const isMovable = ({ driverOpts }: Pick<Mount, "driverOpts">): boolean =>
+  Object.keys(driverOpts).length === 0 || boundPath(driverOpts) !== "";
 
 const asData = (mount: Mount, prefix: string | undefined): DataMount | undefined => {
   const { type, source, target, readOnly } = mount;
-  if (isLocalVolume(mount)) return { ...mount, kind: "named", hostPath: boundPath(mount) };
+  if (isLocalVolume(mount)) return { ...mount, kind: "named", hostPath: boundPath(mount.driverOpts) };
   if (isDataBind(mount) && !mount.sameOnAllNodes)
     return { ...mount, source: derivedName(BIND_PREFIX, source), kind: "bind", hostPath: source };
   if (type !== "volume" || source !== "" || readOnly || prefix === undefined || isScratch(target)) return undefined;
   const named = { ...mount, source: derivedName(prefix, target) };
-  return isLocalVolume(named) ? { ...named, kind: "anonymous", hostPath: boundPath(mount) } : undefined;
+  return isLocalVolume(named) ? { ...named, kind: "anonymous", hostPath: boundPath(mount.driverOpts) } : undefined;
 };
 
 /** Whether the path is this folder, or in it. */
@@ -158,6 +163,9 @@ export const dataOfService = ({ spec, data }: ServiceData): readonly DataMount[]
     imageVolumes,
   });
 };
+
+/** Whether the spec has no name for the volume. */
+export const isUnnamed = ({ kind }: DataMount): boolean => kind === "anonymous" || kind === "image";
 
 export const isWritable = ({ readOnly }: Mount): boolean => !readOnly;
 

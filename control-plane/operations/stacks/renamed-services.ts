@@ -4,15 +4,13 @@
 import { fieldError } from "#base/errors.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { Service } from "#proto/gen/types.ts";
-import { type DataMount, dataNameOfService, dataOfService, isWritable } from "#proto/model/data.ts";
+import { type DataMount, dataNameOfService, dataOfService, isUnnamed, isWritable } from "#proto/model/data.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";
 import { withoutDigest } from "#proto/model/used-images.ts";
 import { splitName } from "#specs/image-filters.ts";
 
 const repositoryOf = ({ spec }: Service): string => splitName(withoutDigest(spec!.task!.container!.image)).repository;
-
-const isUnnamed = ({ kind }: DataMount): boolean => kind === "anonymous" || kind === "image";
 
 /** The data of `former` that `next` means too. Without a name for it, the image must say that both are the same program. */
 const commonData = (former: Service, next: Service): DataMount | undefined => {

@@ -12,6 +12,7 @@ import { type Obstacle, obstacleOf, type Route, withCompanions } from "#control-
 import type { MoveVolumeRequest, Volume } from "#proto/gen/control.ts";
 import { MovePhase, type Node, VolumeMove } from "#proto/gen/types.ts";
 import { isUnfinished } from "#proto/model/backup.ts";
+import { isMovable } from "#proto/model/data.ts";
 import { isReady } from "#proto/model/node.ts";
 import { nodeName, nodeNameOr } from "#proto/model/object-names.ts";
 import { isLive } from "#proto/model/task.ts";
@@ -109,12 +110,12 @@ const sourceOf = (tx: ReadTx, name: string, copies: readonly Volume[]): Node => 
     const nodes = copies.map(({ hostname }) => hostname).join(", ");
     throw fieldError("conflict", "volume", `${name} is on several nodes: ${nodes}`, "Choose one with --from");
   }
-  if (Object.keys(copy.driverOpts).length > 0)
+  if (!isMovable(copy))
     throw fieldError(
       "invalid",
       "volume",
-      `${name} has driver options, so its files are not kept on a node`,
-      "Its tasks can run on any node",
+      `${name} has driver options, so its files are on a server or a device`,
+      "Mount that on the other node",
     );
   const node = resolveNode(tx, copy.nodeId);
   if (isReady(node)) return node;
@@ -176,7 +177,7 @@ export const moveVolume = (
     if (leaving === undefined) return undefined;
     throw fieldError("conflict", "volume", movingText(tx, leaving), "Wait until that has ended, or use --cancel");
   }
-  const own = found.filter(({ nodeId, driverOpts }) => nodeId === source.id && Object.keys(driverOpts).length === 0);
+  const own = found.filter((volume) => volume.nodeId === source.id && isMovable(volume));
   const volumes = withCompanions(tx, source.id, name, new Set(own.map((volume) => volume.name)));
   const obstacles: Obstacle[] = [];
   const nodeIds = (to ? [to] : otherNodes(tx, source)).map(({ id }) => id);

@@ -52,7 +52,10 @@ export const connectVolumes = (
   options: Omit<TaskVolumesOptions, "onChange">,
   membership: Membership,
   describe: () => Promise<void>,
-): { readonly volumes: Volumes & Pick<VolumeReports, "isUnreported">; readonly volumeReports: VolumeReports } => {
+): {
+  readonly volumes: Volumes & Pick<VolumeReports, "isUnreported" | "refuseIfNamed">;
+  readonly volumeReports: VolumeReports;
+} => {
   const { tasks, logger } = options;
   const volumes: Volumes = withReports(
     (name) => volumeReports.changed(name),
@@ -72,7 +75,11 @@ export const connectVolumes = (
   });
   followFolders(options.dir, volumes, volumeReports, logger);
   return {
-    volumes: { ...volumes, isUnreported: (name, wake) => volumeReports.isUnreported(name, wake) },
+    volumes: {
+      ...volumes,
+      isUnreported: (name, wake) => volumeReports.isUnreported(name, wake),
+      refuseIfNamed: (name) => volumeReports.refuseIfNamed(name),
+    },
     volumeReports,
   };
 };

@@ -17,9 +17,11 @@ import { byImportance, limitLists } from "#node-agent/reports/description/limit-
 import type { NodeHealth } from "#node-agent/reports/health/node-health.ts";
 import { imageUse } from "#node-agent/reports/usage/disk.ts";
 import type { ImageStore } from "#node-agent/storage/images/store.ts";
+import { networkMounts } from "#node-agent/storage/volumes/host-paths.ts";
 import type { Volumes } from "#node-agent/storage/volumes/volumes.ts";
 import type { TaskRunner } from "#node-agent/tasks/reconcile/task-runner.ts";
 import { type HostPort, type NodeDescription, PortProtocol } from "#proto/gen/types.ts";
+import { isInside } from "#proto/model/data.ts";
 import { CLUSTER_VERSION } from "#proto/versions.ts";
 import { describeVolumes } from "./described-volumes.ts";
 import { localVolumesOf } from "./reported-volumes.ts";
@@ -51,7 +53,7 @@ export type DescribeNodeOptions = {
   readonly images: ImageStore;
   readonly tasks: Pick<TaskRunner, "holders">;
   readonly volumes: Pick<Volumes, "inventory">;
-  readonly config: Pick<AgentConfig, "hostname" | "labels" | "genericResources" | "transitRange">;
+  readonly config: Pick<AgentConfig, "hostname" | "dataDir" | "labels" | "genericResources" | "transitRange">;
   /** The pid of the first process of each container. */
   readonly containers: readonly number[];
   readonly network: Pick<NetworkParts<HostProxy>, "host" | "proxy" | "capabilities" | "tunnels">;
@@ -90,6 +92,7 @@ export const describeNode = ({
     engineLabels: { ...config.labels },
     images: byImportance(images.describe(), imageUse({ tasks: [...tasks.holders()] })),
     ...describeVolumes(volumes.inventory.records, localVolumesOf(tasks.holders())),
+    networkMounts: { paths: networkMounts().filter((path) => !isInside(path, config.dataDir)) },
     // Managers keep networks out of the default transit range by themselves.
     routes: hostRoutes(null, (ifname) => isOwnLink(host.inputs.view, ifname)).concat(config.transitRange ?? []),
     addresses: [...host.addresses()],

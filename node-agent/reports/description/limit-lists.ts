@@ -28,5 +28,6 @@ export const limitLists = <T extends Omit<NodeDescription, "componentErrors">>(d
   images: firstOf(description.images.map((image) => ({ ...image, names: image.names.slice(0, MOST_NAMES) }))),
   routes: firstOf(description.routes),
   ...(description.addresses && { addresses: firstOf(description.addresses) }),
+  ...(description.networkMounts && { networkMounts: { paths: firstOf(description.networkMounts.paths) } }),
   hostPorts: firstOf(description.hostPorts),
 });

@@ -1,6 +1,6 @@
 // Reports the volumes of this node, and lets tasks wait until the managers know them (docs/design/volume-records.md).
 import type { Clock } from "#base/clock.ts";
-import { TswarmError } from "#base/errors.ts";
+import { fieldError, TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
 import { RecordSync, type SyncResult } from "#node-agent/cluster/session/record-sync.ts";
 import { RecordVolumesRequest, type RecordVolumesResponse } from "#proto/gen/dispatcher.ts";
@@ -89,11 +89,33 @@ export class VolumeReports {
       throw new TswarmError("unavailable", "the node has failed to report its volumes");
   }
 
+  /** Throws `conflict` if a service names the volume, or if one has used it and the managers can't be asked. */
+  async refuseIfNamed(name: string): Promise<void> {
+    const { volumes, isExpected, record } = this.#options;
+    if (!isExpected(name) && !volumes().get(name)?.owners.length) return;
+    const request = RecordVolumesRequest.fromPartial({ isNeeded: true, askUsers: [name] });
+    const services = (
+      await Promise.resolve(request)
+        .then(record)
+        .catch(() => undefined)
+    )?.users?.services.map(({ service }) => service);
+    if (services?.length === 0) return;
+    const user = services
+      ? `is in use by service ${services.join(", ")}`
+      : "may be in use by a service, and no manager answers";
+    throw fieldError(
+      "conflict",
+      "volume",
+      `${name} ${user}`,
+      `To delete its data anyway: tsctl volume rm --force ${name}`,
+    );
+  }
+
   /** Whether the managers may not know that this node has the volume's files. If so, the next report calls `wake`. */
   isUnreported(name: string, wake: () => void): boolean {
     const { volumes, isExpected } = this.#options;
     const record = volumes().get(name);
-    if (record === undefined || record.hasOptions || this.#known.has(name) || isExpected(name)) return false;
+    if (record === undefined || this.#known.has(name) || isExpected(name)) return false;
     this.#waiters.add(wake);
     return true;
   }

@@ -1,5 +1,6 @@
 // Reads the fields of an OCI image configuration (config.md of the image-spec) that containers need. Docker's
 // configuration is a superset.
+import { posix } from "node:path";
 import { fieldError } from "#base/errors.ts";
 import type { HealthCheck } from "#proto/gen/types.ts";
 import { isDigest } from "./reference.ts";
@@ -14,6 +15,8 @@ export type OciImageConfig = {
   readonly labels: Readonly<Record<string, string>>;
   /** Such as "80/tcp". */
   readonly exposedPorts: readonly string[];
+  /** The absolute paths of VOLUME. */
+  readonly volumes: readonly string[];
   /** HEALTHCHECK of the Dockerfile. */
   readonly healthCheck: HealthCheck | undefined;
 };
@@ -58,6 +61,7 @@ export const parseImageConfig = (bytes: Uint8Array, where: string): ImageConfigF
       stopSignal: asString(config.StopSignal),
       labels: Object.fromEntries(Object.entries(asObject(config.Labels)).map(([k, v]) => [k, asString(v)])),
       exposedPorts: Object.keys(asObject(config.ExposedPorts)),
+      volumes: [...new Set(Object.keys(asObject(config.Volumes)).map((path) => posix.resolve("/", path)))],
       healthCheck: config.Healthcheck === undefined ? undefined : asHealthCheck(asObject(config.Healthcheck)),
     },
     diffIds,

@@ -126,6 +126,7 @@ describe("image store", () => {
       env: ["A=1"],
       workdir: "/tmp",
       exposedPorts: ["80/tcp"],
+      volumes: [],
       healthCheck: HealthCheck.fromPartial({ test: ["CMD", "check"], intervalMs: 1_500, retries: 2 }),
     });
     expect(store.resolve(image.digest.slice(7, 19))!.digest).to.equal(image.digest);

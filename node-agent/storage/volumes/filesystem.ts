@@ -1,10 +1,12 @@
 // Mounts the filesystems of volumes with driver options. mount(2) can hang for minutes, for example when an NFS server
 // is down. So programs of util-linux call it, which the agent gives up after a while.
-import { readFileSync, rmSync, writeFileSync } from "node:fs";
+
+import { rmSync, writeFileSync } from "node:fs";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { lookUpHost } from "#base/linux/look-up-host.ts";
-import { escapeField, isMounted, mountPoints, unescapeField } from "#base/linux/mount-table.ts";
+import { escapeField, isMounted, mountPoints, mountsOfTypes } from "#base/linux/mount-table.ts";
 import { runProgram } from "#base/linux/program.ts";
+import { isInside } from "#proto/model/data.ts";
 
 /** Type, device and mount options of a filesystem. Empty: the volume's files are in its folder. */
 export type DriverOptions = Readonly<Record<string, string>>;
@@ -51,14 +53,7 @@ const REMOTE_TYPE = /^(?:nfs|cifs|smb|ceph|9p|afs|lustre|virtiofs|fuse)/;
  * too, and keep other containers from being created.
  */
 export const checkBindSource = async (source: string): Promise<void> => {
-  const isRemote = readFileSync("/proc/self/mountinfo", "utf8")
-    .split("\n")
-    .some((line) => {
-      const [mount = "", filesystem = ""] = line.split(" - ");
-      if (!REMOTE_TYPE.test(filesystem)) return false;
-      const point = unescapeField(mount.split(" ")[4]!);
-      return source === point || source.startsWith(`${point}/`);
-    });
+  const isRemote = mountsOfTypes((type) => REMOTE_TYPE.test(type)).some((point) => isInside(source, point));
   if (isRemote) await statFilesystem(`bind mount: the filesystem of ${source} does not work`, source);
 };
 

@@ -8,6 +8,7 @@ import { attempt } from "#base/attempt.ts";
 import { fieldError } from "#base/errors.ts";
 import { isMounted, mountPoints } from "#base/linux/mount-table.ts";
 import { listFolder } from "#base/node/files.ts";
+import { hasHostFiles } from "#node-agent/storage/volumes/host-paths.ts";
 import { Marks } from "#node-agent/storage/volumes/marks.ts";
 import {
   DATA,
@@ -21,6 +22,8 @@ import { VolumeRecord } from "#proto/gen/types.ts";
 import { lossRemedy } from "#proto/model/lost-data.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
 import { isVolumeName } from "#specs/container/mount-text.ts";
+
+const hasAnyFiles = (folder: string): boolean => hasOwnFiles(folder) || hasHostFiles(readSpec(folder));
 
 export class Inventory {
   readonly #dir: string;
@@ -148,7 +151,7 @@ export class Inventory {
     const isExpected = this.#expected.has(name);
     // The server of another filesystem may be down.
     const isOtherFilesystem = mounts.includes(folder);
-    const hasFiles = () => (isOtherFilesystem ? this.#hadFiles.get(name) : attempt(() => hasOwnFiles(folder)));
+    const hasFiles = () => (isOtherFilesystem ? this.#hadFiles.get(name) : attempt(() => hasAnyFiles(folder)));
     const isElsewhere = this.#hasDisk(name, mounts) ? isExpected && this.#offDisks.has(name) : this.#onDisks.has(name);
     const isMissing = isElsewhere || (isExpected && hasFiles() === false);
     if (isMissing || isOtherFilesystem) return VolumeRecord.fromPartial({ name, isMissing });

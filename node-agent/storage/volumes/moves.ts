@@ -11,8 +11,10 @@ import { removeFolders } from "#base/linux/remove-folders.ts";
 import { readTextIfExists, syncFolder, writeFileDurably } from "#base/node/files.ts";
 import { BOOT_ID } from "#node-agent/containers/runtime/container-record.ts";
 import { refuseMounts } from "#node-agent/storage/volumes/filesystem.ts";
+import { refuseOccupied } from "#node-agent/storage/volumes/host-paths.ts";
 import { type ClaimRoom, measure, type Progress } from "#node-agent/storage/volumes/room.ts";
 import { distrustChangedFiles, type Link, receiveFolder, sendFolder } from "#node-agent/storage/volumes/rsync.ts";
+import { openFiles, viewForMove } from "#node-agent/storage/volumes/volume-files.ts";
 import {
   checkVolumeName,
   filesPath,
@@ -20,6 +22,7 @@ import {
   isVolume,
   lastUse,
   MOVE_RECORD,
+  readSpec,
 } from "#node-agent/storage/volumes/volume-folder.ts";
 
 export type Moved = { readonly moveId: string; readonly volume: string };
@@ -110,15 +113,16 @@ export const createVolumeMoves = ({
         const { volume } = moved;
         refuseMounts(folder);
         requireFiles(volume);
-        if (!hasOwnFiles(folder))
-          throw fieldError("not_found", "volume", `the source has no files of ${volume}`, "See `tsctl volume ls`");
         if (isLast) await untilUnused(volume);
         const [usedAt, beganAt] = [lastUse(folder), Date.now()];
+        using files = await openFiles(dir, volume);
+        using view = files.isElsewhere ? viewForMove(dir, volume, files.path) : undefined;
+        const sent = view?.path ?? folder;
         // The next write to a mapped page then changes the time of its file.
-        if (!isLast) await syncFilesystem(folder);
+        if (!isLast) await syncFilesystem(files.path);
         // The tasks are down during the last pass, which adds little to the one before.
-        const bytes = isLast ? 0 : await measure(folder, "space", signal);
-        await sendFolder(folder, runDir, await connect({ beganAt, bytes }));
+        const bytes = isLast ? 0 : await measure(sent, "space", signal);
+        await sendFolder(sent, runDir, await connect({ beganAt, bytes }));
         if (isLast && lastUse(folder) !== usedAt)
           throw fieldError("conflict", "volume", `${volume} was used or removed meanwhile`, "Try again");
       }),
@@ -133,6 +137,9 @@ export const createVolumeMoves = ({
         writeFileDurably(join(incoming, MOVE_RECORD), JSON.stringify(record));
         const problem = await receiveFolder(incoming, MOVE_RECORD, link);
         await syncFilesystem(incoming);
+        const origin = attempt(() => readSpec(incoming)?.origin);
+        if (origin)
+          await refuseOccupied(moved.volume, origin, "Rename that path on the destination, or choose another node");
         return problem;
       }),
     adopt: (moved) =>

@@ -153,11 +153,17 @@ export const receiveFolder = async (folder: string, kept: string, link: Link): P
   return problemOf(await runRsync(args, [], link, false));
 };
 
-/** Makes a folder equal to another one of this node. Returns like `receiveFolder`. */
-export const copyFolder = async (from: string, to: string, signal: AbortSignal): Promise<string> => {
+/** Makes a folder equal to another one of this node. Returns like `receiveFolder`. @param linked its files are linked if they are the same */
+export const copyFolder = async (from: string, to: string, signal: AbortSignal, linked?: string): Promise<string> => {
   requireRsync();
   // With --inplace, rsync would write through hard links that the source no longer has.
-  const argv = asBackgroundJob("KILL", ["rsync", ...EXACT, `${from}/`, `${to}/`]);
+  const argv = asBackgroundJob("KILL", [
+    "rsync",
+    ...EXACT,
+    ...(linked ? [`--link-dest=${linked}`] : []),
+    `${from}/`,
+    `${to}/`,
+  ]);
   const { code, stderr } = await captureProgram(argv, { signal });
   signal.throwIfAborted();
   return problemOf({ code, errors: cleanMessage(stderr) || `rsync has ended with exit code ${code}` });

@@ -10,6 +10,7 @@ import {
   MS_BIND,
   MS_NOSYMFOLLOW,
   MS_RDONLY,
+  MS_REC,
   MS_REMOUNT,
   mount,
   UMOUNT_NOFOLLOW,
@@ -24,7 +25,8 @@ import { DATA } from "#node-agent/storage/volumes/volume-folder.ts";
 const PREFIX = ".subpath-";
 const VIEW_PREFIX = ".view-";
 const FOLDER = "folder";
-const FILE = "file";
+/** In the snapshots and archives of a bind mount of one file, that file has this name too. */
+export const SINGLE_FILE = ".tswarm-file";
 
 /** Unmounts a part. Never deletes recursively, because that would delete the volume's files if it was still mounted. */
 const release = (place: string): void => {
@@ -67,7 +69,7 @@ export const mountSubpath = async (
   const place = mkdtempSync(join(dir, PREFIX));
   try {
     const isFolder = fstatSync(part).isDirectory();
-    const path = join(place, isFolder ? FOLDER : FILE);
+    const path = join(place, isFolder ? FOLDER : SINGLE_FILE);
     if (isFolder) mkdirSync(path);
     else writeFileSync(path, "");
     mount(`/proc/self/fd/${part}`, path, "", MS_BIND, "");
@@ -88,7 +90,7 @@ export const mountView = (dir: string, volume: string, files: string): Disposabl
   const path = join(dir, `${VIEW_PREFIX}${volume}`.slice(0, 255));
   mkdirSync(join(path, DATA), { recursive: true });
   try {
-    mount(files, join(path, DATA), "", MS_BIND, "");
+    mount(files, join(path, DATA), "", MS_BIND | MS_REC, "");
     mount("", join(path, DATA), "", MS_REMOUNT | MS_BIND | MS_RDONLY | MS_NOSYMFOLLOW, "");
     return { path, [Symbol.dispose]: () => release(path) };
   } catch (error) {

@@ -3,35 +3,23 @@
 
 import { existsSync, mkdirSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { isDeepStrictEqual } from "node:util";
-import { fieldError } from "#base/errors.ts";
-import { isMounted } from "#base/linux/mount-table.ts";
 import type { Logger } from "#base/log.ts";
-import {
-  checkBindSource,
-  checkFilesystem,
-  type DriverOptions,
-  mountFilesystem,
-  unmountFilesystem,
-} from "#node-agent/storage/volumes/filesystem.ts";
-import { createFiles, fillIfEmpty, type ImageFolder } from "#node-agent/storage/volumes/image-files.ts";
-import { ownerWarning, withOwner } from "#node-agent/storage/volumes/owners.ts";
+import { followContainers } from "#node-agent/storage/volumes/container-files.ts";
+import { unmountFilesystem } from "#node-agent/storage/volumes/filesystem.ts";
+import { createFiles, type ImageFolder } from "#node-agent/storage/volumes/image-files.ts";
+import { ownerWarning } from "#node-agent/storage/volumes/owners.ts";
+import { renew, stagingOf } from "#node-agent/storage/volumes/pristine-volumes.ts";
 import { mountSubpath, releaseSubpaths } from "#node-agent/storage/volumes/subpath.ts";
 import {
-  checkVolumeName,
   filesPath,
   hasOptions,
   hasOwnFiles,
-  markUsed,
   mountedFilesystems,
   ownersOf,
-  readSpec,
-  type VolumeSpec,
-  writeSpec,
 } from "#node-agent/storage/volumes/volume-folder.ts";
+import { hasSource, imageOf, recordUse, VolumeOpener } from "#node-agent/storage/volumes/volume-opener.ts";
 import type { Mount, Task } from "#proto/gen/types.ts";
-import { writtenVolumes } from "#proto/model/data.ts";
-import { STACK_LABEL } from "#proto/model/object-names.ts";
+import { dataOf, isUnnamed, writtenVolumes } from "#proto/model/data.ts";
 import { isStandalone } from "#proto/model/task.ts";
 import { withDefaultPropagation } from "#specs/container/bind-mounts.ts";
 import { ownSocketFor } from "./api-sockets.ts";
@@ -50,11 +38,19 @@ export type TaskVolumes = {
   check(task: Task): Promise<void>;
   /**
    * Creates and mounts the volumes of a task.
-   * @param taskDir the folder for volumes without a name, which is removed with the task
+   * @param taskDir the folder for volumes that hold no data, which is removed with the task
    * @param rootfs the root of the container's filesystem, which must be mounted
    * @param seeds by target: the folders whose files empty volumes get instead of the image's
    */
   prepare(task: Task, taskDir: string, rootfs: string, seeds?: ReadonlyMap<string, string>): Promise<PreparedMounts>;
+  /** Call it before the container starts, when the former task of its replica has ended. */
+  starting(task: Task, taskDir: string): Promise<void>;
+  /** Records the data of a container that exists already. Returns false if a volume has the files of another container. */
+  adopt(task: Task, taskDir: string): Promise<boolean>;
+  /** Gives volumes the files that an ended container has in its own folders. @param mountRootfs called first if there are any */
+  collect(task: Task, taskDir: string, mountRootfs: () => Promise<void>): Promise<void>;
+  /** Whether the container of another task still has the files of this task's volumes. If so, `collect` calls `wake`. */
+  awaitsFiles(task: Task, wake: () => void): boolean;
   /** Records that the cluster stops the task: its files are newer than those of other nodes. Await it before reporting the end. */
   stopping(task: Task): Promise<void> | void;
   /** Unmounts the filesystems that no task uses any more. The task must no longer be one of `tasks`. */
@@ -75,8 +71,10 @@ export type TaskVolumesOptions = {
   readonly logger: Logger;
 };
 
-const volumesOf = ({ spec }: Task): Mount[] =>
-  (spec?.container?.mounts ?? []).filter(({ type, source }) => type === "volume" && source !== "");
+const volumesOf = (task: Task): Mount[] => [
+  ...(task.spec?.container?.mounts ?? []).filter(({ type, source }) => type === "volume" && source !== ""),
+  ...dataOf(task).filter(({ kind }) => kind !== "named"),
+];
 
 /** The mounts of a volume by these tasks. */
 const mountsOf = (name: string, tasks: readonly Task[]): Mount[] =>
@@ -85,45 +83,6 @@ const mountsOf = (name: string, tasks: readonly Task[]): Mount[] =>
 /** The names of the tasks that use a volume. */
 export const usersOf = (name: string, tasks: readonly Task[]): string[] =>
   tasks.filter((task) => mountsOf(name, [task]).length > 0).map((task) => task.name);
-
-/** Whether the source of a bind mount exists. Throws `invalid`, in Docker's words, if it does not and may not be created. */
-const hasSource = async ({ source, createSource }: Mount): Promise<boolean> => {
-  await checkBindSource(source);
-  const exists = existsSync(source);
-  if (exists || createSource) return exists;
-  const reason = `bind source path does not exist: ${source}`;
-  throw fieldError("invalid", 'invalid mount config for type "bind"', reason, "Create it on the node, or use a volume");
-};
-
-/** Only the scheduler needs the time and the owners, so an error must not prevent that a task starts or stops. */
-const recordUse = ({ dir, onChange, logger }: TaskVolumesOptions, name: string, task: Task): void => {
-  const folder = join(dir, name);
-  // The server of a mounted filesystem may be down.
-  if (isMounted(folder)) return;
-  try {
-    markUsed(folder);
-    const spec = readSpec(folder);
-    if (spec === undefined || hasOptions(spec.driverOpts)) return;
-    const before = spec.owners ?? [];
-    const owners = withOwner(before, name, task);
-    if (owners === before) return;
-    writeSpec(folder, { ...spec, owners });
-    onChange(name);
-  } catch (error) {
-    logger.warn("failed to record the use of a volume", { folder, error });
-  }
-};
-
-/** Like `readSpec`. A damaged file counts as missing if it is known where the volume's files are. */
-const usableSpec = (folder: string, { driverOpts }: Mount, logger: Logger): VolumeSpec | undefined => {
-  try {
-    return readSpec(folder);
-  } catch (error) {
-    if (hasOwnFiles(folder) === hasOptions(driverOpts)) throw error;
-    logger.warn("record of volume is damaged, writing it again", { folder, error });
-    return undefined;
-  }
-};
 
 const firstFilesOf = ({ target, noCopy, subpath }: Mount, rootfs: string, seed?: string): ImageFolder | undefined => {
   if (seed !== undefined) return { rootfs: seed, target: "/" };
@@ -144,66 +103,21 @@ export const createTaskVolumes = (
 ): TaskVolumes => {
   const { dir, runDir, tasks, onChange, logger } = options;
   releaseSubpaths(dir);
-  /** By path of the files. Several tasks may need a volume at the same time, and each waits for the one before. */
-  const opening = new Map<string, Promise<void>>();
-
-  /**
-   * Creates a volume if necessary, and returns the path of its files.
-   * @param isRepeated the container has had this mount before
-   */
-  const open = async (
-    mount: Mount,
-    task: Task,
-    image: ImageFolder | undefined,
-    isRepeated: boolean,
-  ): Promise<string> => {
-    const name = mount.source;
-    // The name may come from a template, so the managers could not check it.
-    checkVolumeName(name);
-    const folder = join(dir, name);
-    await checkFilesystem(name, folder);
-    requireFiles(name);
-    const existing = usableSpec(folder, mount, logger);
-    const driverOpts = hasOptions(mount.driverOpts) ? mount.driverOpts : (existing?.driverOpts ?? {});
-    const path = filesPath(folder, driverOpts);
-    const start = async () => {
-      // crun would hang too, and keep other containers from being created.
-      await checkFilesystem(name, path);
-      if (!hasOptions(driverOpts) && !hasOwnFiles(folder)) return createFiles(folder, image, true);
-      const isNew = hasOptions(driverOpts) && (await mountVolume(path, driverOpts));
-      await fillIfEmpty(folder, path, isNew || !isRepeated ? image : undefined, isNew);
-    };
-    const isFirst = !opening.has(path);
-    const work = opening.get(path)?.then(start) ?? start();
-    opening.set(path, work);
-    await work.finally(() => {
-      if (opening.get(path) === work) opening.delete(path);
-    });
-    // Now it also sees the first files of a new disk.
-    requireFiles(name);
-    if (existing === undefined) {
-      const { stack } = task;
-      const labels = stack === "" ? mount.labels : { ...mount.labels, [STACK_LABEL]: stack };
-      // Another task may have waited for the same new volume.
-      const owners = withOwner(ownersOf(folder), name, task);
-      writeSpec(folder, { driverOpts, labels, createdAt: Date.now(), owners });
-      if (isFirst) onCreated(name);
-      onChange(name);
-    } else if (hasOptions(existing.driverOpts) && !isDeepStrictEqual(driverOpts, existing.driverOpts))
-      // New options of a service apply to its new tasks and to later mounts without options. In Docker they would have
-      // no effect. A volume with files of its own never gets options, so these files can't disappear.
-      writeSpec(folder, { ...existing, driverOpts });
-    else recordUse(options, name, task);
-    return path;
-  };
+  const opener = new VolumeOpener(options, onCreated, requireFiles);
 
   return {
+    ...followContainers(options, opener),
+    async starting(task, taskDir) {
+      for (const { source } of dataOf(task).filter(isUnnamed))
+        await opener.inTurn(source, () => renew(join(dir, source), stagingOf(taskDir, source), imageOf(task)));
+    },
     async check({ spec }) {
       for (const mount of spec!.container!.mounts)
         if (mount.type === "bind" && !mount.createSource && ownSocketFor(mount.source, runDir) === undefined)
           await hasSource(mount);
     },
     async prepare(task, taskDir, rootfs, seeds) {
+      const data = dataOf(task);
       const parts: { unmount(): void }[] = [];
       const close = (): void => {
         for (const part of parts) part.unmount();
@@ -211,24 +125,28 @@ export const createTaskVolumes = (
       const source = async (mount: Mount, index: number): Promise<string> => {
         const folder = join(taskDir, "volumes", String(index));
         const image = firstFilesOf(mount, rootfs, seeds?.get(mount.target));
+        const unnamed = data.find((each) => isUnnamed(each) && each.target === mount.target);
+        if (unnamed !== undefined) return opener.unnamed(unnamed, task, taskDir, image);
         if (mount.source === "") {
           if (!hasOwnFiles(folder)) await createFiles(folder, image, isStandalone(task));
           return filesPath(folder, {});
         }
         // The empty folder records the use. A restart does not fill the volume.
-        const path = await open(mount, task, image, existsSync(folder));
+        const path = await opener.named(mount, task, image, existsSync(folder));
         mkdirSync(folder, { recursive: true });
         if (mount.subpath === "") return path;
         const part = await mountSubpath(dir, mount.source, path, mount.subpath);
         parts.push(part);
         return part.path;
       };
-      const mounts = task.spec!.container!.mounts.map(async (mount, i) => {
+      const all = [...task.spec!.container!.mounts, ...data.filter(({ kind }) => kind === "image")];
+      const mounts = all.map(async (mount, i) => {
         if (mount.type === "volume") return { ...mount, type: "bind", source: await source(mount, i) };
         if (mount.type !== "bind") return mount;
         const socket = ownSocketFor(mount.source, runDir);
         if (socket !== undefined) return { ...mount, source: socket };
-        if (!(await hasSource(mount))) mkdirSync(mount.source, { recursive: true });
+        const bound = data.find(({ kind, target }) => kind === "bind" && target === mount.target);
+        await opener.bind(mount, bound, task);
         return withDefaultPropagation(mount, dirname(dir));
       });
       try {
@@ -256,12 +174,4 @@ export const createTaskVolumes = (
       }
     },
   };
-};
-
-/** Returns false if the filesystem was mounted already. */
-const mountVolume = (path: string, options: DriverOptions): Promise<boolean> => {
-  const folder = dirname(path);
-  mkdirSync(folder, { recursive: true, mode: 0o755 });
-  if (!existsSync(path)) mkdirSync(path, { mode: 0o755 });
-  return mountFilesystem(path, options);
 };

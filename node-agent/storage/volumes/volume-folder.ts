@@ -1,5 +1,5 @@
 // The folder of a volume on disk:
-//   _data         its files, as in Docker
+//   _data         its files, as in Docker. A bind mount has them at a path of the host, see host-paths.ts
 //   _new, _ready  the image's files on their way into _data, see image-files.ts
 //   volume.json   its options, labels and owners
 //   move.json     from its arrival by a move until a task uses it, see moves.ts
@@ -29,6 +29,7 @@ import { syncFolder, unlessMissing, writeFileDurably } from "#base/node/files.ts
 import type { DriverOptions } from "#node-agent/storage/volumes/filesystem.ts";
 import type { Owner } from "#node-agent/storage/volumes/owners.ts";
 import { Volume } from "#proto/gen/control.ts";
+import { boundPath } from "#proto/model/data.ts";
 import { isNot } from "#proto/model/reasons.ts";
 import { isVolumeName } from "#specs/container/mount-text.ts";
 
@@ -39,13 +40,37 @@ export type VolumeSpec = {
   readonly createdAt: number;
   /** Missing until a replica writes to the volume. */
   readonly owners?: readonly Owner[];
+  /** Of a bind mount: where its files are, unless the folder has `_data`. */
+  readonly hostPath?: string | undefined;
+  /** The mount point of the filesystem with `hostPath`. */
+  readonly disk?: string | undefined;
+  /** From its arrival by a move until a task uses it: its `hostPath` on the former node. */
+  readonly origin?: string | undefined;
+  readonly container?: ContainerFiles | undefined;
+  readonly seed?: Seed | undefined;
 };
+
+/** See container-files.ts. The files are at `path` below `root`. Those that the container has written are also below `written`. */
+export type ContainerFiles = Readonly<Record<"taskDir" | "root" | "written" | "path", string>>;
+
+/** See pristine-volumes.ts. The digest of the image whose files the volume has got, and the hash of their list. */
+export type Seed = Readonly<Record<"image" | "hash", string>>;
+
+/** Empty unless the volume's files belong at a path of the host. */
+export const hostPathOf = (spec: VolumeSpec | undefined): string =>
+  spec === undefined ? "" : boundPath(spec.driverOpts) || (spec.hostPath ?? "");
+
+/** The container that still has the volume's files. */
+export const containerOf = (spec: VolumeSpec | undefined): ContainerFiles | undefined =>
+  spec?.container && existsSync(spec.container.root) ? spec.container : undefined;
 
 /** The prefix of the folders of removed volumes, and of files that are not complete yet. It can't be that of a volume. */
 export const REMOVED = ".removed-";
 export const DATA = "_data";
 export const SPEC = "volume.json";
 export const MOVE_RECORD = "move.json";
+/** It has the id of the restore that has created the volume. */
+export const RESTORE_RECORD = "restore.id";
 const MOUNT = "mount-";
 
 export const checkVolumeName = (name: string): void => {
@@ -91,6 +116,12 @@ const readOwner = ({ service, slot }: Owner): Owner => {
 /** Whether the volume's files are in its folder. Such a volume has no options. */
 export const hasOwnFiles = (folder: string): boolean => entriesOf(folder).includes(DATA);
 
+/** Whether a move or restore has brought the files in `_data`. */
+export const hasArrived = (folder: string): boolean => {
+  const { origin, hostPath } = attempt(() => readSpec(folder)) ?? {};
+  return hasOwnFiles(folder) && Boolean(origin || hostPath || existsSync(join(folder, RESTORE_RECORD)));
+};
+
 /** Empty if they are unknown, for example because the file is damaged. */
 export const ownersOf = (folder: string): readonly Owner[] => attempt(() => readSpec(folder)?.owners) ?? [];
 
@@ -102,7 +133,7 @@ export const readSpec = (folder: string): VolumeSpec | undefined => {
     return decodeOrThrow("internal", path, () => {
       const { owners, ...stored } = JSON.parse(readFileSync(path, "utf8"));
       const { driverOpts, labels, createdAt } = Volume.fromPartial(stored);
-      return { driverOpts, labels, createdAt, ...(owners && { owners: owners.map(readOwner) }) };
+      return { ...stored, driverOpts, labels, createdAt, ...(owners && { owners: owners.map(readOwner) }) };
     });
   // The agent ended while it created the volume for a task, or somebody has copied the folder from Docker.
   if (!entries.includes(DATA)) return undefined;

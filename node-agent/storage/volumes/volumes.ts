@@ -39,6 +39,7 @@ import {
   type TaskVolumesOptions,
   usersOf,
 } from "#node-agent/storage/volumes/task-volumes.ts";
+import { openFiles, type VolumeFiles } from "#node-agent/storage/volumes/volume-files.ts";
 import {
   checkVolumeName,
   createVolume,
@@ -54,12 +55,14 @@ import {
   type VolumeSpec,
   writeSpec,
 } from "#node-agent/storage/volumes/volume-folder.ts";
+import { containerWith } from "#node-agent/storage/volumes/volume-opener.ts";
 import { type CreateVolumeRequest, type Filter, Volume } from "#proto/gen/control.ts";
 import type { AgentRestoreRequest } from "#proto/gen/dispatcher.ts";
 import type { WatchVolumesResponse } from "#proto/gen/node.ts";
 import type { BackupSnapshot, Task } from "#proto/gen/types.ts";
 import { ownerName } from "#proto/model/backup.ts";
 import { ANONYMOUS_LABEL } from "#proto/model/container-volumes.ts";
+import { isInside } from "#proto/model/data.ts";
 import { isVolumeName } from "#specs/container/mount-text.ts";
 
 /** To link all files of a volume. */
@@ -90,6 +93,8 @@ export type Volumes = TaskVolumes & {
    * @throws TswarmError `conflict` if the volume must be empty and is not, or if somebody else changes it meanwhile
    */
   fill(volume: Pick<Volume, "name" | "mountpoint">, filling: Filling): Promise<void>;
+  /** For a program that reads the files. Throws `not_found` or `conflict`. */
+  openFiles(name: string): Promise<VolumeFiles>;
   readonly moves: VolumeMoves;
   save(saving: Saving): Promise<BackupSnapshot>;
   restore(request: AgentRestoreRequest, restoring: Restoring): Promise<void>;
@@ -151,8 +156,10 @@ const fillVolume = async (
   const { name, mountpoint } = volume;
   const remedy = "Choose another name. To add files and overwrite existing ones, use tsctl volume restore --force";
   const notEmpty = fieldError("conflict", "volume", `${name} is not empty`, remedy);
+  if (containerWith(join(dir, name)) !== undefined) refuseIfUsed(name, tasks());
   if (!filling.force && !(await isEmpty(mountpoint))) throw notEmpty;
-  const isInPlace = usersOf(name, tasks()).length > 0 || [join(dir, name), mountpoint].some(isMounted);
+  const isInPlace =
+    usersOf(name, tasks()).length > 0 || [join(dir, name), mountpoint].some(isMounted) || !isInside(mountpoint, dir);
   const spare = mkdtempSync(join(dir, REMOVED));
   try {
     await (isInPlace ? fillInPlace(mountpoint, spare, filling) : fillAtOnce(options, volume, spare, filling));
@@ -173,16 +180,24 @@ const prepareFolder = (dir: string): string => {
 
 const createTransfers = (
   given: Omit<RestoreOptions, "claimRoom"> & Pick<Tracking, "requireFiles"> & { runDir: string },
-): Pick<Volumes, "moves" | "save" | "restore"> => {
+): Pick<Volumes, "openFiles" | "moves" | "save" | "restore"> => {
   const options = { ...given, claimRoom: createDiskRoom(() => freeBytesIn(given.dir)) };
   /** The work for a former leader may still be ending. */
   const turns = new KeyedMutex();
   return {
+    openFiles: (name) => openFiles(given.dir, name),
     moves: createVolumeMoves(options),
     save: (saving) => turns.run(`save ${saving.snapshot.volume}`, () => saveVolume(options, saving)),
     restore: (request, restoring) => turns.run(request.volume, () => restoreVolume(options, request, restoring)),
   };
 };
+
+const mountpointOf = (folder: string, { hostPath, driverOpts }: VolumeSpec): string =>
+  hostPath && !hasOptions(driverOpts) && !hasOwnFiles(folder) ? hostPath : filesPath(folder, driverOpts);
+
+/** Other filesystems and the folders of the host may be large or slow. */
+const isMeasured = (dir: string, { driverOpts, mountpoint }: Volume): boolean =>
+  !hasOptions(driverOpts) && isInside(mountpoint, dir);
 
 const hasName = (filters: readonly Filter[], name: string): boolean => {
   const parts = filters.flatMap(({ key, values }) => (key === "name" ? values : []));
@@ -234,8 +249,9 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
     const folder = join(dir, name);
     await checkFilesystem(name, folder);
     if (inventory.records.get(name)?.isMissing) requireFiles(name);
-    const { driverOpts, labels, createdAt, owners = [] } = readSpec(folder) ?? UNUSED;
-    const mountpoint = filesPath(folder, driverOpts);
+    const spec = readSpec(folder) ?? UNUSED;
+    const { driverOpts, labels, createdAt, owners = [] } = spec;
+    const mountpoint = mountpointOf(folder, spec);
     // The volumes that are not mounted by the agent are read to get their sizes.
     if (!hasOptions(driverOpts)) await checkFilesystem(name, mountpoint);
     const users = { tasks: usersOf(name, tasks()), owners: owners.map(ownerName) };
@@ -288,8 +304,7 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
     async list({ size, filters = [] }) {
       const names = inventory.scan(inventory.candidates().filter((name) => hasName(filters, name)));
       const found = await Promise.all(names.map(describeAnyway));
-      const own = found.flatMap(({ driverOpts, mountpoint }) => (hasOptions(driverOpts) ? [] : mountpoint || []));
-      const sizes = await sizesOf(size ? own : []);
+      const sizes = await sizesOf(found.flatMap((each) => (size && isMeasured(dir, each) ? each.mountpoint : [])));
       return found.map((volume) => ({ ...volume, sizeBytes: sizes.get(volume.mountpoint) }));
     },
     async create({ name: wanted, driverOpts, labels }) {

@@ -13,6 +13,7 @@ import type { Preparation } from "#node-agent/tasks/reconcile/preparation.ts";
 import { createRestarts } from "#node-agent/tasks/reconcile/restarts.ts";
 import { waitForVolumes } from "#node-agent/tasks/reconcile/shared-volumes.ts";
 import type { StatusContext } from "#node-agent/tasks/reconcile/statuses.ts";
+import { taskPaths } from "#node-agent/tasks/reconcile/task-files.ts";
 import type { Action } from "#node-agent/tasks/steps/step.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { isDebugContainer } from "#proto/model/container.ts";
@@ -106,6 +107,7 @@ export const createActions = (options: ActionsOptions): Actions => {
           return;
         case "start": {
           const sharing = await waitForVolumes(entry, options.entries, runtime);
+          await volumes.starting(entry.task, taskPaths(options.tasksDir, entry.task.id).dir);
           const ofLabels = imageLabelWarning(imageOf(entry.task)?.config.labels, entry.task.spec!);
           const warning = [entry.status.warning ?? sharing, ofLabels].filter(Boolean).join("; ") || undefined;
           if (warning !== undefined) logger.warn("task starts with a warning", { task: entry.task.id, warning });

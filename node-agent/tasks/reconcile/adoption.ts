@@ -65,6 +65,7 @@ const entryFor = (task: Task, found: ContainerInfo | undefined, { networking, cl
     entry.container = "exited";
     entry.exit = unknownExit(reason);
   }
+  entry.hasUnknownData = entry.container !== "none" && !isEnded(entry.status.state) && !isStandalone(task);
   return entry;
 };
 

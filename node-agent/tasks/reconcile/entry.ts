@@ -25,6 +25,8 @@ export type Entry = {
   holdsResources: boolean;
   /** The root filesystem is mounted for somebody who copies files of the stopped container. */
   isCopying?: boolean;
+  /** The agent has not recorded yet which data the adopted container has. */
+  hasUnknownData?: boolean;
   /** Resolved when the container was created, or its resources were released. */
   settled?: PromiseWithResolvers<void> | undefined;
   /** When draining began: monotonic time in ms. */

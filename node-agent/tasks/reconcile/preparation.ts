@@ -20,6 +20,7 @@ import { writtenFiles } from "#node-agent/tasks/reconcile/file-updates.ts";
 import { createImageMounts, type MountImages } from "#node-agent/tasks/reconcile/image-mounts.ts";
 import { createLinks } from "#node-agent/tasks/reconcile/links.ts";
 import type { NamespaceOwners } from "#node-agent/tasks/reconcile/namespace-owners.ts";
+import { awaitImageVolumes, keepData } from "#node-agent/tasks/reconcile/replica-data.ts";
 import { replacedFiles } from "#node-agent/tasks/reconcile/shared-files.ts";
 import { ownEmptyFolders, removeShippedFiles, unpackShippedFiles } from "#node-agent/tasks/reconcile/shipped-files.ts";
 import type { StatusContext } from "#node-agent/tasks/reconcile/statuses.ts";
@@ -113,7 +114,12 @@ const createContainer = async (
   const user = task.spec!.container!.user || image.config.user;
   const ownerOf = () => userIn(merged, user);
   const { mounts: shared, seeds } = await unpackShippedFiles(task, paths.dir, files, ownerOf);
-  const { mounts, warning, close } = await volumes.prepare(task, paths.dir, merged, seeds);
+  const { mounts, warning, close } = await volumes.prepare(
+    { ...task, serviceTraits: entry.task.serviceTraits },
+    paths.dir,
+    merged,
+    seeds,
+  );
   cleanup.defer(close);
   await ownEmptyFolders(task, mounts, ownerOf);
   if (users !== undefined) {
@@ -208,6 +214,7 @@ export const createPreparation = (options: PreparationOptions) => {
       }
       if (isStandalone(task) && !(await owners.waitForStarts(entry))) return;
       if (task.userNamespace && !(await waitForCopies(entry))) return;
+      if (!(await awaitImageVolumes(options, entry))) return;
       entry.holdsResources = true;
       const cleanup = new DisposableStack();
       try {
@@ -226,6 +233,7 @@ export const createPreparation = (options: PreparationOptions) => {
       await runtime.remove(id);
       await networking.detach(id, owners.isNetworkJoined(id));
       if (!keepsSharedFiles) sharedFiles.remove(id);
+      await keepData(options, entry);
       await rootfs.unmount({ dir: taskPaths(tasksDir, id).rootfs });
       if (entry.task.spec!.container!.configs.some(isShipped)) await removeShippedFiles(taskPaths(tasksDir, id).dir);
       entry.holdsResources = false;

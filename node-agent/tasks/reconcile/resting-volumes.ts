@@ -3,6 +3,7 @@
 // know of it.
 
 import { TswarmError } from "#base/errors.ts";
+import type { TaskVolumes } from "#node-agent/storage/volumes/task-volumes.ts";
 import { type Entry, shouldRun } from "#node-agent/tasks/reconcile/entry.ts";
 import { isResumable } from "#node-agent/tasks/steps/local-restart.ts";
 import { TaskState, type TaskStatus } from "#proto/gen/types.ts";
@@ -45,11 +46,14 @@ const awaitsReport = ({ task, status, changes }: Entry, reports: UnreportedVolum
 
 export const createRestingVolumes = (
   entries: ReadonlyMap<string, Entry>,
-  reports: UnreportedVolumes,
+  reports: UnreportedVolumes & Pick<TaskVolumes, "awaitsFiles">,
 ): RestingVolumes => {
   const volumes = new Map<Rest, string>();
   return {
-    keepsStopped: (entry) => awaitsReport(entry, reports) || volumes.values().some((volume) => writes(entry, volume)),
+    keepsStopped: (entry) =>
+      awaitsReport(entry, reports) ||
+      (entry.status.state === TaskState.TASK_READY && reports.awaitsFiles(entry.task, entry.changes.notify)) ||
+      volumes.values().some((volume) => writes(entry, volume)),
     begin(volume, signal) {
       signal.throwIfAborted();
       const writers = (): Entry[] => [...entries.values()].filter((entry) => writes(entry, volume));

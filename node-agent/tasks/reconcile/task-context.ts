@@ -11,6 +11,7 @@ import type { Networking } from "#node-agent/network/reconciler/networking.ts";
 import type { Rootfs } from "#node-agent/storage/images/rootfs.ts";
 import type { ImageStore, ResolvedImage } from "#node-agent/storage/images/store.ts";
 import type { ImageSupply } from "#node-agent/storage/images/supply.ts";
+import type { TaskVolumes } from "#node-agent/storage/volumes/task-volumes.ts";
 import type { Volumes } from "#node-agent/storage/volumes/volumes.ts";
 import type { ContainerSockets } from "#node-agent/tasks/reconcile/container-sockets.ts";
 import type { Entry } from "#node-agent/tasks/reconcile/entry.ts";
@@ -36,7 +37,7 @@ export type TaskContext = {
   readonly imageOf: (task: Task) => ResolvedImage | undefined;
   readonly supplyImage: ImageSupply;
   readonly networking: Networking;
-  readonly volumes: Pick<Volumes, "check" | "prepare" | "stopping" | "release" | "remove"> & UnreportedVolumes;
+  readonly volumes: TaskVolumes & Pick<Volumes, "remove"> & UnreportedVolumes;
   readonly sharedFiles: SharedFiles;
   /** Without it, tasks that need a user namespace are rejected. */
   readonly userNamespaces?: UserNamespaces;

@@ -27,6 +27,7 @@ import {
 import { createNamespaceOwners } from "#node-agent/tasks/reconcile/namespace-owners.ts";
 import { createOpenFiles, type OpenFiles } from "#node-agent/tasks/reconcile/open-files.ts";
 import { createPreparation, resolveImage } from "#node-agent/tasks/reconcile/preparation.ts";
+import { adoptData, withOwnPaths } from "#node-agent/tasks/reconcile/replica-data.ts";
 import {
   createRestingVolumes,
   isWithdrawnForBackup,
@@ -170,7 +171,7 @@ const followView =
     const isBack = task !== undefined && !entry.assigned;
     entry.assigned = task !== undefined;
     const networks = entry.task.attachments.length;
-    if (task) update(entry, withPresentAddresses(task, networking.lanAddresses(task.id)));
+    if (task) update(entry, withOwnPaths(withPresentAddresses(task, networking.lanAddresses(task.id)), entry.status));
     if (entry.task.attachments.length !== networks) onConnected(entry.task.id);
     // Otherwise the next agent could restart the task by an older view.
     if (wasToRun && !shouldRun(entry) && !isEnded(entry.status.state)) statuses.tryToRecord(entry);
@@ -282,6 +283,7 @@ export const startTaskRunner = async (given: TaskRunnerOptions): Promise<TaskRun
     if (isShuttingDown) entry.shutdown = "waiting";
   };
   const adoption = await adoptTasks({ ...options, onAdopted });
+  await adoptData({ ...options, statuses }, [...entries.values()]);
 
   const assign = (next: AssignedView): void => {
     view = next;

@@ -27,6 +27,7 @@ import { createImageSupply, type SupplyOptions } from "#node-agent/storage/image
 import type { Rest } from "#node-agent/tasks/reconcile/resting-volumes.ts";
 import { startTaskRunner, type TaskRunner } from "#node-agent/tasks/reconcile/task-runner.ts";
 import { createTaskTable } from "#node-agent/tasks/reconcile/task-table.ts";
+import { NO_CONTAINER_FILES } from "#node-agent/tasks/reconcile/testing/no-container-files.ts";
 import { requestMoves } from "#node-agent/tasks/shutdown/host-shutdown.ts";
 import type { StreamRequest } from "#proto/gen/dispatcher.ts";
 import { NodeDescription, type NodeRole, type Task, type TaskStatus } from "#proto/gen/types.ts";
@@ -291,6 +292,7 @@ export class SimHost {
         remove: () => {},
       },
       volumes: withReports(reportVolumes, (onChange) => ({
+        ...NO_CONTAINER_FILES,
         check: async () => {},
         remove: async () => {},
         prepare: async (task: Task) => {

@@ -18,6 +18,7 @@ const CONFIG: ResolvedImage["config"] = {
   user: "",
   stopSignal: "",
   exposedPorts: [],
+  volumes: [],
   labels: {},
   healthCheck: undefined,
 };

@@ -16,13 +16,11 @@ import {
   hasOwnFiles,
   isVolume,
   REMOVED,
+  RESTORE_RECORD,
   readSpec,
   writeSpec,
 } from "#node-agent/storage/volumes/volume-folder.ts";
 import type { AgentRestoreRequest } from "#proto/gen/dispatcher.ts";
-
-/** In the volume's folder. It has the id of the restore that has created the volume. */
-const RECORD = "restore.id";
 
 export type RestoreOptions = {
   /** The folder of all volumes. */
@@ -39,7 +37,7 @@ export type Restoring = Progress & {
 };
 
 const isResultOf = (folder: string, { restoreId }: AgentRestoreRequest): boolean =>
-  attempt(() => readTextIfExists(join(folder, RECORD))) === restoreId;
+  attempt(() => readTextIfExists(join(folder, RESTORE_RECORD))) === restoreId;
 
 const download = async (request: AgentRestoreRequest, incoming: string, signal: AbortSignal): Promise<void> => {
   const { repository, snapshot, restoreId } = request;
@@ -48,7 +46,7 @@ const download = async (request: AgentRestoreRequest, incoming: string, signal: 
   const { labels, createdAt } = readSpec(incoming)!;
   const owners = request.owners.map(({ service, slot }) => ({ service, slot }));
   writeSpec(incoming, { driverOpts: {}, labels, createdAt, owners });
-  writeFileDurably(join(incoming, RECORD), restoreId);
+  writeFileDurably(join(incoming, RESTORE_RECORD), restoreId);
   chmodSync(incoming, 0o755);
   await syncFilesystem(incoming);
 };

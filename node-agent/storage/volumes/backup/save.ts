@@ -3,8 +3,6 @@
 import { lstatSync, mkdtempSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { attempt } from "#base/attempt.ts";
-import { fieldError } from "#base/errors.ts";
-import { mountPoints } from "#base/linux/mount-table.ts";
 import { removeFolders } from "#base/linux/remove-folders.ts";
 import { openRepository, saveSnapshot } from "#base/linux/restic.ts";
 import type { Repository } from "#base/restic-repository.ts";
@@ -12,11 +10,11 @@ import { copyConsistently, type Source } from "#node-agent/storage/volumes/backu
 import { checkFilesystem } from "#node-agent/storage/volumes/filesystem.ts";
 import { type ClaimRoom, measure, type Progress } from "#node-agent/storage/volumes/room.ts";
 import { mountView } from "#node-agent/storage/volumes/subpath.ts";
+import { openFiles } from "#node-agent/storage/volumes/volume-files.ts";
 import {
   checkVolumeName,
   DATA,
-  filesPath,
-  hasOwnFiles,
+  isVolume,
   lastUse,
   REMOVED,
   readSpec,
@@ -47,27 +45,25 @@ type SaveOptions = {
   readonly requireFiles: (name: string) => void;
 };
 
-const filesOf = async ({ dir, requireFiles }: SaveOptions, volume: string): Promise<string> => {
-  checkVolumeName(volume);
-  const folder = join(dir, volume);
-  const files = filesPath(folder, {});
-  for (const path of [folder, files]) await checkFilesystem(volume, path);
-  requireFiles(volume);
-  if (!hasOwnFiles(folder))
-    throw fieldError("not_found", "volume", `the node has no files of ${volume}`, "See `tsctl volume inspect`");
-  const [inner] = mountPoints(`${files}/`);
-  if (inner !== undefined)
-    throw fieldError("conflict", "volume", `the filesystem at ${inner} would be left out`, "Unmount it");
-  return files;
+const NO_WRITERS: Saving["writers"] = {
+  beforeLastPass: async () => {},
+  whileHeld: (work) => work().then(() => true),
+  release() {},
 };
 
 /** No other call for this volume may be in progress. */
 export const saveVolume = async (options: SaveOptions, saving: Saving): Promise<BackupSnapshot> => {
   const { dir, claimRoom } = options;
-  const { repository, signal, writers } = saving;
+  const { repository, signal } = saving;
   const { volume } = saving.snapshot;
   const folder = join(dir, volume);
-  const files = await filesOf(options, volume);
+  checkVolumeName(volume);
+  await checkFilesystem(volume, folder);
+  options.requireFiles(volume);
+  using opened = await openFiles(dir, volume);
+  const files = opened.path;
+  // restic would leave out a file that is mounted.
+  const writers = saving.writers ?? (opened.isFile ? NO_WRITERS : undefined);
   // No task is disturbed for a repository that does not work.
   await openRepository(repository, OPEN_MS);
   await saving.prepare();
@@ -101,7 +97,7 @@ export const saveVolume = async (options: SaveOptions, saving: Saving): Promise<
     const createdAt = attempt(
       () => lstatSync(resolve(view.path, path), { throwIfNoEntry: false })?.birthtimeMs ?? Date.now(),
     );
-    return writers === undefined && hasOwnFiles(folder) && (createdAt ?? 0) >= snapshot.at;
+    return writers === undefined && isVolume(folder) && (createdAt ?? 0) >= snapshot.at;
   };
   // All files of a copy are new, so the snapshot before would not save any reading.
   const args = [...snapshotFlags(snapshot), ...(writers ? ["--force"] : []), DATA, SPEC];

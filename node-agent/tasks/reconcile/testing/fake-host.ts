@@ -19,6 +19,7 @@ import { startTaskRunner, type TaskRunner, type TaskRunnerOptions } from "#node-
 import { createTaskTable } from "#node-agent/tasks/reconcile/task-table.ts";
 import type { LanAddress, TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import { HealthCheck, Task, TaskState } from "#proto/gen/types.ts";
+import { NO_CONTAINER_FILES } from "./no-container-files.ts";
 
 const image = {
   digest: "sha256:1",
@@ -31,6 +32,7 @@ const image = {
     user: "",
     stopSignal: "",
     exposedPorts: [],
+    volumes: [],
     healthCheck: undefined,
   },
   layers: ["/layer"],
@@ -128,6 +130,7 @@ const idle: Pick<TaskRunnerOptions, "logForwarder" | "onRemoved" | "sharedFiles"
     remove: () => {},
   },
   volumes: {
+    ...NO_CONTAINER_FILES,
     check: async () => {},
     remove: async () => {},
     prepare: async ({ spec }) => ({ mounts: spec!.container!.mounts, close: () => {} }),
