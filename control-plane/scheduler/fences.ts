@@ -1,6 +1,7 @@
 // Keeps new tasks away from the volumes that a move, restore or backup works on, from the copies that don't count, and from
 // new volumes in the place of lost ones.
 
+import { dataNameFor } from "#control-plane/state/data-names.ts";
 import { hasVolume, volumeOn } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import {
@@ -78,7 +79,7 @@ const lossCloses = (tx: ReadTx, loss: VolumeLoss, task: Task, node: Node): boole
   const hasBegunAnew = copy !== undefined && copy.createdAt !== loss.createdAt;
   if (task.fixedNodeId !== "" || (isOfImage && (hasBegunAnew || othersServe(tx, task)))) return false;
   const hasSlot = slot === 0 || slot === task.slot;
-  if (hasSlot && service === task.serviceName) return true;
+  if (hasSlot && dataNameFor(tx, service) === dataNameFor(tx, task.serviceName)) return true;
   // Others have not lost a copy that exists. Without one they mean the lost data, unless they are further replicas.
   return copy === undefined && (hasSlot || hasOneCopy(tx.get("service", task.serviceId)));
 };

@@ -1,9 +1,10 @@
 // Keeps tasks with their data. The files of a volume are on the node where a task first used it, so later tasks must
 // run there too.
 
+import { dataNameFor } from "#control-plane/state/data-names.ts";
 import { volumeOn } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { Node, Service, type Task, TaskState, type VolumeOwner } from "#proto/gen/types.ts";
+import { Node, Service, type Task, type TaskReason, TaskState, type VolumeOwner } from "#proto/gen/types.ts";
 import {
   type DataMount,
   dataOf,
@@ -34,6 +35,9 @@ import { awaitedBy } from "./awaited-copies.ts";
 import { formerNodeOf, isOnServer, mayBeOwnPath } from "./host-paths.ts";
 import { movesOf, staleNodeOf } from "./moving-volumes.ts";
 import { restoresOf, staleNodesOf } from "./saved-volumes.ts";
+
+/** For a task that has learned the volumes of its image on the wrong node. */
+export const MISPLACED: TaskReason = { code: "data", text: "the data of its replica is not on its node" };
 
 type Candidate = { readonly node: Node };
 
@@ -179,7 +183,7 @@ const nodesUsing = (tasks: readonly Task[], names: ReadonlySet<string>): Set<str
  *   own        it was the first of its service to write to one of the volumes
  *   shared     it has joined another replica there
  *   foreign    only other replicas of its service have written there
- *   same slot  none of its service, but its slot of another one, such as the same service under a former name
+ *   same slot  none of its service, but its slot of another one, such as one that was removed and created with another name
  *   free       anything else, such as volumes without owners, or of slots above the `wanted` replicas
  */
 type Claim = "own" | "shared" | "foreign" | "same slot" | "free";
@@ -188,9 +192,10 @@ const claimOf = (tx: ReadTx, { node }: Candidate, task: Task, names: ReadonlySet
   if (!isReplica(task)) return "free";
   const hasSlot = (owner: VolumeOwner | undefined): boolean => owner?.slot === task.slot;
   const owners = [...names].flatMap((name) => volumeOn(tx, node, name)?.owners ?? []);
-  const ofService = owners.filter(({ service }) => service === task.serviceName);
+  const name = dataNameFor(tx, task.serviceName);
+  const ofService = owners.filter(({ service }) => service === task.serviceName || dataNameFor(tx, service) === name);
   if (ofService.length === 0) return owners.some(hasSlot) ? "same slot" : "free";
-  if ([...names].some((name) => hasSlot(ofService.find(({ volume }) => volume === name)))) return "own";
+  if ([...names].some((each) => hasSlot(ofService.find(({ volume }) => volume === each)))) return "own";
   if (ofService.some(hasSlot)) return "shared";
   return ofService.every(({ slot }) => slot > wanted) ? "free" : "foreign";
 };
@@ -349,13 +354,14 @@ export const nodesWithData = <C extends Candidate>(
   const shared = nodesUsing(others, names);
 
   const ids = new Set(holders.map(({ node }) => node.id));
-  const [last] = replicas.filter(({ slot, nodeId }) => slot === task.slot && ids.has(nodeId)).sort(byAge);
+  const hasUsed = ({ nodeId, stopReason }: Task): boolean => ids.has(nodeId) && stopReason?.code !== MISPLACED.code;
+  const [last] = replicas.filter((other) => other.slot === task.slot && hasUsed(other)).sort(byAge);
   const wanted = service?.spec?.replicas ?? Number.POSITIVE_INFINITY;
-  const claim = (holder: C): Claim => claimOf(tx, holder, task, names, wanted);
+  const hasOwn = holders.some((holder) => claimOf(tx, holder, task, names, wanted) === "own");
+  // A replica with data of its own takes none that another one has left.
+  const claim = (holder: C): Claim => claimOf(tx, holder, task, names, hasOwn ? Number.POSITIVE_INFINITY : wanted);
   // The slot's volume may have been moved away from there, and that of another slot may have taken its place.
-  const hasMovedAway = (holder: C): boolean =>
-    claimOf(tx, holder, task, names, Number.POSITIVE_INFINITY) === "foreign" &&
-    holders.some((other) => claim(other) === "own");
+  const hasMovedAway = (holder: C): boolean => hasOwn && claim(holder) === "foreign";
   const home = holders.find((holder) => holder.node.id === last?.nodeId && !hasMovedAway(holder));
   if (awaited.length > 0) {
     const isOfSlot = (name: string, holder: C): boolean =>

@@ -596,6 +596,8 @@ export interface VolumeDeclaration {
   stack: string;
   source: string;
   isOwn: boolean;
+  /** with the id /SERVICE: `ReplicaData.name` of the last service with that name */
+  dataName?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5609,6 +5611,9 @@ export const VolumeDeclaration: MessageFns<VolumeDeclaration> = {
     if (message.isOwn !== false) {
       writer.uint32(40).bool(message.isOwn);
     }
+    if (message.dataName !== undefined) {
+      writer.uint32(50).string(message.dataName);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -5673,6 +5678,14 @@ export const VolumeDeclaration: MessageFns<VolumeDeclaration> = {
             message.isOwn = reader.bool();
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.dataName = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5707,6 +5720,7 @@ export const VolumeDeclaration: MessageFns<VolumeDeclaration> = {
     message.stack = object.stack ?? "";
     message.source = object.source ?? "";
     message.isOwn = object.isOwn ?? false;
+    message.dataName = object.dataName ?? undefined;
     return message;
   },
 };

@@ -2,6 +2,7 @@
 // file if it would use the same data in the same place.
 
 import { fieldError } from "#base/errors.ts";
+import { carryData } from "#control-plane/operations/volumes/data-names.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { Service } from "#proto/gen/types.ts";
 import { type DataMount, dataNameOfService, dataOfService, isUnnamed, isWritable } from "#proto/model/data.ts";
@@ -61,14 +62,14 @@ export const followRenames = (before: ReadTx, tx: Tx, stack: string, deployed: r
       return mount === undefined ? [] : { former, next, mount };
     }),
   );
-  const carried = renames.filter(({ former, next }) => dataOfService(former).some(isUnnamed) && !isJob(next.spec));
+  const carried = renames.filter(({ former, next }) => former.pendingDelete && !isJob(next.spec));
   for (const { former, next, mount } of renames)
     if (keepsRunning(former) || (!former.pendingDelete && isUnnamed(mount))) refuseSecondWriter(former, next, mount);
-  for (const { former, next } of carried.filter((rename) => rename.former.pendingDelete)) {
+  for (const { former, next } of carried) {
     const rivals = carried.filter((other) => other.former === former || other.next === next);
-    if (rivals.length > 1)
+    if (rivals.length === 1) carryData(tx, former, tx.get("service", next.id)!);
+    // Named volumes are found by their names.
+    else if (dataOfService(former).some(isUnnamed))
       refuseAmbiguous([...new Set(rivals.map((each) => each.former))], [...new Set(rivals.map((each) => each.next))]);
-    const data = { name: dataNameOfService(former), imageVolumes: former.data?.imageVolumes ?? [] };
-    tx.put("service", { ...next, data });
   }
 };

@@ -1,18 +1,17 @@
 // The volumes that have no name in a spec are named after their service. They keep that name if the service gets another one.
 
-import { volumeKey, volumesBy } from "#control-plane/state/node-volumes.ts";
-import type { ReadTx } from "#control-plane/state/types.ts";
-import type { ReplicaData, ServiceSpec } from "#proto/gen/types.ts";
-import { dataNameOf, dataNameOfService, volumesOfService } from "#proto/model/data.ts";
-import { specName } from "#proto/model/object-names.ts";
+import { dataNameFor, dataNameId } from "#control-plane/state/data-names.ts";
+import type { ReadTx, Tx } from "#control-plane/state/types.ts";
+import type { ReplicaData, Service, ServiceSpec } from "#proto/gen/types.ts";
+import { dataNameOfService } from "#proto/model/data.ts";
+import { objectName, STACK_LABEL, specName } from "#proto/model/object-names.ts";
 
-/** The names with which the volumes begin that a service of this name has written last. */
-const recordedNames = (tx: ReadTx, spec: ServiceSpec): string[] => {
+const recordName = (tx: Tx, spec: ServiceSpec, dataName: string): void => {
   const service = specName(spec);
-  const mounted = volumesOfService({ spec });
-  return volumesBy(tx, volumeKey.owner(service))
-    .filter(({ name, owners }) => owners.at(-1)!.service === service && !mounted.includes(name))
-    .flatMap(({ name }) => dataNameOf(name) ?? []);
+  if (dataName === dataNameFor(tx, service)) return;
+  const [id, stack] = [dataNameId(service), spec.annotations?.labels[STACK_LABEL] ?? ""];
+  const meta = tx.get("declaration", id)?.meta;
+  tx.put("declaration", { id, meta, stack, source: `${dataName}.{{.Task.Slot}}`, isOwn: true, dataName });
 };
 
 const isTaken = (tx: ReadTx, name: string): boolean =>
@@ -21,9 +20,19 @@ const isTaken = (tx: ReadTx, name: string): boolean =>
   );
 
 /** For a new service. It continues with the volumes of a former one with its name, unless that lives on under another name. */
-export const dataOfNewService = (tx: ReadTx, spec: ServiceSpec): ReplicaData | undefined => {
+export const dataOfNewService = (tx: Tx, spec: ServiceSpec): ReplicaData | undefined => {
   const own = specName(spec);
-  let name = [...recordedNames(tx, spec), own].find((each) => !isTaken(tx, each));
-  for (let number = 2; name === undefined || isTaken(tx, name); number++) name = `${own}-${number}`;
+  let name = dataNameFor(tx, own);
+  for (let number = 2; isTaken(tx, name); number++) name = `${own}-${number}`;
+  recordName(tx, spec, name);
   return name === own ? undefined : { name, imageVolumes: [] };
+};
+
+/** Gives a new service the data of its former name, and its losses. */
+export const carryData = (tx: Tx, former: Service, next: Service): void => {
+  const name = dataNameOfService(former);
+  recordName(tx, next.spec!, name);
+  tx.put("service", { ...next, data: { name, imageVolumes: former.data?.imageVolumes ?? [] } });
+  for (const loss of [...tx.all("loss")])
+    if (loss.service === objectName(former)) tx.put("loss", { ...loss, service: objectName(next) });
 };

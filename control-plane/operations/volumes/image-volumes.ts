@@ -1,14 +1,13 @@
 // Only nodes read images. So a replica reports the paths of its image's VOLUMEs, and waits until its task has them.
 
 import { fencesIn } from "#control-plane/scheduler/fences.ts";
+import { MISPLACED } from "#control-plane/scheduler/volumes.ts";
 import { volumeKey, volumesBy } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
-import { type Task, type TaskReason, TaskState } from "#proto/gen/types.ts";
+import { type Task, TaskState } from "#proto/gen/types.ts";
 import { lackedImageVolumes, volumesOn, withImagePaths, withPaths } from "#proto/model/data.ts";
 import { isJob } from "#proto/model/service.ts";
 import { hasEnded, isReplica, isWanted, observed } from "#proto/model/task.ts";
-
-const MISPLACED: TaskReason = { code: "data", text: "the data of its replica is not on its node" };
 
 /** Whether the scheduler must decide again, because the volume is from an earlier service of this name. */
 const isElsewhere = (tx: ReadTx, name: string, nodeId: string): boolean =>

@@ -6,6 +6,7 @@ import { someOf } from "#base/text/some-of.ts";
 import { awaitedBy, awaitedOn } from "#control-plane/scheduler/awaited-copies.ts";
 import { isOnServer } from "#control-plane/scheduler/host-paths.ts";
 import { restoresOf } from "#control-plane/scheduler/saved-volumes.ts";
+import { dataNameFor } from "#control-plane/state/data-names.ts";
 import { volumeKey, volumeOn, volumesBy, volumesOfNode } from "#control-plane/state/node-volumes.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { LostCopy, Node, Service, Task, VolumeOwner, VolumeRecord } from "#proto/gen/types.ts";
@@ -55,8 +56,12 @@ const volumesLeftBy = (tx: Tx, node: Node, task: Task): string[] => {
   return volumesKeptBy(tx, node, task).filter((name) => !elsewhere.some(({ volume }) => volume === name));
 };
 
-const hasOtherCopy = (tx: Tx, owner: VolumeOwner): boolean =>
-  volumesBy(tx, volumeKey.name(owner.volume)).some(({ owners }) => owners.some((each) => sameData(each, owner)));
+/** Whether the volume's replica has gone on with another copy. */
+const isOutdated = (tx: Tx, { name, usedAt }: VolumeRecord, { service, slot }: VolumeOwner): boolean => {
+  const isSame = (owner: VolumeOwner): boolean =>
+    owner.slot === slot && dataNameFor(tx, owner.service) === dataNameFor(tx, service);
+  return volumesBy(tx, volumeKey.name(name)).some((other) => other.usedAt >= usedAt && other.owners.some(isSame));
+};
 
 /** Records in each service which of its volumes were on a node that has just been removed. Returns the warnings for the user. */
 export const giveUpVolumes = (tx: Tx, ctx: WriteContext, node: Node): string[] => {
@@ -75,7 +80,15 @@ export const giveUpVolumes = (tx: Tx, ctx: WriteContext, node: Node): string[] =
   const lose = (copy: LostCopy, service: string): void => {
     const { createdAt, usedAt } = volumeOn(tx, node, copy.volume) ?? {};
     const last = { snapshot: snapshots.get(copy.volume) ?? "", createdAt, usedAt };
-    recordLoss(tx, { ...copy, ...last, service, node: nodeName(node), at: ctx.now, holdsTasks: true });
+    recordLoss(tx, {
+      volume: copy.volume,
+      slot: copy.slot,
+      ...last,
+      service,
+      node: nodeName(node),
+      at: ctx.now,
+      holdsTasks: true,
+    });
   };
   const isLastOfSlot = ({ id, serviceId, slot }: Task): boolean =>
     tx
@@ -117,11 +130,15 @@ export const giveUpVolumes = (tx: Tx, ctx: WriteContext, node: Node): string[] =
     const remedies = lost.slice(0, MOST_NAMED).map((volume) => lossRemedy(volume, snapshots.get(volume)));
     warnings.push(`${objectName(service)} waits for the data of volume ${listed(lost)}. ${remedies.join(". ")}`);
   }
-  // A replica that is scaled down now would begin empty later. So would one of a removed service, whose backups would hide the last good one.
+  // Also replicas without a task must not begin empty. Neither may a removed service, whose backups would hide the last good one.
   const servicesOf = servicesNaming(tx);
-  const isNeeded = (owner: VolumeOwner): boolean =>
-    snapshots.has(owner.volume) || (servicesOf(owner.volume).includes(owner.service) && !hasOtherCopy(tx, owner));
-  for (const { service, ...copy } of records.flatMap(({ owners }) => owners.slice(0, 1)).filter(isNeeded))
-    if (volumes.has(copy.volume) && !awaited.has(copy.volume)) lose(copy, service);
+  for (const record of records.filter((each) => volumes.has(each.name) && !awaited.has(each.name))) {
+    const [owner] = record.owners;
+    if (owner === undefined || isOutdated(tx, record, owner)) continue;
+    const users = servicesOf(record.name);
+    const heir = users.find((user) => dataNameFor(tx, user) === dataNameFor(tx, owner.service));
+    const isOnlyCopy = users.length > 0 && holdersOf(record.name).length === 0;
+    if (heir !== undefined || isOnlyCopy || snapshots.has(record.name)) lose(owner, heir ?? owner.service);
+  }
   return warnings;
 };

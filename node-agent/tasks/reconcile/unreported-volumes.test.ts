@@ -5,6 +5,7 @@ import { emptyView } from "#node-agent/cluster/session/view.ts";
 import { VolumeReports } from "#node-agent/reports/description/volume-reports.ts";
 import { createFakeHost, fakeTask, settle } from "#node-agent/tasks/reconcile/testing/fake-host.ts";
 import { Task, TaskState, VolumeRecord } from "#proto/gen/types.ts";
+import { NO_CONTAINER_FILES } from "./testing/no-container-files.ts";
 
 describe("a task with a volume on a node that is cut off", () => {
   let host: ReturnType<typeof createFakeHost>;
@@ -29,6 +30,7 @@ describe("a task with a volume on a node that is cut off", () => {
       logger,
     });
     const volumes = {
+      ...NO_CONTAINER_FILES,
       async prepare() {
         records.set("data", VolumeRecord.fromPartial({ name: "data" }));
         await reports.changed("data");
