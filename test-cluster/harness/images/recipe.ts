@@ -135,6 +135,11 @@ export const layers: Readonly<Record<string, LayerRecipe>> = {
       "etc/group": "root:x:0:\npostgres:x:999:\n",
     },
   },
+  mariadb: {
+    packages: ["mariadb-server-core", "mariadb-client-core"],
+    programs: ["/usr/sbin/mariadbd", "/usr/bin/mariadb"],
+    directories: { data: 0o755, "run/mysqld": 0o1777 },
+  },
   prometheus: {
     packages: ["prometheus"],
     programs: ["/usr/bin/prometheus", "/usr/bin/promtool"],
@@ -185,6 +190,19 @@ export const recipes: readonly Recipe[] = [
     layers: ["postgres"],
     isLarge: true,
     config: { Env: [`${PATH}:/opt/postgresql/bin`], User: "postgres", Cmd: ["postgres"] },
+  },
+  {
+    name: "localhost/mariadb:1",
+    layers: ["mariadb"],
+    isLarge: true,
+    config: {
+      Env: [PATH],
+      Volumes: { "/data": {} },
+      // Without grant tables, an empty folder needs no installation.
+      Cmd: "mariadbd --user=root --datadir=/data --skip-grant-tables --skip-networking --innodb-log-file-size=8M".split(
+        " ",
+      ),
+    },
   },
   {
     name: "localhost/prometheus:1",

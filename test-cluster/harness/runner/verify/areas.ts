@@ -96,8 +96,14 @@ const CONTROL_PLANE = [
   ),
   area(
     `specs/stack/shipping/** tsctl/stack/project.ts proto/file-tree.ts
-     node-agent/tasks/reconcile/{shared-files,shipped-files}.ts control-plane/scheduler/host-paths.ts`,
+     node-agent/tasks/reconcile/{shared-files,shipped-files}.ts`,
     "e2e/data/shipped-files.long",
+  ),
+  area(
+    `proto/model/data.ts specs/replica-data.ts control-plane/scheduler/host-paths.ts control-plane/state/data-names.ts
+     node-agent/storage/volumes/{container-files,host-paths,pristine-volumes,volume-files,volume-opener}.ts
+     node-agent/tasks/reconcile/replica-data.ts`,
+    "e2e/data/{data-kinds,upgraded-data}.long",
   ),
   area(
     "deploy/stacks/{postgres,etcd}.yaml control-plane/operations/container/run-in-service.ts",

@@ -23,6 +23,7 @@ export const LOADS: Readonly<Record<string, Partial<Load>>> = {
   "e2e/clients/slow-clients.long": { minutes: 2, cores: 0.25 },
   "e2e/data/backups.long": { minutes: 6 },
   "e2e/data/damaged-backups.long": { minutes: 3 },
+  "e2e/data/data-kinds.long": { minutes: 8 },
   "e2e/data/databases.long": { minutes: 5 },
   "e2e/data/disaster.long": { minutes: 9 },
   "e2e/data/file-remedies.long": { minutes: 3 },

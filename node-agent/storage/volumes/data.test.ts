@@ -1,0 +1,220 @@
+import { execFileSync } from "node:child_process";
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
+import { createServer } from "node:net";
+import { dirname, join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { expect } from "chai";
+import { silentLogger } from "#base/log.ts";
+import { Task } from "#proto/gen/types.ts";
+import { volumesOn } from "#proto/model/data.ts";
+import { createVolume } from "./volume-folder.ts";
+import { openVolumes } from "./volumes.ts";
+
+let dir: string;
+let volumes: ReturnType<typeof openVolumes>;
+let tasks: Task[];
+
+const write = (path, text) => {
+  mkdirSync(dirname(path), { recursive: true });
+  writeFileSync(path, text);
+};
+const contents = (folder) =>
+  Object.fromEntries(readdirSync(folder).map((name) => [name, readFileSync(join(folder, name), "utf8")]));
+const taskDir = ({ id }) => join(dir, "tasks", id);
+const replica = (id, mounts, imageDigest = "one") =>
+  Task.fromPartial({
+    ...{ id, name: "db.1", serviceId: "db", serviceName: "db", slot: 1 },
+    serviceTraits: { data: { imageVolumes: ["/data"] } },
+    spec: { container: { mounts, imageDigest } },
+  });
+/** Returns the path of the task's files. The image has one page with its digest. */
+const prepare = async (task) => {
+  const { imageDigest } = task.spec.container;
+  write(join(dir, imageDigest, "data/page"), imageDigest);
+  tasks.push(task);
+  return (await volumes.prepare(task, taskDir(task), join(dir, imageDigest))).mounts[0].source;
+};
+const start = async (task) => {
+  const path = await prepare(task);
+  await volumes.starting(task, taskDir(task));
+  return path;
+};
+const refusal = (work) =>
+  work.then(
+    () => "not refused",
+    ({ message }) => message,
+  );
+const read = async (name) => {
+  using files = await volumes.openFiles(name);
+  return contents(files.path);
+};
+
+describe("the data of a replica", () => {
+  beforeEach(() => {
+    // Bind mounts of /tmp hold no data.
+    dir = mkdtempSync("/srv/tswarm-data-");
+    tasks = [];
+    const folders = { dir: join(dir, "volumes"), runDir: join(dir, "run") };
+    volumes = openVolumes({
+      ...folders,
+      tasks: () => tasks,
+      hasEnded: () => false,
+      onChange() {},
+      logger: silentLogger,
+    });
+  });
+  afterEach(async () => {
+    while (readdirSync(join(dir, "volumes")).some((name) => name.startsWith(".removed-"))) await sleep(5);
+    rmSync(dir, { recursive: true });
+  });
+
+  for (const [kind, mounts] of Object.entries({
+    "an anonymous volume": [{ type: "volume", target: "/data" }],
+    "a volume of its image": [],
+  }))
+    describe(`in ${kind}`, () => {
+      it("stays through an update of the image", async () => {
+        write(join(await start(replica("a", mounts)), "rows"), "1");
+        expect(contents(await start(replica("b", mounts, "two")))).to.eql({ page: "one", rows: "1" });
+        expect(volumes.inventory.records.get("db.1.data").owners).to.eql([
+          { volume: "db.1.data", service: "db", slot: 1 },
+        ]);
+      });
+
+      it("follows each image while nothing has changed", async () => {
+        for (const image of ["one", "two", "three"])
+          expect(contents(await start(replica(image, mounts, image)))).to.eql({ page: image });
+      });
+
+      it("stays if the former task writes while the next one is prepared, also with the same size and time", async () => {
+        const page = join(await start(replica("a", mounts)), "page");
+        const next = replica("b", mounts, "two");
+        const path = await prepare(next);
+        await sleep(20);
+        execFileSync("sh", ["-c", 'touch -r "$0" "$1"; printf own >"$0"; touch -r "$1" "$0"', page, join(dir, "time")]);
+        await volumes.starting(next, taskDir(next));
+        expect(contents(path)).to.eql({ page: "own" });
+      });
+    });
+
+  describe("in a bind mount", () => {
+    const bound = (id, source = join(dir, "srv/db")) =>
+      replica(id, [{ type: "bind", source, target: "/data", createSource: true }]);
+    const nameOf = (task = bound("")) => volumesOn(task)[0];
+    /** As a move or restore leaves it. */
+    const arrive = (name, file, text) => {
+      createVolume(join(dir, "volumes", name), { driverOpts: {}, labels: {}, createdAt: 5 });
+      write(join(dir, "volumes", name, "_data", file), text);
+    };
+
+    it("is read as a volume, whose removal deletes no files", async () => {
+      write(join(await start(bound("a")), "rows"), "1");
+      expect(await read(nameOf())).to.eql({ rows: "1" });
+      tasks = [];
+      await volumes.remove(nameOf());
+      expect([volumes.inventory.records.size, contents(join(dir, "srv/db"))]).to.eql([0, { rows: "1" }]);
+    });
+
+    it("is not created again when it is gone, until that is accepted", async () => {
+      rmSync(await start(bound("a")), { recursive: true });
+      volumes.inventory.expect(nameOf());
+      expect(await refusal(start(bound("b")))).to.include("are missing");
+      expect(existsSync(join(dir, "srv/db"))).to.equal(false);
+      await volumes.forget(nameOf());
+      expect(contents(await start(bound("c")))).to.eql({});
+    });
+
+    it("is missing without its disk", async () => {
+      const disk = join(dir, "disk");
+      mkdirSync(disk);
+      execFileSync("mount", ["-t", "tmpfs", "none", disk]);
+      await start(bound("a", disk)).finally(() => {
+        volumes.inventory.expect(nameOf(bound("a", disk)));
+        execFileSync("umount", [disk]);
+      });
+      expect(await refusal(start(bound("b", disk)))).to.include("are missing");
+    });
+
+    it("is put in its place after a move, but never over other files", async () => {
+      arrive(nameOf(), "rows", "1");
+      write(join(dir, "srv/db/other"), "x");
+      expect(await refusal(start(bound("a")))).to.include("where the node has others");
+      renameSync(join(dir, "srv/db"), join(dir, "srv/old"));
+      expect(contents(await start(bound("b")))).to.eql({ rows: "1" });
+      expect(volumes.inventory.records.get(nameOf()).createdAt).to.equal(5);
+    });
+
+    it("is replaced by a restore, which keeps the former files in a volume", async () => {
+      write(join(await start(bound("a")), "later"), "2");
+      const kept = `replaced-abcdef-${nameOf()}`;
+      renameSync(join(dir, "volumes", nameOf()), join(dir, "volumes", kept));
+      arrive(nameOf(), "rows", "1");
+      expect(contents(await start(bound("b")))).to.eql({ rows: "1" });
+      expect(await read(kept)).to.eql({ later: "2" });
+    });
+
+    it("may be one file", async () => {
+      const [here, there] = [join(dir, "app.db"), join(dir, "srv/app.db")];
+      write(here, "1");
+      await start(bound("a", here));
+      const [[file, text]] = Object.entries(await read(nameOf(bound("a", here))));
+      arrive(nameOf(bound("b", there)), file, text);
+      expect(readFileSync(await start(bound("b", there)), "utf8")).to.equal("1");
+    });
+
+    it("is no socket", async () => {
+      await using _ = createServer().listen(join(dir, "socket"));
+      await start(bound("a", join(dir, "socket")));
+      expect(volumes.inventory.records.size).to.equal(0);
+    });
+  });
+
+  describe("in a container of 0.4.0", () => {
+    const old = (id, mounts = []) => {
+      const task = replica(id, mounts);
+      for (const folder of ["upper", "merged/data"])
+        mkdirSync(join(taskDir(task), "rootfs", folder), { recursive: true });
+      write(join(taskDir(task), "rootfs/merged/data/page"), "one");
+      return task;
+    };
+    const collect = (task) => volumes.collect(task, taskDir(task), async () => {});
+
+    it("is read while it runs, and reaches the next task after its end", async () => {
+      const [former, next] = [old("a"), replica("b", [], "two")];
+      for (const layer of ["upper", "merged"]) write(join(taskDir(former), "rootfs", layer, "data/rows"), "1");
+      for (const _agent of [1, 2]) expect(await volumes.adopt(former, taskDir(former))).to.equal(true);
+      expect(await read("db.1.data")).to.eql({ page: "one", rows: "1" });
+      const path = await prepare(next);
+      let wakes = 0;
+      expect(volumes.awaitsFiles(next, () => wakes++)).to.equal(true);
+      await collect(former);
+      await volumes.adopt(former, taskDir(former));
+      rmSync(taskDir(former), { recursive: true });
+      expect([wakes, volumes.awaitsFiles(next, () => {})]).to.eql([1, false]);
+      await volumes.starting(next, taskDir(next));
+      expect(contents(path)).to.eql({ page: "one", rows: "1" });
+    });
+
+    it("follows the next image if it has written nothing", async () => {
+      const former = old("a");
+      await volumes.adopt(former, taskDir(former));
+      await collect(former);
+      expect(contents(await start(replica("b", [], "two")))).to.eql({ page: "two" });
+    });
+
+    it("is not replaced by that of a second container", async () => {
+      const results = [];
+      for (const task of [old("a"), old("b")]) results.push(await volumes.adopt(task, taskDir(task)));
+      expect(results).to.eql([true, false]);
+    });
+  });
+});
