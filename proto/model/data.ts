@@ -59,6 +59,8 @@ const derivedName = (prefix: string, path: string): string => {
 
 const BIND_PREFIX = "bind";
 
+export const isBindVolume = (name: string): boolean => name.startsWith(`${BIND_PREFIX}.`);
+
 /** The name of the service to which a derived volume of a replica was given first. Undefined for other volumes. */
 export const dataNameOf = (volume: string): string | undefined => /^([^.]+)\.\d+\.[^.]/.exec(volume)?.[1];
 

@@ -3,7 +3,7 @@
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { Task, VolumeMove } from "#proto/gen/types.ts";
 import { isAutoRemoved } from "#proto/model/container.ts";
-import { isMovable, volumesOn } from "#proto/model/data.ts";
+import { isBindVolume, isMovable, volumesOn } from "#proto/model/data.ts";
 import { isReady } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { isLive, isRunning, isStandalone } from "#proto/model/task.ts";
@@ -41,7 +41,11 @@ const movableVolumes = async (cli: Cli, nodeId: string): Promise<{ names: string
     if (users.some((task) => !isStandalone(task) && task.fixedNodeId === "")) return false;
     return users.some((task) => (isStandalone(task) ? !isAutoRemoved(task) : isLive(task)));
   };
-  const own = volumes.filter((volume) => volume.nodeId === nodeId && isMovable(volume)).map(({ name }) => name);
+  const own = volumes
+    .filter((volume) => volume.nodeId === nodeId && isMovable(volume))
+    // A folder of the host that no service mounts any more is the host's own.
+    .filter(({ name, services }) => services.length > 0 || !isBindVolume(name))
+    .map(({ name }) => name);
   // The move of a serving replica would wait forever for another one that waits for its own volume.
   const movable = own.filter((name) => !stays(name));
   const names = [...movable.filter((name) => !isServed(name)), ...movable.filter(isServed)];

@@ -65,7 +65,7 @@ const lastingObstacle = (
   if (namesake !== undefined)
     return {
       reason: `${nodeName(to)} has a volume ${namesake.name} already`,
-      remedy: `Choose another node. If it is an old copy, remove it: tsctl volume rm --node ${nodeName(to)} ${namesake.name}`,
+      remedy: `Choose another node. If it is an old copy, remove it: tsctl volume rm --force --node ${nodeName(to)} ${namesake.name}`,
     };
   const obstacle = obstacleOf(tx, route);
   return obstacle?.remedy === undefined ? undefined : obstacle;
@@ -130,7 +130,7 @@ const cancelMove = (tx: Tx, name: string, moves: readonly VolumeMove[]): VolumeM
     throw fieldError("conflict", "volume", `several copies of ${name} are being moved`, "Choose one with --from");
   if (hasSwitched(move)) {
     const to = nodeNameOr(tx.get("node", move.toNodeId), move.toNodeId);
-    const remedy = `To go back to the original, scale its services to 0, and remove the new copy: tsctl volume rm --node ${to} ${name}`;
+    const remedy = `To go back to the original, scale its services to 0, and remove the new copy: tsctl volume rm --force --node ${to} ${name}`;
     throw fieldError("conflict", "volume", "tasks may have written to the new copy already", remedy);
   }
   const message = move.phase === MovePhase.MOVE_CANCELLING ? move.message : "it was cancelled";

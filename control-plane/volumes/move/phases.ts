@@ -166,7 +166,7 @@ export const stableAt = (tx: ReadTx, move: VolumeMove): number | { readonly reas
     if (service === undefined || tasks.length === 0)
       return {
         reason:
-          "a task was removed before it was stable. Start it again, or remove one copy with tsctl volume rm --node",
+          "a task was removed before it was stable. Start it again, or remove one copy with tsctl volume rm --force --node",
       };
     for (const task of tasks) {
       if (!isWorking(task) || task.nodeId !== toNodeId) return { reason: `${task.name} does not run there yet` };

@@ -1,10 +1,11 @@
 // Only nodes read images. So a replica reports the paths that its image declares with VOLUME, and the managers give them to its task.
 
+import { fieldError } from "#base/errors.ts";
 import { type Entry, isWanted, unknownExit } from "#node-agent/tasks/reconcile/entry.ts";
 import type { StatusContext } from "#node-agent/tasks/reconcile/statuses.ts";
 import { taskPaths } from "#node-agent/tasks/reconcile/task-files.ts";
 import { type Task, TaskState, type TaskStatus } from "#proto/gen/types.ts";
-import { dataOf, imageVolumesFor, lackedImageVolumes, withImagePaths } from "#proto/model/data.ts";
+import { dataOf, imageVolumesFor, lackedImageVolumes, MOST_IMAGE_VOLUMES, withImagePaths } from "#proto/model/data.ts";
 
 /** With the paths in the status, whatever the managers have said. */
 const withReportedPaths = (task: Task, status: TaskStatus): Task => {
@@ -19,6 +20,13 @@ export const withOwnPaths = (task: Task, status: TaskStatus): Task =>
 const reportPaths = ({ imageOf, statuses }: StatusContext, entry: Entry): void => {
   const paths = imageVolumesFor(entry.task, imageOf(entry.task)?.config.volumes ?? []);
   if (paths.length === 0 || entry.status.imageVolumes !== undefined) return;
+  if (paths.length > MOST_IMAGE_VOLUMES)
+    throw fieldError(
+      "unsupported",
+      "image",
+      `it has more than ${MOST_IMAGE_VOLUMES} volumes`,
+      "Mount a volume that contains them",
+    );
   const isKnown = paths.every((path) => entry.task.serviceTraits?.data?.imageVolumes.includes(path));
   entry.status = { ...entry.status, imageVolumes: { paths } };
   entry.task = withOwnPaths(entry.task, entry.status);

@@ -43,9 +43,16 @@ const healthCheck = HealthCheck.fromPartial({ test: ["CMD", "check-image"], inte
 const checkedImage = { ...image, digest: "sha256:2", names: ["checked:1"], config: { ...image.config, healthCheck } };
 const labels = { "org.tswarm.policy.allow-to": "none" };
 const labelledImage = { ...image, digest: "sha256:3", names: ["labelled:1"], config: { ...image.config, labels } };
+const databaseImage = {
+  ...image,
+  digest: "sha256:4",
+  names: ["db:1"],
+  config: { ...image.config, volumes: ["/data", "/tmp"] },
+};
 
 export const fakeImages = {
-  resolve: (ref: string) => [image, checkedImage, labelledImage].find(({ names }) => names.includes(ref)),
+  resolve: (ref: string) =>
+    [image, checkedImage, labelledImage, databaseImage].find(({ names }) => names.includes(ref)),
   removeOrphanedLayers: async () => {},
 } as unknown as ImageStore;
 
