@@ -14,19 +14,26 @@ describe("the images that a recovery needs", () => {
     "a superseded build, without its name": { copy: { names }, tag: { isSuperseded: true }, needed: [] },
     "one that is named by its ID": { container: { image: "abcd" }, copy: {}, needed: [] },
     "one that must not be pulled": { container: { pullPolicy: PullPolicy.PULL_NEVER }, copy: {}, needed: [] },
-    "not a pushed one": { copy: { names }, tag: { inRegistry: true } },
-    "not a pulled one": { copy: { names, pulledNames: names } },
-    "not one that was pulled by its digest": { copy: {} },
+    "a pushed one": { copy: { names }, tag: { inRegistry: true }, needed: names, isPulled: true },
+    "a pulled one": { copy: { names, pulledNames: names }, needed: names, isPulled: true },
+    "one whose name has moved on in its registry": { copy: {}, needed: names, isPulled: true },
+    "one that was pulled by its digest": {
+      container: { image: `app@${digest}` },
+      copy: {},
+      needed: [],
+      isPulled: true,
+    },
+    "one that no node has pulled yet": { needed: names, isPulled: true },
   };
-  for (const [name, { container, copy, tag, needed }] of Object.entries(cases))
+  for (const [name, { container, copy, tag, needed, isPulled }] of Object.entries(cases))
     it(name, () => {
       const tx = savedCluster(2).state.begin();
       const task = { container: { image: "app:1", imageDigest: digest, ...container } };
       tx.put("service", Service.fromPartial({ id: "s", spec: { annotations: { name: "app" }, task } }));
       if (copy) tx.put("copy", ImageCopy.fromPartial({ id: `n2/${digest}`, nodeId: "n2", image: { digest, ...copy } }));
       if (tag) tx.put("tag", ImageTag.fromPartial({ id: "app:1", images: [{ digest, ...tag }] }));
-      expect(neededImages(tx).map((image) => [image.digest, image.names])).to.deep.equal(
-        needed ? [[digest, needed]] : [],
-      );
+      expect(neededImages(tx).map((image) => [image.digest, image.names, image.isPulled])).to.deep.equal([
+        [digest, needed, isPulled],
+      ]);
     });
 });

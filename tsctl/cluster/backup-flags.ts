@@ -24,7 +24,7 @@ export const backupOptions = (command: Command): Command =>
       "--backup-check-schedule <cron>",
       `when to read a part of the repository to find damage, in UTC (default "${DEFAULT_CHECK_SCHEDULE}"). "none" ends it`,
     )
-    .option("--backup-images [true|false]", "save the images that no registry has with the state (default true)")
+    .option("--backup-images [true|false]", "save the images of services with the state (default true)")
     .option(
       "--backup-repository <url>",
       'restic repository for backups: a folder on all nodes, sftp:user@host:/path or s3:URL/bucket. "none" ends backups',

@@ -87,7 +87,7 @@ describe("checks of backups", () => {
       backupStatus(c.state, MONDAY, { snapshots, incomplete: "" }).flatMap(({ kind, state }) =>
         kind === "image" ? state : [],
       );
-    expect(states(naming, image)).to.deep.equal(["saved", "registry"]);
+    expect(states(naming, image)).to.deep.equal(["saved", "unsaved"]);
     expect([states(naming)[0], states(ofState(), image)[0]]).to.deep.equal(["unsaved", "unsaved"]);
     c.run((tx) => noteVerified(tx, MONDAY, image, "bad block"));
     set({ withoutImages: true });

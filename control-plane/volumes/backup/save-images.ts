@@ -7,6 +7,7 @@ import { repositoryOf } from "#control-plane/operations/cluster/backup-settings.
 import { hasCopy } from "#control-plane/state/node-images.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { JobContext } from "#control-plane/volumes/job.ts";
+import type { NeededImage } from "#control-plane/volumes/needed-images.ts";
 import { type Listing, readListing, SETTINGS } from "#control-plane/volumes/repository.ts";
 import { BackupSnapshot, type Node, SavedImage } from "#proto/gen/types.ts";
 import { imageId, imageSeries, snapshotFlags } from "#proto/model/backup.ts";
@@ -18,6 +19,7 @@ import { fetchLayout } from "./fetch-layout.ts";
 /** Of the nodes with an image, this many are tried. */
 const MOST_SENDERS = 3;
 const MAX_ERROR_LENGTH = 500;
+const PULL_LIMIT_MS = 900_000;
 
 type Outcome = { readonly snapshot: BackupSnapshot } | { readonly error: string };
 
@@ -64,12 +66,27 @@ const saveFromAny = async (context: JobContext, holders: readonly Node[], digest
   return { error };
 };
 
+/** For the image of a service that has had no task yet, such as a scheduled job. */
+const pullAndSave = async (context: JobContext, { used, digest }: NeededImage): Promise<Outcome> => {
+  const { replicated, prefetch, signal } = context;
+  const node = replicated.state.managers().find(isReady);
+  try {
+    if (node === undefined) throw new TswarmError("unavailable", "no manager is ready");
+    await prefetch.fetch(node.id, used, AbortSignal.any([signal, AbortSignal.timeout(PULL_LIMIT_MS)]));
+  } catch (thrown) {
+    signal.throwIfAborted();
+    return { error: `no node has it, and it can't be pulled: ${reasonOf(thrown)}` };
+  }
+  return saveFromAny(context, [node], digest);
+};
+
 /** Returns one outcome for each architecture. */
 const saveImage = async (
   context: JobContext,
-  { digest, isInUse }: SavedImage,
+  image: NeededImage,
   saved: readonly BackupSnapshot[],
 ): Promise<Outcome[]> => {
+  const { digest, isInUse, isPulled } = image;
   const { state } = context.replicated;
   const outcomes = new Map<string, Outcome>(saved.map((snapshot) => [snapshot.series, { snapshot }]));
   const holders = [...state.all("node")].filter((node) => hasCopy(state, node, digest));
@@ -77,12 +94,14 @@ const saveImage = async (
   for (const [series, nodes] of Map.groupBy(holders, (node) => seriesOn(node, digest)))
     if (!outcomes.has(series) || isDamaged(state)) outcomes.set(series, await saveFromAny(context, nodes, digest));
   if (outcomes.size > 0) return [...outcomes.values()];
-  // Otherwise, the rollback that needs it is impossible already, with or without a backup.
-  return isInUse ? [{ error: "no node has it. Load it, or deploy another build" }] : [];
+  // A rollback that needs it is no worse off after a recovery.
+  if (!isInUse) return [];
+  if (isPulled && digest !== "") return [await pullAndSave(context, image)];
+  return [{ error: "no node has it. Load it, or deploy another build" }];
 };
 
 /** Saves those that the repository lacks, and returns each image with its snapshot or its error. */
-export const saveImages = async (context: JobContext, needed: readonly SavedImage[]): Promise<SavedImage[]> => {
+export const saveImages = async (context: JobContext, needed: readonly NeededImage[]): Promise<SavedImage[]> => {
   if (needed.length === 0) return [];
   const listing = await ownListing(context.replicated.state, context.signal).catch(reasonOf);
   if (typeof listing === "string") return needed.map((image) => SavedImage.fromPartial({ ...image, error: listing }));

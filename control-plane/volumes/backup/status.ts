@@ -8,8 +8,6 @@ import type { Listing } from "#control-plane/volumes/repository.ts";
 import { BackupStatus } from "#proto/gen/control.ts";
 import type { BackupSeries, BackupSnapshot } from "#proto/gen/types.ts";
 import { isFailing, lateAt, STATE_SERIES } from "#proto/model/backup.ts";
-import { stackOf } from "#proto/model/object-names.ts";
-import { usedImages, withoutDigest } from "#proto/model/used-images.ts";
 import { lastCheck, lastVerified } from "./damage.ts";
 import { deployedDigest } from "./deployed.ts";
 import { latestSnapshots } from "./latest.ts";
@@ -105,14 +103,18 @@ const volumeRows = (known: Known): Judged[] => {
 };
 
 /** @param snapshots one for each architecture */
-const judgeImage = (known: Known, { name, digest }: NeededImage, snapshots: readonly BackupSnapshot[]): Judged => {
+const judgeImage = (
+  known: Known,
+  { name, digest, isPulled }: NeededImage,
+  snapshots: readonly BackupSnapshot[],
+): Judged => {
   const all = snapshots.map(({ series }) => judgeSeries(known, series));
   const worst = all.find(({ isProblem }) => isProblem) ?? all[0];
   if (worst !== undefined) return worst;
   if (known.tx.cluster()?.spec?.backup?.withoutImages)
     return {
       state: "excluded",
-      reason: "--backup-images is false, so its services would start only after you load it",
+      reason: `--backup-images is false, so its services would start only ${isPulled ? "if its registry still has it" : "after you load it"}`,
     };
   const attempt = known.tx
     .get("backup", STATE_SERIES)
@@ -120,34 +122,16 @@ const judgeImage = (known: Known, { name, digest }: NeededImage, snapshots: read
   return known.isComplete ? problem("unsaved", attempt?.error || SAVE) : problem("unknown", "");
 };
 
-/** The other images of services. A recovery depends on their registries. */
-const pulledImages = (tx: ReadTx, needed: readonly NeededImage[]): Judged[] => {
-  const local = new Set(needed.flatMap(({ name, digest }) => [name, digest]));
-  const uses = [...tx.all("service")].flatMap((service) => {
-    const container = service.pendingDelete ? undefined : service.spec?.task?.container;
-    return (container ? usedImages(container) : [])
-      .filter(({ image, imageDigest }) => !local.has(imageDigest || withoutDigest(image)))
-      .map(({ image }) => ({ name: withoutDigest(image), stack: stackOf(service) }));
-  });
-  return [...Map.groupBy(uses, ({ name }) => name)].map(([name, same]) => ({
-    name,
-    stacks: [...new Set(same.map(({ stack }) => stack))],
-    state: "registry",
-  }));
-};
-
 const imageRows = (known: Known): Judged[] => {
   const byDigest = Map.groupBy(known.latest.values(), ({ image }) => image);
-  const needed = neededImages(known.tx);
-  const local = needed
+  return neededImages(known.tx)
     .filter(({ isInUse }) => isInUse)
     .map((image) => ({
+      kind: "image",
       name: image.name,
       stacks: image.stacks,
       ...judgeImage(known, image, byDigest.get(image.digest) ?? []),
-    }));
-  return [...local, ...pulledImages(known.tx, needed)]
-    .map((row) => ({ kind: "image", ...row }))
+    }))
     .sort((a, b) => a.name!.localeCompare(b.name!));
 };
 

@@ -4,6 +4,7 @@ import { fieldError, TswarmError } from "#base/errors.ts";
 import { findRepositoryDamage, findSnapshotDamage } from "#base/linux/restic-checks.ts";
 import { repositoryOf } from "#control-plane/operations/cluster/backup-settings.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
+import { neededImages } from "#control-plane/volumes/needed-images.ts";
 import { type Listing, readListing, SETTINGS } from "#control-plane/volumes/repository.ts";
 import type { VerifyBackupsResponse } from "#proto/gen/control.ts";
 import type { BackupSnapshot } from "#proto/gen/types.ts";
@@ -65,8 +66,9 @@ export type Selection = {
 /** The series of the images that the saved state uses, but that have no snapshot. */
 const missingImages = (tx: ReadTx, latest: readonly BackupSnapshot[]): string[] => {
   const saved = latest.flatMap(({ image }) => image ?? []);
-  const forRollbacks = tx.get("backup", STATE_SERIES)?.images.flatMap(({ isInUse, digest }) => (isInUse ? [] : digest));
-  const excused = new Set([...saved, ...(forRollbacks ?? [])].map(imageId));
+  const known = [...(tx.get("backup", STATE_SERIES)?.images ?? []), ...neededImages(tx)];
+  const forRollbacks = known.flatMap(({ isInUse, digest }) => (isInUse ? [] : digest));
+  const excused = new Set([...saved, ...forRollbacks].map(imageId));
   const needed = latest.flatMap(({ imageIds }) => imageIds?.split(" ") ?? []);
   return needed.filter((id) => !excused.has(id)).map((id) => imageSeries(id, ""));
 };

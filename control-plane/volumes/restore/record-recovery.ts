@@ -25,7 +25,8 @@ export const recordRecovery = (
         .get(image.digest)
         ?.toReversed()
         .map((snapshot) => SavedImage.fromPartial({ ...image, snapshot })) ??
-      SavedImage.fromPartial({ ...image, error }),
+      // Nodes will ask its registry.
+      (image.isPulled ? [] : SavedImage.fromPartial({ ...image, error })),
   );
   const recovery = { ...chosen, images, managers: tx.managers().length };
   // A state is from the middle of its own backup. Repeating that would make an old state the latest one at once.

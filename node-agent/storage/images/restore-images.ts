@@ -8,6 +8,7 @@ import type { RestoreImagesRequest, RestoreImagesResponse } from "#proto/gen/nod
 import type { SavedImage } from "#proto/gen/types.ts";
 import { blobFile, type ReceivingFolders } from "./layout.ts";
 import { blobName } from "./oci.ts";
+import { storedName } from "./reference.ts";
 import type { ImageStore } from "./store.ts";
 
 /** They are arguments of restic. Further layers are downloaded again. */
@@ -25,7 +26,7 @@ const repositoryIn = ({ repository }: RestoreImagesRequest): Repository => {
 const restoreImage = async (
   store: ImageStore,
   repository: Repository,
-  { digest, names, snapshot, error }: SavedImage,
+  { digest, names, snapshot, error, isPulled = false }: SavedImage,
   signal: AbortSignal,
 ): Promise<void> => {
   if (snapshot === undefined) throw new TswarmError("not_found", error);
@@ -40,8 +41,9 @@ const restoreImage = async (
     for (const name of readdirSync(blobs)) renameSync(join(blobs, name), blobFile(folders, `sha256:${name}`));
   };
   // A later build may have a name by now.
-  const free = names.filter((name) => store.resolve(name) === undefined);
-  await store.receive({ digest, names: free, isPulled: false, isReceived: true }, download, { signal });
+  const free = names.flatMap((name) => storedName(name) ?? []).filter((name) => store.resolve(name) === undefined);
+  // As a loaded image, it would hide the later versions of its registry.
+  await store.receive({ digest, names: free, isPulled, isReceived: true }, download, { signal });
 };
 
 /** An image that fails does not keep back the others. */

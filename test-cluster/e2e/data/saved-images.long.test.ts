@@ -7,6 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { expect } from "chai";
+import { TswarmError } from "#base/errors.ts";
 import { restic } from "#base/linux/restic.ts";
 import { silentLogger } from "#base/log.ts";
 import { realClock } from "#base/node/system.ts";
@@ -106,6 +107,19 @@ describe("images in the backups of the state", function () {
     const [image, ...others] = await saveImages(context, gone);
     expect([image.isInUse, others]).to.deep.equal([true, []]);
     expect(image.error).to.include("no node has it");
+  });
+
+  it("lets a manager pull the image of a service that has had no task, and says if it can't", async () => {
+    await store.load(inPieces(await dockerArchive(["job:1"], [base])));
+    const { digest } = store.resolve("job:1");
+    const image = { ...SavedImage.fromPartial({ digest, names: ["job:1"], isInUse: true, isPulled: true }), used: {} };
+    const saveWith = (fetch) => saveImages({ ...context, prefetch: { fetch } }, [image]);
+    expect((await saveWith(() => Promise.reject(new TswarmError("forbidden", "denied"))))[0].error).to.match(/can't be pulled.*denied/);
+    const images = await saveWith(async () => {});
+    const blank = await openImageStore({ dir: join(dir, "pulled"), logger: silentLogger });
+    await restoreImages(blank, { repository: { url, secret: "RESTIC_PASSWORD=x" }, images }, signal);
+    expect(blank.describe().map(({ pulledNames }) => pulledNames)).to.deep.equal([["job:1"]]);
+    await store.remove("job:1", { force: true, inUse: () => [] });
   });
 
   it("restores them with their digests and names, also behind one that fails", async () => {
