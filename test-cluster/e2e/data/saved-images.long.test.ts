@@ -109,19 +109,6 @@ describe("images in the backups of the state", function () {
     expect(image.error).to.include("no node has it");
   });
 
-  it("lets a manager pull the image of a service that has had no task, and says if it can't", async () => {
-    await store.load(inPieces(await dockerArchive(["job:1"], [base])));
-    const { digest } = store.resolve("job:1");
-    const image = { ...SavedImage.fromPartial({ digest, names: ["job:1"], isInUse: true, isPulled: true }), used: {} };
-    const saveWith = (fetch) => saveImages({ ...context, prefetch: { fetch } }, [image]);
-    expect((await saveWith(() => Promise.reject(new TswarmError("forbidden", "denied"))))[0].error).to.match(/can't be pulled.*denied/);
-    const images = await saveWith(async () => {});
-    const blank = await openImageStore({ dir: join(dir, "pulled"), logger: silentLogger });
-    await restoreImages(blank, { repository: { url, secret: "RESTIC_PASSWORD=x" }, images }, signal);
-    expect(blank.describe().map(({ pulledNames }) => pulledNames)).to.deep.equal([["job:1"]]);
-    await store.remove("job:1", { force: true, inUse: () => [] });
-  });
-
   it("restores them with their digests and names, also behind one that fails", async () => {
     const blank = await openImageStore({ dir: join(dir, "new"), logger: silentLogger });
     const lost = { ...series().images[0], digest: `sha256:${"0".repeat(64)}`, snapshot: { id: "00000000" } };
@@ -140,5 +127,19 @@ describe("images in the backups of the state", function () {
     await restic(repositoryOf(c.state), ["forget", ...listed().slice(0, -1)], {});
     expect(await forgetUnusedImages(c.state, signal)).to.equal(true);
     expect(JSON.parse(await restic(repositoryOf(c.state), ["snapshots", "--json"], {}))).to.have.length(1);
+  });
+
+  it("lets a manager pull the image of a service that has had no task, and says if it can't", async () => {
+    await store.load(inPieces(await dockerArchive(["job:1"], [base])));
+    const { digest } = store.resolve("job:1");
+    const image = { ...SavedImage.fromPartial({ digest, names: ["job:1"], isInUse: true, isPulled: true }), used: {} };
+    const saveWith = (fetch) => saveImages({ ...context, prefetch: { fetch } }, [image]);
+    expect((await saveWith(() => Promise.reject(new TswarmError("forbidden", "denied"))))[0].error).to.match(
+      /can't be pulled.*denied/,
+    );
+    const images = await saveWith(async () => {});
+    const blank = await openImageStore({ dir: join(dir, "pulled"), logger: silentLogger });
+    await restoreImages(blank, { repository: { url, secret: "RESTIC_PASSWORD=x" }, images }, signal);
+    expect(blank.describe().map(({ pulledNames }) => pulledNames)).to.deep.equal([["job:1"]]);
   });
 });
