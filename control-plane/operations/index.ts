@@ -6,7 +6,6 @@ export {
   stopContainer,
   updateContainer,
 } from "#control-plane/operations/container/container-runs.ts";
-export { containerWarnings } from "#control-plane/operations/container/container-warnings.ts";
 export { runContainer } from "#control-plane/operations/container/containers.ts";
 export {
   closeCluster,

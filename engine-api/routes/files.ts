@@ -49,7 +49,8 @@ const routesOf = (kind: "secret" | "config"): readonly Route[] => {
       method: "DELETE",
       path: `/${kind}s/{id}`,
       async handle({ params }, { control }) {
-        await withObject(kind, params.id!, () => control.removeFile({ secret, ref: params.id! }));
+        const request = { secret, ref: params.id!, ...(secret && { mayBeWithStack: true }) };
+        await withObject(kind, params.id!, () => control.removeFile(request));
         return {};
       },
     },

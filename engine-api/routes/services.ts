@@ -3,6 +3,7 @@ import { versionOf, withObject } from "#engine-api/http/objects.ts";
 import { readCluster } from "#engine-api/http/own-cluster.ts";
 import { filtersOf, flagOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Route } from "#engine-api/http/route.ts";
+import { requireExternalVolumes } from "#engine-api/routes/external-volumes.ts";
 import { jsonList } from "#engine-api/routes/json-list.ts";
 import { serviceWarnings } from "#engine-api/translate/container/ignored-settings.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
@@ -112,6 +113,7 @@ export const serviceRoutes: readonly Route[] = [
       const body = await call.body();
       const cluster = await readCluster({ control });
       const spec = withTaskDefaults(keepingForms(serviceFromDocker(body), body), cluster.spec!);
+      await requireExternalVolumes({ control }, body, spec);
       const request = { spec, allowMissingImage: true, ...registryAuthOf(call, spec) };
       const { service, warnings } = await control.createService(request);
       const Warnings = [...serviceWarnings(fieldsOf(body)), ...warnings];
@@ -126,6 +128,7 @@ export const serviceRoutes: readonly Route[] = [
       const body = await call.body();
       const cluster = await readCluster(api);
       const spec = withTaskDefaults(keepingForms(updatedService(stored!, body), body), cluster.spec!, stored);
+      await requireExternalVolumes(api, body, spec, stored);
       const request = {
         id,
         version: versionOf("service", call.query),

@@ -3,7 +3,7 @@ import { pruneVolumes } from "#client/remove-unused.ts";
 import { limitFilter } from "#engine-api/http/limit-filter.ts";
 import { type Filters, filtersOf, flagOf } from "#engine-api/http/query.ts";
 import type { Api, Route } from "#engine-api/http/route.ts";
-import { readVolumeUsers } from "#engine-api/routes/container/volumes.ts";
+import { createOwnVolume, readVolumeUsers } from "#engine-api/routes/container/volumes.ts";
 import { prefixedWith } from "#engine-api/translate/docker-words.ts";
 import { pruneEvent } from "#engine-api/translate/events.ts";
 import { filterByName } from "#engine-api/translate/name-filter.ts";
@@ -61,8 +61,8 @@ export const volumeRoutes: readonly Route[] = [
     path: "/volumes/create",
     async handle(call, api) {
       const request = volumeFromDocker(await call.body());
-      const { volume } = await api.local.createVolume(request).catch(prefixedWith(`create ${request.name}`));
-      return { status: 201, body: volumeToDocker(volume!) };
+      const volume = await createOwnVolume(api, request).catch(prefixedWith(`create ${request.name}`));
+      return { status: 201, body: volumeToDocker(volume) };
     },
   },
   {

@@ -75,6 +75,23 @@ export const protobufFileName = "control.proto";
  * its cluster version in the header "tswarm-client-version". Its changes of specs are refused if the cluster requires a later one.
  */
 
+/** How a request that names volumes has got its node. Unless the user has chosen it, no second volume of a name is made. */
+export const NodeChoice = {
+  NODE_CHOSEN: 0,
+  /** NODE_PREFERRED - the request goes to another node if that has the volumes */
+  NODE_PREFERRED: 1,
+  /** NODE_IMPLIED - the request is refused if only other nodes have one of them */
+  NODE_IMPLIED: 2,
+} as const;
+
+export type NodeChoice = typeof NodeChoice[keyof typeof NodeChoice];
+
+export namespace NodeChoice {
+  export type NODE_CHOSEN = typeof NodeChoice.NODE_CHOSEN;
+  export type NODE_PREFERRED = typeof NodeChoice.NODE_PREFERRED;
+  export type NODE_IMPLIED = typeof NodeChoice.NODE_IMPLIED;
+}
+
 /** Progress of the rollout of a service's current spec. Computed by the same functions that the orchestrator uses. */
 export const RolloutPhase = {
   ROLLOUT_WORKING: 0,
@@ -406,6 +423,7 @@ export interface RunContainerRequest {
   noStart: boolean;
   /** start it when a client has attached to it, so that the client misses no output */
   awaitAttach: boolean;
+  nodeChoice?: NodeChoice | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -873,6 +891,8 @@ export interface UpdateFileResponse {
 export interface RemoveFileRequest {
   secret: boolean;
   ref: string;
+  /** the client may be removing a stack, so a secret that its volumes need is refused */
+  mayBeWithStack?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -959,6 +979,7 @@ export interface CreateVolumeRequest {
   name: string;
   driverOpts: { [key: string]: string };
   labels: { [key: string]: string };
+  nodeChoice?: NodeChoice | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5389,6 +5410,9 @@ export const RunContainerRequest: MessageFns<RunContainerRequest> = {
     if (message.awaitAttach !== false) {
       writer.uint32(48).bool(message.awaitAttach);
     }
+    if (message.nodeChoice !== undefined) {
+      writer.uint32(56).int32(message.nodeChoice);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -5461,6 +5485,14 @@ export const RunContainerRequest: MessageFns<RunContainerRequest> = {
             message.awaitAttach = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.nodeChoice = reader.int32() as any;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5496,6 +5528,7 @@ export const RunContainerRequest: MessageFns<RunContainerRequest> = {
     message.node = object.node ?? "";
     message.noStart = object.noStart ?? false;
     message.awaitAttach = object.awaitAttach ?? false;
+    message.nodeChoice = object.nodeChoice ?? undefined;
     return message;
   },
 };
@@ -10757,6 +10790,9 @@ export const RemoveFileRequest: MessageFns<RemoveFileRequest> = {
     if (message.ref !== "") {
       writer.uint32(18).string(message.ref);
     }
+    if (message.mayBeWithStack !== undefined) {
+      writer.uint32(24).bool(message.mayBeWithStack);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -10797,6 +10833,14 @@ export const RemoveFileRequest: MessageFns<RemoveFileRequest> = {
             message.ref = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.mayBeWithStack = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -10828,6 +10872,7 @@ export const RemoveFileRequest: MessageFns<RemoveFileRequest> = {
     const message = createBaseRemoveFileRequest();
     message.secret = object.secret ?? false;
     message.ref = object.ref ?? "";
+    message.mayBeWithStack = object.mayBeWithStack ?? undefined;
     return message;
   },
 };
@@ -11751,6 +11796,9 @@ export const CreateVolumeRequest: MessageFns<CreateVolumeRequest> = {
     globalThis.Object.entries(message.labels).forEach(([key, value]: [string, string]) => {
       CreateVolumeRequest_LabelsEntry.encode({ key: key as any, value }, writer.uint32(34).fork()).join();
     });
+    if (message.nodeChoice !== undefined) {
+      writer.uint32(40).int32(message.nodeChoice);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -11813,6 +11861,14 @@ export const CreateVolumeRequest: MessageFns<CreateVolumeRequest> = {
             }
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.nodeChoice = reader.int32() as any;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -11862,6 +11918,7 @@ export const CreateVolumeRequest: MessageFns<CreateVolumeRequest> = {
       },
       {},
     );
+    message.nodeChoice = object.nodeChoice ?? undefined;
     return message;
   },
 };

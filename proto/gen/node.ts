@@ -94,6 +94,8 @@ export interface JoinResponse {
 
 export interface LeaveRequest {
   force: boolean;
+  /** the standalone containers go on, in a private cluster of this node */
+  keepContainers?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1257,6 +1259,9 @@ export const LeaveRequest: MessageFns<LeaveRequest> = {
     if (message.force !== false) {
       writer.uint32(8).bool(message.force);
     }
+    if (message.keepContainers !== undefined) {
+      writer.uint32(16).bool(message.keepContainers);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -1289,6 +1294,14 @@ export const LeaveRequest: MessageFns<LeaveRequest> = {
             message.force = reader.bool();
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.keepContainers = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1319,6 +1332,7 @@ export const LeaveRequest: MessageFns<LeaveRequest> = {
   fromPartial(object: DeepPartial<LeaveRequest>): LeaveRequest {
     const message = createBaseLeaveRequest();
     message.force = object.force ?? false;
+    message.keepContainers = object.keepContainers ?? undefined;
     return message;
   },
 };

@@ -3,12 +3,18 @@
 import { fieldError } from "#base/errors.ts";
 import type { Mount, Task } from "#proto/gen/types.ts";
 import { isAutoRemoved } from "#proto/model/container.ts";
+import { isLocalVolume } from "#proto/model/data.ts";
 import { hasEnded, isStandalone } from "#proto/model/task.ts";
 
 /** Docker marks volumes without a name with this label. */
 export const ANONYMOUS_LABEL = "com.docker.volume.anonymous";
 
 const mountsOf = ({ expanded, spec }: Task): readonly Mount[] => (expanded ?? spec?.container)?.mounts ?? [];
+
+/** The volumes on a node that these mounts name, and that other nodes may therefore have too. */
+export const namedVolumes = (mounts: readonly Mount[]): string[] => [
+  ...new Set(mounts.filter((mount) => isLocalVolume(mount) && !mount.anonymous).map(({ source }) => source)),
+];
 
 type VolumesFrom = { readonly ref: string; readonly readOnly: boolean };
 

@@ -45,7 +45,10 @@ export const runOptions = (command: Command, { isStarted }: { readonly isStarted
     });
   command
     .option("--name <name>", "name of the container, also in DNS")
-    .option("--node <node>", "run on this node: name, hostname or id (default: the connected node)")
+    .option(
+      "--node <node>",
+      "run on this node: name, hostname or id (default: that of its volumes, else the connected node)",
+    )
     .option("-i, --interactive", "connect standard input")
     .option("--rm", "remove the container after it has ended")
     .option("--restart <policy>", "no, on-failure[:attempts], always or unless-stopped (default: no)")

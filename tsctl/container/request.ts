@@ -3,9 +3,11 @@
 
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { parseImageConfig } from "#engine-api/translate/image/config.ts";
-import type { RunContainerRequest } from "#proto/gen/control.ts";
+import { NodeChoice, type RunContainerRequest } from "#proto/gen/control.ts";
 import type { InspectImageResponse } from "#proto/gen/node.ts";
 import { type ContainerSpec, PullPolicy, type Task } from "#proto/gen/types.ts";
+import { namedVolumes } from "#proto/model/container-volumes.ts";
+import { nodeName } from "#proto/model/object-names.ts";
 import { isOwnProfile, seccompValue } from "#specs/container/seccomp-profile.ts";
 import { type RunFlags, runRequest } from "#specs/flags/container.ts";
 import { publishOthers } from "#specs/network/exposed-ports.ts";
@@ -15,8 +17,8 @@ import { readEnvFiles, readPairFiles } from "#tsctl/flags/env-file.ts";
 import { withIdFile } from "#tsctl/flags/id-file.ts";
 import { readTextOf } from "#tsctl/flags/read-file.ts";
 import { pullImage } from "#tsctl/image/pull-image.ts";
-import { connectedNode } from "#tsctl/node/self.ts";
-import { warn } from "#tsctl/output/control-characters.ts";
+import { connectedNode, readNode } from "#tsctl/node/self.ts";
+import { warn, writeLine } from "#tsctl/output/control-characters.ts";
 
 /** Replaces the path of a seccomp profile by its content. */
 const withProfile = async (cli: Cli, option: string): Promise<string> => {
@@ -57,6 +59,17 @@ const readImage = async (
   return inspect();
 };
 
+/** Only the managers know where volumes are. @param tiedTo the node of `--node`, or of containers that the flags name */
+const placeOf = async (
+  cli: Cli,
+  { node: chosen, spec }: RunContainerRequest,
+  tiedTo: string,
+): Promise<Pick<RunContainerRequest, "node" | "nodeChoice">> => {
+  const node = tiedTo || (await connectedNode(cli));
+  if (chosen !== "" || namedVolumes(spec!.container!.mounts).length === 0) return { node };
+  return { node, nodeChoice: tiedTo === "" ? NodeChoice.NODE_PREFERRED : NodeChoice.NODE_IMPLIED };
+};
+
 /**
  * Chooses the node, and applies the flags that refer to other containers, --platform and --publish-all. The node is empty if tsctl
  * is connected to a manager directly: that manager chooses one.
@@ -68,14 +81,14 @@ export const completeRequest = async (
 ): Promise<RunContainerRequest> => {
   const { platform = "", publishAll = false } = flags;
   const container = request.spec!.container!;
-  const node = (await useOtherContainers(cli, request, flags)) || (await connectedNode(cli));
-  if (platform === "" && !publishAll) return { ...request, node };
+  const place = await placeOf(cli, request, await useOtherContainers(cli, request, flags));
+  if (platform === "" && !publishAll) return { ...request, ...place };
   const image = await readImage(cli, container, flags);
   // The name may mean the image of another platform on the node of the container.
   if (platform !== "") container.imageDigest = image.digest;
   const declared = Object.keys(parseImageConfig(image.config).ExposedPorts ?? {});
   const exposed = publishAll ? [...declared, ...container.exposedPorts] : [];
-  return { ...request, node, ports: [...request.ports, ...publishOthers(exposed, request.ports)] };
+  return { ...request, ...place, ports: [...request.ports, ...publishOthers(exposed, request.ports)] };
 };
 
 /** Creates a container, prints warnings, and writes its id to `idFile`. Throws `conflict` if that file exists. */
@@ -90,6 +103,10 @@ export const createContainer = async (
     const { task, warnings } = await (await cli.control()).runContainer(request);
     await saveId(task!.id);
     warn(cli, ...warnings);
+    if (request.nodeChoice === NodeChoice.NODE_PREFERRED && ![request.node, ""].includes(task!.nodeId)) {
+      const { node } = await readNode(cli, task!.nodeId);
+      writeLine(cli.err, `${task!.name} is on ${nodeName(node!)}, with its volumes`);
+    }
     return task!;
   });
 };

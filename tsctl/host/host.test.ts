@@ -7,6 +7,7 @@ import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import type { Control } from "#client/connection.ts";
 import { fakeControl } from "#client/testing/fake-control.ts";
+import { Volume } from "#proto/gen/control.ts";
 import type { InitRequest } from "#proto/gen/node.ts";
 import { Node, NodeAvailability, NodeRole, NodeState, Task, TaskState } from "#proto/gen/types.ts";
 import { CLUSTER_VERSION } from "#proto/versions.ts";
@@ -355,6 +356,66 @@ describe("tsctl host", () => {
       expect(err).to.contain("Timed out waiting for the tasks").and.to.contain("was not removed");
       expect([code, host.installations]).to.deep.equal([124, 0]);
     }
+  });
+
+  describe("remove, of a host with volumes,", () => {
+    const NFS = { type: "nfs", device: ":/export" };
+    const remove = async (given: object[], ...flags: string[]) => {
+      const host = new FakeHost(INSTALLED);
+      host.clusterId = "c1";
+      const steps: string[] = [];
+      const agent = await host.local();
+      host.local = async () => ({ ...agent, leave: async () => steps.push("leave") });
+      let volumes = given.map((volume) => Volume.fromPartial({ nodeId: "node1", ...volume }));
+      const ready = { id: "node1", description: { hostname: "one" }, status: { state: NodeState.NODE_READY } };
+      let node = Node.fromPartial(ready);
+      const control = fakeControl({
+        ...managerOf("lab", "c1"),
+        getNode: async () => ({ node: { node } }),
+        listTasks: async () => ({ tasks: [] }),
+        listVolumes: async () => ({ volumes }),
+        moveVolume: async ({ name }) => {
+          steps.push(`move ${name}`);
+          volumes = volumes.filter((volume) => volume.name !== name || name === "stuck");
+          return {};
+        },
+        updateNode: async ({ spec, allowDowntime }) => {
+          steps.push(allowDowntime ? "drain with downtime" : "drain");
+          node = { ...node, spec };
+          return { warnings: [] };
+        },
+        removeNode: async () => ({ warnings: [] }),
+      });
+      const options = { files: FILES, local: agentOf("c1"), control, remote: host };
+      return { ...(await tsctl(new FakeCluster(), ["host", "remove", ...flags, HOST], options)), steps };
+    };
+    const data = [
+      { name: "db", services: ["db"] },
+      { name: "of_removed_stack", owners: ["shop_db.1"] },
+    ];
+
+    it("changes nothing if they are data, and says how to move it or give it up", async () => {
+      for (const flags of [[], ["--force", "--allow-downtime"]]) {
+        const { err, code, steps } = await remove(data, ...flags);
+        expect([code, steps]).to.eql([1, []]);
+        expect(err).to.contain(`tsctl host remove --move-volumes ssh://${HOST}`);
+        expect(err).to.contain("tsctl volume rm --force --node one db of_removed_stack");
+      }
+    });
+
+    it("moves them first on request, and stays if some are left", async () => {
+      const moved = await remove(data, "--move-volumes");
+      expect([moved.code, moved.steps]).to.eql([0, ["move db", "move of_removed_stack", "drain", "leave"]]);
+      const stuck = await remove([{ name: "stuck", services: ["agent"] }], "--move-volumes");
+      expect(stuck.err).to.contain("one has the data of services, in stuck");
+      expect(stuck.steps).not.to.contain("leave");
+    });
+
+    it("goes on if they are nobody's, on a server or on other nodes", async () => {
+      const others = [{ name: "scratch" }, { ...data[0], driverOpts: NFS }, { ...data[0], nodeId: "node2" }];
+      const { code, steps } = await remove(others, "--allow-downtime");
+      expect([code, steps]).to.eql([0, ["drain with downtime", "leave"]]);
+    });
   });
 
   it("add and remove say after Ctrl-C that the host continues", async () => {

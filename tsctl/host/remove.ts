@@ -2,17 +2,19 @@ import { fieldError, TswarmError } from "#base/errors.ts";
 import { NodeAvailability } from "#proto/gen/types.ts";
 import type { Cli, NodeLocal, RemoteHost, Verb } from "#tsctl/cli.ts";
 import { type ContextChoice, resolveContext } from "#tsctl/context.ts";
+import { refuseData } from "#tsctl/host/data.ts";
 import { runInstaller } from "#tsctl/host/install.ts";
 import { untilInterrupted } from "#tsctl/host/interrupt.ts";
 import { requireSameCluster } from "#tsctl/host/membership.ts";
 import { sshHost } from "#tsctl/host/ssh-host.ts";
 import { changeNode } from "#tsctl/node/change.ts";
 import { followDrain } from "#tsctl/node/drain.ts";
+import { withMovedVolumes } from "#tsctl/node/move-volumes.ts";
 import { confirm } from "#tsctl/output/confirm.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 import { type TimeoutOption, timeoutOption } from "#tsctl/waiting.ts";
 
-type Options = { force?: true; purge?: true } & TimeoutOption;
+type Options = { force?: true; purge?: true; moveVolumes?: true; allowDowntime?: true } & TimeoutOption;
 
 const DRAIN_MINUTES = 10;
 
@@ -43,7 +45,7 @@ const leaveCluster = async (
   local: NodeLocal,
   nodeId: string,
   host: string,
-  { timeout = DRAIN_MINUTES * 60_000 }: Options,
+  { timeout, moveVolumes, allowDowntime }: Options,
 ): Promise<boolean> => {
   if ((await (await cli.local()).info({})).nodeId === nodeId)
     throw fieldError(
@@ -53,12 +55,20 @@ const leaveCluster = async (
       "Choose another node with --host or --context",
     );
   const show = (warnings: readonly string[]): void => warn(cli, ...warnings);
-  await changeNode(cli, nodeId, (spec) => ({ ...spec, availability: NodeAvailability.DRAIN }), {}, show);
-  if ((await followDrain(cli, nodeId, { wait: true, timeout })) === "timeout") {
+  const drain = async (): Promise<boolean> => {
+    if (!moveVolumes) await refuseData(cli, nodeId, host, false);
+    const further = allowDowntime ? { allowDowntime } : {};
+    return changeNode(cli, nodeId, (spec) => ({ ...spec, availability: NodeAvailability.DRAIN }), further, show);
+  };
+  // Moves take as long as the volumes need.
+  if ((await (moveVolumes ? withMovedVolumes(cli, nodeId, { timeout }, drain) : drain())) === undefined) return false;
+  if ((await followDrain(cli, nodeId, { wait: true, timeout: timeout ?? DRAIN_MINUTES * 60_000 })) === "timeout") {
     cli.err.write("The node is drained, but was not removed. Repeat the command, perhaps with a longer --timeout.\n");
     return false;
   }
   if (cli.interrupt().aborted) throw new TswarmError("cancelled", "interrupted. The node is still drained");
+  // Tasks may have created volumes meanwhile, and those of global services don't move.
+  await refuseData(cli, nodeId, host, moveVolumes ?? false);
   // A manager also leaves the quorum.
   await local.leave({ force: true });
   show((await (await cli.control()).removeNode({ ref: nodeId, force: true })).warnings);
@@ -71,10 +81,12 @@ export const hostRemove: Verb = (noun, cli) =>
     .description("Drain a host, remove it from the cluster, and uninstall tswarm over SSH")
     .argument("<host>", "host as for ssh: [user@]host")
     .option("-f, --force", "don't ask before the last node of a cluster is removed")
+    .option("--move-volumes", "first move its volumes and their tasks to other nodes")
+    .option("--allow-downtime", "drain it even if that leaves a service without any replica")
     .option("--purge", "also remove the images and all other data")
     .addHelpText(
       "after",
-      `\nThe host stays in the cluster if its tasks have not left within --timeout (default: ${DRAIN_MINUTES}m).\nServices with volumes there then start without their data. Move it first with tsctl volume move.`,
+      `\nThe host stays in the cluster if its tasks have not left within --timeout (default: ${DRAIN_MINUTES}m).\nA host that has the data of services is refused, unless --move-volumes takes it along.`,
     )
     .action(async (given: string, options: Options) => {
       const host = sshHost(given);

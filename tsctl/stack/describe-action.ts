@@ -7,6 +7,7 @@ const VERBS: Readonly<Record<string, string>> = {
   unchanged: "Unchanged",
   resume: "Resuming update of",
   remove: "Removing",
+  keep: "Keeping rotated",
   "roll back": "Rolling back",
   move: "Updating the networks of",
 };

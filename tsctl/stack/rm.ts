@@ -30,7 +30,7 @@ export const stackRm: Verb = (noun, cli) =>
     )
     .addHelpText(
       "after",
-      "\nExternal volumes stay, and so does what other services or containers use.\nWith --volumes or --images, a stack that does not exist is no error, so the command can be repeated.",
+      "\nExternal volumes stay, and so does what other services or containers use.\nRotated secrets stay as long as the volumes.\nWith --volumes or --images, a stack that does not exist is no error, so the command can be repeated.",
     )
     .action(async (names: string[], options: Options) => {
       const withData = options.volumes || options.images;

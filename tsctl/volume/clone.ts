@@ -24,7 +24,7 @@ export const volumeClone: Verb = (noun, cli) =>
     .argument("<volume>", "name of the volume")
     .argument("<copy>", "name of the new volume. An existing one must be empty")
     .option("--from <node>", "the node with the volume, if several have one with this name")
-    .option("--node <node>", "the node for the copy (default: the connected node)")
+    .option("--node <node>", "the node for the copy (default: where it exists, else the connected node)")
     .action(async (name: string, copy: string, options: { from?: string; node?: string }) => {
       await disableOptimizer();
       if (!options.from) await requireOneSource(cli, name);

@@ -3,9 +3,9 @@ import { driverProblem } from "#specs/container/volume-options.ts";
 import { labelPairs } from "#specs/flags/pairs.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { refusedOptions } from "#tsctl/flags/refused-options.ts";
-import { chosenNode } from "#tsctl/node/self.ts";
 import { collect } from "#tsctl/output/list.ts";
 import { clusterVolumeRefusal } from "#tsctl/volume/cluster-volumes.ts";
+import { placeForVolume } from "#tsctl/volume/place.ts";
 
 type Flags = { driver: string; opt: string[]; label: string[]; node?: string };
 
@@ -34,13 +34,16 @@ export const volumeCreate: Verb = (noun, cli) =>
       [],
     )
     .option("--label <key=value>", "add a label (repeatable)", collect, [])
-    .option("--node <node>", "create it on this node: name, hostname or id (default: the connected node)")
+    .option(
+      "--node <node>",
+      "create it on this node: name, hostname or id (default: where it exists, else the connected node)",
+    )
     .addHelpText("after", EXAMPLES)
     .action(async (name: string | undefined, flags: Flags) => {
       const problem = driverProblem(flags.driver);
       throwIfInvalid("The command", problem === undefined ? [] : [{ field: "--driver", ...problem }]);
       const [driverOpts, labels] = [labelPairs("--opt", flags.opt), labelPairs("--label", flags.label)];
-      const node = await chosenNode(cli, flags.node);
-      const { volume } = await (await cli.control()).createVolume({ name: name ?? "", node, driverOpts, labels });
+      const place = await placeForVolume(cli, flags.node);
+      const { volume } = await (await cli.control()).createVolume({ name: name ?? "", ...place, driverOpts, labels });
       cli.out.write(`${volume!.name}\n`);
     });

@@ -14,7 +14,7 @@ export const volumeRestore: Verb = (noun, cli) =>
     .option("-i, --input <file>", 'tar archive, optionally compressed with gzip or zstd; "-" for standard input', "-")
     .option(
       "--node <node>",
-      "the node for the volume (default: the connected node, or for a snapshot one that suits its tasks)",
+      "the node for the volume (default: where it exists, else the connected node, or for a snapshot one that suits its tasks)",
     )
     .option(
       "-f, --force",

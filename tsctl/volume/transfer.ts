@@ -5,8 +5,8 @@ import { peek } from "#base/node/peek.ts";
 import { archiveOf, callFiles } from "#client/archives.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { askFiles } from "#tsctl/container/files/files.ts";
-import { chosenNode } from "#tsctl/node/self.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
+import { placeForVolume } from "#tsctl/volume/place.ts";
 
 /** Yields the files of a volume as a tar archive. Warns if tasks may change them meanwhile. */
 export async function* readVolume(cli: Cli, volume: string, node: string): AsyncGenerator<Uint8Array> {
@@ -26,12 +26,12 @@ export const fillVolume = async (
   { node, force }: { readonly node?: string | undefined; readonly force?: true | undefined },
   archive: AsyncIterable<Uint8Array>,
 ): Promise<void> => {
-  const place = await chosenNode(cli, node);
+  const place = await placeForVolume(cli, node);
   // If there is no archive, no volume must be created.
   const { whole } = await peek(archive, 1);
   const control = await cli.control();
   const { volumes } = await control.listVolumes({ filters: [{ key: "name", values: [name] }], size: false });
-  const { volume } = await control.createVolume({ name, node: place, driverOpts: {}, labels: {} });
+  const { volume } = await control.createVolume({ name, ...place, driverOpts: {}, labels: {} });
   const { nodeId } = volume!;
   const users = volumes.filter((known) => known.name === name && known.nodeId === nodeId).flatMap(({ tasks }) => tasks);
   if (force && users.length > 0)

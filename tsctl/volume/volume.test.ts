@@ -4,6 +4,7 @@ import { fakeControl } from "#client/testing/fake-control.ts";
 import {
   type CreateVolumeRequest,
   type ListVolumesRequest,
+  NodeChoice,
   type RemoveVolumeRequest,
   Volume,
 } from "#proto/gen/control.ts";
@@ -75,11 +76,11 @@ describe("tsctl volume", () => {
     expect((await run("inspect none")).err).to.contain("there is no volume none");
   });
 
-  it("create uses the connected node unless another one is chosen", async () => {
+  it("create prefers the connected node unless another one is chosen", async () => {
     for (const node of ["", " --node node-3"]) await run(`create -o type=nfs --label a=b data${node}`);
     const request = { name: "data", driverOpts: { type: "nfs" }, labels: { a: "b" } };
     expect(created).to.deep.equal([
-      { ...request, node: new FakeCluster().nodes[0]!.id },
+      { ...request, node: new FakeCluster().nodes[0]!.id, nodeChoice: NodeChoice.NODE_PREFERRED },
       { ...request, node: "node-3" },
     ]);
     expect((await run("create")).out).to.equal("generated\n");

@@ -79,7 +79,8 @@ describe("a deployer", () => {
 
     it("by leaving out the options of a volume, which its node remembers", async () => {
       const driverOpts = { type: "none", o: "bind", device: "/srv" };
-      await cluster.deploy(shop({ mounts: [{ type: "volume", source: "shop_host", target: "/m", driverOpts }] }));
+      const [mount] = withVolume("shop_host", { [STACK_LABEL]: "shop" }).mounts;
+      await cluster.deploy(shop({ mounts: [{ ...mount, driverOpts }] }));
       await refusal("deployStack", shop(withVolume("shop_host")));
       await cluster.call("ci", "deployStack", shop({}));
       await report({ volumes: ["shop_host"], volumesWithOptions: ["shop_host"] });
@@ -106,7 +107,7 @@ describe("a deployer", () => {
       await refusal("deployStack", stackOf("shop", [named("shop", "shop_x_db")]));
       await refusal("deployStack", stackOf("shop", [named("shop", "shop_X_cache")]));
       await refusal("deployStack", shop(withVolume("shop_x_data", { [STACK_LABEL]: "shop" })));
-      await cluster.call("ci", "deployStack", shop(withVolume("shop_db_data")));
+      await cluster.call("ci", "deployStack", shop(withVolume("shop_db_data", { [STACK_LABEL]: "shop" })));
     });
 
     it("of another deployer's stack that does not exist yet", async () => {
@@ -114,7 +115,7 @@ describe("a deployer", () => {
       await refusal("node.buildImage", start({ names: ["shop-pr-1-web"] }));
       await cluster.call("previews", "node.buildImage", start({ names: ["shop-pr-1-web"] }));
       await cluster.addUser("all", { role: "deployer", stacks: ["*"] });
-      await cluster.call("ci", "deployStack", shop(withVolume("shop_db_data")));
+      await cluster.call("ci", "deployStack", shop(withVolume("shop_db_data", { [STACK_LABEL]: "shop" })));
     });
 
     it("of a volume that a stack with a shorter name has left behind", async () => {
@@ -130,6 +131,7 @@ describe("a deployer", () => {
         await refusal("deployStack", stack(source), "other");
       await refusal("restoreVolume", { name: "billing_db_data", snapshot: "latest" }, "other");
       await refusal("files", start({ volume: "billing_db_data" }), "other");
+      await report({ volumes: ["billing_db_new"] });
       await cluster.call("other", "deployStack", stack("billing_db_new"));
     });
 

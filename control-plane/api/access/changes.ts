@@ -106,8 +106,10 @@ export const FILES = {
   },
   updateFile: async (request, next, asking) =>
     next({ ...request, ref: asking.isRepeated ? "" : ownFile(asking, kindOfFile(request.spec), request.ref).id }),
-  removeFile: async ({ secret, ref }, next, asking) =>
-    next({ secret, ref: asking.isRepeated ? "" : ownFile(asking, secret ? "secret" : "config", ref).id }),
+  async removeFile(request, next, asking) {
+    const kind = request.secret ? "secret" : "config";
+    return next({ ...request, ref: asking.isRepeated ? "" : ownFile(asking, kind, request.ref).id });
+  },
   // By its name, which stays the same if another rotation comes first.
   rotateFile: async (request, next, asking) =>
     next({ ...request, ref: objectName(ownFile(asking, request.secret ? "secret" : "config", request.ref)) }),

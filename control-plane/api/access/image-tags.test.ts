@@ -12,7 +12,7 @@ import { reasonToKeep } from "#control-plane/operations/volumes/stack-volumes.ts
 import { fixedFilters, missingImages } from "#control-plane/scheduler/filters.ts";
 import { ResolveImage } from "#proto/gen/control.ts";
 import { RecordTagsRequest, TagAction } from "#proto/gen/dispatcher.ts";
-import { NodeState } from "#proto/gen/types.ts";
+import { NodeState, VolumeRecord } from "#proto/gen/types.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
 import { APP, withBuilds } from "./testing/built-images.ts";
 import { digestOf, errorOf, stackOf, webOf } from "./testing/two-stacks.ts";
@@ -298,6 +298,10 @@ describe("the volumes of a removed stack", () => {
     const mount = (source, labels = {}) => ({ type: "volume", source, target: `/${source}`, labels });
     const own = { [STACK_LABEL]: "shop" };
     const mounts = [mount("shop_data", own), mount("shop_shared", own), mount("shop_old"), mount("media")];
+    await write((tx) => {
+      for (const name of ["shop_old", "media"])
+        tx.put("volume", VolumeRecord.fromPartial({ id: `m1/${name}`, nodeId: "m1", name }));
+    });
     await deploy(stackOf("shop", [webOf("shop", { mounts })]));
     await deploy(stackOf("billing", [webOf("billing", { mounts: [mount("shop_shared")] })]));
     expect((await errorOf(call("ci", "removeStackData", { name: "shop", volumes: true })))?.code).to.equal("conflict");

@@ -23,6 +23,7 @@ import { createVolume, listVolumes, removeVolume, volumesForMove } from "#contro
 import { watchState } from "#control-plane/api/control/watch.ts";
 import type { Dispatcher } from "#control-plane/nodes/dispatcher/dispatcher.ts";
 import { streamProbes } from "#control-plane/nodes/dispatcher/probe.ts";
+import { nodeForVolume } from "#control-plane/operations/container/volume-node.ts";
 import type { ReplicatedLog } from "#control-plane/store/log/log.ts";
 import { REPEAT_WINDOW_MS } from "#control-plane/store/receipts.ts";
 import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";
@@ -100,7 +101,10 @@ export const createControlService = (options: ControlOptions): Handlers<ControlD
     getRepeatWindow: async () => access.read(() => ({ windowMs: REPEAT_WINDOW_MS })),
     listVolumes: (request) => listVolumes(state, broker, request),
     acceptVolumeLoss: (request, call) => acceptVolumeLoss(access, broker, request, call),
-    createVolume: (request) => createVolume(state, broker, request),
+    async createVolume({ nodeChoice, ...request }, { peer }) {
+      const node = await access.read((tx) => nodeForVolume(tx, { ...request, nodeChoice }, peer?.role === "worker"));
+      return createVolume(state, broker, { ...request, node });
+    },
     removeVolume: (request) => removeVolume(state, broker, request),
     async moveVolume(request, call) {
       const volumes = await volumesForMove(state, broker, request.name);

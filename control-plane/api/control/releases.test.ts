@@ -5,7 +5,7 @@ import { deleteRetiredFiles } from "#control-plane/operations/secrets/files.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
 import { reasonToKeep } from "#control-plane/operations/volumes/stack-volumes.ts";
 import { DeployStackRequest, RestoreReleaseRequest } from "#proto/gen/control.ts";
-import { RestartCondition, ServiceMode } from "#proto/gen/types.ts";
+import { RestartCondition, ServiceMode, VolumeRecord } from "#proto/gen/types.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
 import { updateState } from "#proto/model/service.ts";
 import { stackHandlers } from "./handlers/stacks.ts";
@@ -180,6 +180,8 @@ describe("the releases of a stack", () => {
       const withVolume = (labels) => ({
         web: { task: { container: { mounts: [{ type: "volume", source: "s_data", target: "/data", labels }] } } },
       });
+      const [{ id: nodeId }] = c.state.all("node");
+      c.run((tx) => tx.put("volume", VolumeRecord.fromPartial({ id: `${nodeId}/s_data`, nodeId, name: "s_data" })));
       await deploy("a", withVolume(order[0]));
       await deploy("b", withVolume(order[1]));
       rollBack();

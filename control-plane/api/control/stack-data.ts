@@ -6,6 +6,7 @@ import { fieldError, TswarmError } from "#base/errors.ts";
 import { sleepWith } from "#base/sleep.ts";
 import type { Broker } from "#control-plane/nodes/dispatcher/broker.ts";
 import { removeImagesOn } from "#control-plane/nodes/dispatcher/remove-images.ts";
+import { removeKeptSecrets } from "#control-plane/operations/stacks/stacks.ts";
 import { discardImages } from "#control-plane/operations/tags/discard.ts";
 import { planUpkeep } from "#control-plane/operations/tags/upkeep.ts";
 import { mayBeVolume, reasonToKeep } from "#control-plane/operations/volumes/stack-volumes.ts";
@@ -116,6 +117,8 @@ const removeVolumes = async (removal: Removal): Promise<void> => {
       if (tx.get("declaration", id) && tx.servicesOfStack(stack).every(({ pendingDelete }) => pendingDelete))
         tx.delete("declaration", id);
   });
+  const secrets = await access.writeInSteps(call, (tx) => removeKeptSecrets(tx, removal.stack));
+  removal.result.actions.push(...secrets.filter(({ action }) => action === "remove"));
 };
 
 const checkRemoved = (tx: ReadTx, stack: string): void => {

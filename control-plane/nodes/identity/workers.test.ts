@@ -24,7 +24,7 @@ const LAN = { options: { parent: "eth0" }, ipam: [{ subnet: "192.0.2.0/24" }] };
 const ALLOWED = [
   ...["runContainer", "startContainer", "stopContainer", "restartContainer", "updateContainer", "removeContainer"],
   ...["getTask", "getNode", "watch", "createNetwork", "removeNetwork", "listNetworks", "getNetwork"],
-  ...["connectNetwork", "disconnectNetwork", "pruneNetworks", "getRepeatWindow", "findImage"],
+  ...["connectNetwork", "disconnectNetwork", "pruneNetworks", "getRepeatWindow", "findImage", "createVolume"],
 ];
 
 describe("the Control API for workers", () => {

@@ -176,6 +176,12 @@ export const controlForWorkers = (
     },
     getTask: async (request, context) => control.getTask(await withId(request, context), context),
 
+    // Only the managers know whether another node has the volume.
+    async createVolume(request, context) {
+      await admit(request, context);
+      return control.createVolume({ ...request, node: ownNode(state, request.node, context.peer!.nodeId) }, context);
+    },
+
     async createNetwork({ spec }, context) {
       await admit(spec, context);
       await barrier();

@@ -13,7 +13,6 @@ import {
 } from "#control-plane/operations/testing/network-fixture.ts";
 import { orchestrate } from "#control-plane/orchestrator/orchestrate.ts";
 import { schedule } from "#control-plane/scheduler/schedule.ts";
-import { putNode } from "#control-plane/state/testing/reported-records.ts";
 import type { State } from "#control-plane/state/types.ts";
 import { type RunContainerRequest, UpdateContainerRequest } from "#proto/gen/control.ts";
 import {
@@ -23,7 +22,6 @@ import {
   NodeState,
   PortMode,
   PortProtocol,
-  type Task,
   TaskState,
 } from "#proto/gen/types.ts";
 import { AUTO_REMOVE_LABEL } from "#proto/model/container.ts";
@@ -64,26 +62,6 @@ describe("standalone containers", () => {
     expect(ops.selectTasks(state, [{ key: "is-task", values: ["false"] }])).to.have.length(2);
     expect(ops.selectTasks(state, [{ key: "status", values: ["created"] }])).to.have.length(2);
     expect(ops.selectTasks(state, [{ key: "status", values: ["running"] }])).to.have.length(0);
-  });
-
-  it("warn if they begin with an empty volume although another node has one with files", () => {
-    const state = cluster();
-    joins(state, "node2", "beta");
-    const node = state.get("node", "node2")!;
-    commit(state, (tx) => putNode(tx, { ...node, description: { ...node.description!, volumes: ["data"] } }));
-    const task = start(state, running("box"));
-    const warnings = (mount: Partial<Mount>, more: Partial<Task> = {}) => {
-      const mounts = [Mount.fromPartial({ type: "volume", source: "data", target: "/d", ...mount })];
-      const container = { ...task.spec!.container!, mounts };
-      return ops.containerWarnings(state, { ...task, ...more, spec: { ...task.spec!, container } });
-    };
-    expect(warnings({})).to.deep.equal([
-      "volume data is new on alpha. To use the files of the one on beta, run the container there",
-    ]);
-    expect(warnings({}, { nodeId: "node2" })).to.deep.equal([]);
-    expect(warnings({}, { byWorker: true })).to.deep.equal([]);
-    expect(warnings({ source: "other" })).to.deep.equal([]);
-    expect(warnings({ driverOpts: { type: "nfs" } })).to.deep.equal([]);
   });
 
   it("are found by image, exit code, volume and port", () => {

@@ -14,7 +14,7 @@ import { isUpdating } from "#control-plane/orchestrator/rollout/status.ts";
 import { ownVersionOf, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import { kindOfFile } from "#control-plane/state/keys.ts";
 import type { FileKind, ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
-import type { CreateFileRequest, UpdateFileRequest } from "#proto/gen/control.ts";
+import type { CreateFileRequest, RemoveFileRequest, UpdateFileRequest } from "#proto/gen/control.ts";
 import {
   type FileReference,
   type Service,
@@ -31,6 +31,7 @@ import { secretIdsOf } from "#proto/model/route.ts";
 import { isLive } from "#proto/model/task.ts";
 import { Issues } from "#specs/issues.ts";
 import { checkName } from "#specs/names.ts";
+import { refuseKeptSecret } from "./kept-secrets.ts";
 
 /** Docker's limits. */
 export const MOST_BYTES: Readonly<Record<FileKind, number>> = { secret: 500 << 10, config: 1000 << 10 };
@@ -213,7 +214,10 @@ export const replaceFile = (tx: Tx, ctx: WriteContext, old: SharedFile, spec: Sh
 };
 
 /** Removes a secret or config, and returns warnings. Throws TswarmError: not_found, conflict (it is in use). */
-export const removeFile = (tx: Tx, input: { readonly kind: FileKind; readonly ref: string }): string[] => {
+export const removeFile = (
+  tx: Tx,
+  input: Omit<RemoveFileRequest, "secret"> & { readonly kind: FileKind },
+): string[] => {
   const file = resolveFile(tx, input.kind, input.ref);
   const users = usersOf(tx, file).map(objectName);
   if (users.length > 0)
@@ -223,6 +227,7 @@ export const removeFile = (tx: Tx, input: { readonly kind: FileKind; readonly re
       coded("file_in_use", { name: objectName(file), services: users.join(", ") }),
       "Remove the services, or update them so that they don't use it",
     );
+  if (input.mayBeWithStack) refuseKeptSecret(tx, file);
   refuseAcmeSecret(tx, file);
   refuseBackupSecret(tx, file);
   refuseReceiverSecret(tx, file);

@@ -300,7 +300,8 @@ describe("deployment of a stack", () => {
 
   it("keeps the tasks if only labels of their volumes change, which running tasks already have", () => {
     const state = cluster();
-    const withLabels = (labels: Record<string, string>) => {
+    const withLabels = (given: Record<string, string>) => {
+      const labels = { ...given, [STACK_LABEL]: "s" };
       const mounts = [{ type: "volume", source: "s_data", target: "/data", labels }];
       const task = { container: { image: "localhost/web:1", mounts }, networks: [{ target: "s_net" }] };
       return { services: [web({ task })] };

@@ -24,6 +24,7 @@ import { refuseAcmeSecret } from "#control-plane/operations/routes/acme.ts";
 import { moveRouteSecrets } from "#control-plane/operations/routes/certificates.ts";
 import { refuseRouteConflicts } from "#control-plane/operations/routes/checks.ts";
 import { createFile, deployData, retireFile, wasRotated } from "#control-plane/operations/secrets/files.ts";
+import { outlivesStack } from "#control-plane/operations/secrets/kept-secrets.ts";
 import { isPaused } from "#control-plane/operations/services/rollback.ts";
 import {
   createService,
@@ -56,6 +57,7 @@ import { isGlobal } from "#proto/model/service.ts";
 import { isLive } from "#proto/model/task.ts";
 import { portDefaults } from "#specs/network/ports.ts";
 import { addressChanges, type NetworkNames, networkChanges, serviceChanges } from "#specs/spec-changes.ts";
+import { externalVolumesCheck } from "./external-volumes.ts";
 
 const labelled = (annotations: Annotations | undefined, stack: string): Annotations => ({
   name: annotations?.name ?? "",
@@ -329,8 +331,10 @@ export const deployStack = function* (
     isDeployment: true,
   };
   const refuseForeignVolumes = foreignVolumesCheck(tx, stack);
+  const requireExternalVolumes = externalVolumesCheck(tx, input.services);
   const deployed = yield* deployEach("services", input.services, (spec) => {
     refuseForeignVolumes(spec);
+    requireExternalVolumes(spec);
     const action = deployService(tx, ctx, { stack, nameOf, given }, spec);
     return { ...action, specVersion: tx.get("service", action.id)!.specVersion };
   });
@@ -369,10 +373,32 @@ const pruneServices = (
       return actionOf("service", s, "remove", { changes: serviceChanges(nameOf, s.spec, undefined) });
     });
 
+const filesOf = (tx: ReadTx, stack: string): SharedFile[] =>
+  [...tx.all("file")].filter((file) => stackOf(file) === stack && !file.retired);
+
+/** Removes those of these secrets and configs that need not outlive their stack. */
+const removeFiles = function* (tx: Tx, files: readonly SharedFile[]): Steps<StackAction[]> {
+  const actions: StackAction[] = [];
+  yield* forEachInSteps(files, (file) => {
+    const isKept = outlivesStack(tx, file);
+    if (!isKept) retireFile(tx, file);
+    actions.push(actionOf(kindOfFile(file.spec), file, isKept ? "keep" : "remove"));
+  });
+  return actions;
+};
+
+/** Removes the secrets that were kept for the volumes of a removed stack, unless some of those are left. */
+export const removeKeptSecrets = function* (tx: Tx, stack: string): Steps<StackAction[]> {
+  if (tx.servicesOfStack(stack).some(({ pendingDelete }) => !pendingDelete)) return [];
+  const rotated = filesOf(tx, stack).filter(({ rotatedDigests }) => rotatedDigests.length > 0);
+  for (const file of rotated) refuseAcmeSecret(tx, file);
+  return yield* removeFiles(tx, rotated);
+};
+
 /**
- * Removes the services, networks, secrets and configs of a stack. They are deleted when their tasks have ended. A
- * repeated call returns those that still exist. Throws TswarmError: invalid, not_found, conflict (a network is used from
- * outside the stack).
+ * Removes the services, networks, secrets and configs of a stack, except for rotated secrets while it has volumes. They are
+ * deleted when their tasks have ended. A repeated call returns those that still exist. Throws TswarmError: invalid, not_found,
+ * conflict (a network is used from outside the stack).
  */
 export const removeStack = function* (
   tx: Tx,
@@ -383,19 +409,22 @@ export const removeStack = function* (
   if (input.name === "") throw fieldError("invalid", "name", "it is empty", "Name a stack from `tsctl stack ls`");
   const services = tx.servicesOfStack(input.name);
   const networks = networksOf(tx, input.name);
-  if (services.length + networks.length === 0)
+  if (services.length + networks.length === 0) {
+    const kept = yield* removeKeptSecrets(tx, input.name);
+    if (kept.length > 0) return kept;
     throw fieldError("not_found", "stack", `there is no stack ${JSON.stringify(input.name)}`, "See `tsctl stack ls`");
-  const files = [...tx.all("file")].filter((file) => stackOf(file) === input.name && !file.retired);
+  }
+  const files = filesOf(tx, input.name);
   for (const file of files) refuseAcmeSecret(tx, file);
   yield* forEachInSteps(services, ({ id }) => void removeService(tx, ctx, { ref: id }));
   yield* forEachInSteps(networks, (network) => retireNetwork(tx, network));
-  yield* forEachInSteps(files, (file) => retireFile(tx, file));
+  const ofFiles = yield* removeFiles(tx, files);
   deleteHistory(tx, input.name);
   // Services and networks without a name gave it up for newer ones: they belong to a previous deployment.
   const isNamed = ({ spec }: Service | Network): boolean => specName(spec) !== "";
   return [
     ...services.filter(isNamed).map((service) => actionOf("service", service, "remove")),
     ...networks.filter(isNamed).map((network) => actionOf("network", network, "remove")),
-    ...files.map((file) => actionOf(kindOfFile(file.spec), file, "remove")),
+    ...ofFiles,
   ];
 };

@@ -22,7 +22,7 @@ import {
 import { removeLink } from "#engine-api/routes/container/links.ts";
 import { removeServiceContainer, stopServiceContainer } from "#engine-api/routes/container/service-containers.ts";
 import { startRun } from "#engine-api/routes/container/start.ts";
-import { createNamedVolumes, nameVolumes } from "#engine-api/routes/container/volumes.ts";
+import { createNamedVolumes, lacksVolume, nameVolumes } from "#engine-api/routes/container/volumes.ts";
 import { commandOf } from "#engine-api/translate/container/command.ts";
 import { createRequest, restartPolicy, withMovedFields } from "#engine-api/translate/container/create.ts";
 import { limitsUpdate } from "#engine-api/translate/container/docker-settings.ts";
@@ -38,9 +38,11 @@ import { containerEvent, pruneEvent } from "#engine-api/translate/events.ts";
 import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
 import { pruneFilters } from "#engine-api/translate/filters.ts";
 import { graceMsOf } from "#engine-api/translate/times.ts";
+import { NodeChoice } from "#proto/gen/control.ts";
 import { type Mount, RestartCondition, type Task, type TaskSpec, TaskState } from "#proto/gen/types.ts";
 import { checkNotPaused, containerState, hasProcess, isAutoRemoved, isUp } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
+import { namedVolumes } from "#proto/model/container-volumes.ts";
 import { namespaceOwners } from "#proto/model/shared-namespaces.ts";
 import { hasEnded, isStandalone, observed } from "#proto/model/task.ts";
 import { checkPropagation, withDefaultPropagation } from "#specs/container/bind-mounts.ts";
@@ -121,6 +123,7 @@ const createContainer = async (call: Call, api: Api): Promise<Answer> => {
   container.mounts = container.mounts.map((mount) => withDefaultPropagation(mount, info.dataDir));
   request.node = info.nodeId;
   await resolveOthers(api, request.spec!, body.object("HostConfig")).catch(isNotTheImage);
+  if (await lacksVolume(api, namedVolumes(container.mounts))) request.nodeChoice = NodeChoice.NODE_IMPLIED;
   const volumes = await nameVolumes(api, container);
   const { task, warnings } = await api.control.runContainer(request).catch(async (error) => {
     await removeVolumes(api.local, volumes);

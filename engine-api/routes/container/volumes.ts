@@ -2,9 +2,26 @@
 
 import { ignoring } from "#client/errors.ts";
 import type { Api } from "#engine-api/http/route.ts";
+import { type CreateVolumeRequest, NodeChoice, type Volume } from "#proto/gen/control.ts";
 import type { ContainerSpec } from "#proto/gen/types.ts";
 import { containerId } from "#proto/model/container-id.ts";
 import { keepersOf } from "#proto/model/container-volumes.ts";
+import { isVolumeName } from "#specs/container/mount-text.ts";
+
+/** Whether this node lacks one of these volumes. Only the managers know whether another node has it. */
+export const lacksVolume = async ({ local }: Api, names: readonly string[]): Promise<boolean> => {
+  if (names.length === 0) return false;
+  const { volumes } = await local.listVolumes({ filters: [{ key: "name", values: [...names] }], size: false });
+  return names.some((wanted) => !volumes.some(({ name }) => name === wanted));
+};
+
+/** Creates a volume on this node. Throws `conflict` if that would be a second one of its name. */
+export const createOwnVolume = async (api: Api, request: CreateVolumeRequest): Promise<Volume> => {
+  const isNew = isVolumeName(request.name) && (await lacksVolume(api, [request.name]));
+  if (!isNew) return (await api.local.createVolume(request)).volume!;
+  const { nodeId: node } = await api.local.info({});
+  return (await api.control.createVolume({ ...request, node, nodeChoice: NodeChoice.NODE_IMPLIED })).volume!;
+};
 
 /** Creates the volumes that a new container names. As in Docker, clients can inspect them before its start. */
 export const createNamedVolumes = async (api: Api, { mounts }: ContainerSpec): Promise<void> => {

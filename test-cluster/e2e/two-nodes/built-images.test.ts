@@ -48,6 +48,7 @@ describe("the builds of a stack, on a manager with more images than its descript
     writeFileSync(join(dir, "Dockerfile"), "FROM localhost/busybox:1\nCOPY text /\n");
     writeFileSync(`${dir}.tar`, await manyImages(700));
     at("image", "load", "-i", `${dir}.tar`);
+    at("volume", "create", "--node", "node2", "built_outside");
   });
 
   it("get a second copy without any replica", async () => {

@@ -7,6 +7,7 @@ import type { Dispatcher } from "#control-plane/nodes/dispatcher/dispatcher.ts";
 import { tieToUser } from "#control-plane/operations/cluster/users.ts";
 import { recordRefusedStart } from "#control-plane/operations/container/container-runs.ts";
 import { runInService, versionWarnings } from "#control-plane/operations/container/run-in-service.ts";
+import { nodeForContainer } from "#control-plane/operations/container/volume-node.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { addVpnClient } from "#control-plane/operations/networks/vpn-clients.ts";
 import { taskOpenings } from "#control-plane/operations/openings/containers.ts";
@@ -84,10 +85,12 @@ export const containerHandlers = (
   return {
     listTasks: ({ filters }) => read((tx) => ({ tasks: ops.selectTasks(tx, filters) })),
     getTask: (request, call) => read((tx) => ({ task: ops.resolveTask(tx, onOwnNode(state, request, call).ref) })),
-    async runContainer(request, call) {
-      const runsOn = request.node === "" ? "" : ops.resolveNode(state, request.node).id;
-      // A worker asks the registry itself. It must not use the leader's credentials and network.
+    async runContainer(given, call) {
       const byWorker = call.peer?.role === "worker";
+      const node = nodeForContainer(state, given, byWorker);
+      const request = { ...given, node };
+      const runsOn = node === "" ? "" : ops.resolveNode(state, node).id;
+      // A worker asks the registry itself. It must not use the leader's credentials and network.
       const asking = byWorker ? { nodeId: call.peer.nodeId } : {};
       const answers = await resolve(call, [request.spec?.container], { runsOn, ...asking });
       const how = { alone: request.ports.length > 0 };
@@ -97,12 +100,12 @@ export const containerHandlers = (
       const ofPolicy = task.byWorker ? [] : policyWarnings(state, [], [task]);
       return {
         task: current("task", task),
-        warnings: [...discarded, ...ofPolicy, ...ops.containerWarnings(state, task)],
+        warnings: [...discarded, ...ofPolicy, ...enforcementWarnings(state, task.spec)],
       };
     },
     async runInService(request, call) {
       const task = await write(call, (tx, ctx) => tieToUser(tx, runInService(tx, ctx, request), call.account));
-      const warnings = [...versionWarnings(state, task, request), ...ops.containerWarnings(state, task)];
+      const warnings = [...versionWarnings(state, task, request), ...enforcementWarnings(state, task.spec)];
       return { task: current("task", task), warnings };
     },
     addVpnClient: (request, call) => write(call, (tx, ctx) => addVpnClient(tx, ctx, request), { alone: true }),

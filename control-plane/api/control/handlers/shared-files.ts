@@ -25,8 +25,8 @@ export const sharedFileHandlers = ({ state, read, write, writeAlone, writeInStep
       const file = await write(call, (tx, ctx) => ops.withoutData(ops.updateFile(tx, ctx, request)));
       return { file: ops.withoutData(current("file", file)) };
     },
-    async removeFile({ secret, ref }, call) {
-      const warnings = await writeAlone(call, (tx) => ops.removeFile(tx, { kind: kindOf(secret), ref }));
+    async removeFile({ secret, ...request }, call) {
+      const warnings = await writeAlone(call, (tx) => ops.removeFile(tx, { ...request, kind: kindOf(secret) }));
       return { warnings };
     },
     async rotateFile({ secret, ref, data }, call) {
