@@ -7,7 +7,7 @@ import { keys } from "#specs/stack/key-set.ts";
 
 export const FILE = keys(
   "the file",
-  ["version", "name", "include", "services", "networks", "volumes", "secrets", "configs", "x-ship-files"],
+  ["version", "name", "include", "services", "networks", "volumes", "secrets", "configs"],
   {
     refused: { models: "Run the model in a service" },
   },

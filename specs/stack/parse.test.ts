@@ -289,8 +289,7 @@ tmpfs: [/run, "/cache:size=64m,mode=755,exec,uid=1000"]`);
     ]);
     expect(warnings).to.deep.equal([
       "Ignoring unsupported options: consistency",
-      "Bind mounts use paths of this machine: ../shared/./x, ./conf, ~/home. Nodes without them reject the tasks. " +
-        "With --ship-files, the paths beside the stack file become part of the release",
+      "Bind mounts use paths of this machine: ~/home. Nodes without them reject the tasks",
     ]);
     const one = parseStack(service("tmpfs: /run"), { name: "s" }).services[0]!.task!.container!.mounts;
     expect(one).to.deep.equal([memory("/run")]);

@@ -24,10 +24,8 @@ import {
   entries,
   type Findings,
   fields,
-  flag,
   MAX_FOUND,
   noFindings,
-  text,
   type Value,
   valueAt,
 } from "#specs/stack/reader.ts";
@@ -35,10 +33,10 @@ import { sameNameWarnings } from "#specs/stack/same-names.ts";
 import { writtenSource } from "#specs/stack/service/mounts.ts";
 import { relationsOf } from "#specs/stack/service/relations.ts";
 import { stackService } from "#specs/stack/service/service.ts";
-import { mountsOf, type StackService } from "#specs/stack/service/stack-service.ts";
+import type { StackService } from "#specs/stack/service/stack-service.ts";
 import { withVolumesFrom } from "#specs/stack/service/volumes-from.ts";
 import { secretsOnlyOfBuilds, stackFile } from "#specs/stack/shared-files.ts";
-import { type Deployed, refuseIfShipped } from "#specs/stack/shipping/decide.ts";
+import type { Deployed } from "#specs/stack/shipping/decide.ts";
 import { configSpecOf, type Project, type Shipment, shipmentsOf, withShipments } from "#specs/stack/shipping/ship.ts";
 import { bindSources, isLocal, type Source } from "#specs/stack/shipping/sources.ts";
 import { shippingWarnings } from "#specs/stack/shipping/warnings.ts";
@@ -123,17 +121,11 @@ const listed = (what: string, names: ReadonlySet<string>): string[] =>
 
 const describeUnset = ({ unset }: Findings): string[] => listed("Variables that are not set are empty", unset);
 
-const describeRelative = (services: readonly StackService[]): string[] => {
-  const binds = services
-    .flatMap(mountsOf)
-    .filter(({ item, at }) => item.type === "bind" && !item.createSource && text(valueAt(at, "x-ship")) !== "bind");
-  return listed(
-    "Bind mounts use paths of this machine",
-    new Set(binds.flatMap(({ at }) => writtenSource(at!) ?? [])),
-  ).map(
-    (line) =>
-      `${line}. Nodes without them reject the tasks. ` +
-      "With --ship-files, the paths beside the stack file become part of the release",
+/** @param others the sources of the bind mounts that are not shipped */
+const describeHomePaths = (others: readonly Source[]): string[] => {
+  const uses = others.flatMap((source) => source.uses).filter(({ mount }) => !mount.createSource);
+  return listed("Bind mounts use paths of this machine", new Set(uses.flatMap(({ at }) => writtenSource(at) ?? []))).map(
+    (line) => `${line}. Nodes without them reject the tasks`,
   );
 };
 
@@ -155,11 +147,7 @@ export const mergeStackFiles = (files: readonly StackText[], options: StackOptio
   const env = withDotenv({ env: shell, directory, readFile });
   const root = loadStack(files, { env, directory, readFile, found, keepsVariables: true });
   throwIfFound(found);
-  const keepsRelative = directory !== undefined && valueAt(root, "x-ship-files") !== undefined;
-  return {
-    name: stackName(root, options),
-    merged: keepsRelative ? withRelativeMounts(root.node, directory) : root.node,
-  };
+  return { name: stackName(root, options), merged: directory ? withRelativeMounts(root.node, directory) : root.node };
 };
 
 /** A stack whose relative bind mounts are still as in the file. What they become depends on the cluster. */
@@ -171,8 +159,6 @@ export type Draft = Pick<Stack, "name" | "env" | "directory"> & {
   readonly files: readonly { readonly at: Value; readonly spec: SharedFileSpec | undefined }[];
   /** The sources of bind mounts that can be shipped, and the others. */
   readonly sources: Readonly<Record<"local" | "others", readonly Source[]>>;
-  /** The file has `x-ship-files`. */
-  readonly shipsFiles: boolean;
 };
 
 /**
@@ -228,16 +214,16 @@ export const draftStack = (texts: readonly StackText[], options: StackOptions): 
     volumes,
     files: [...stored, ...configs.values()],
     sources: { local, others },
-    shipsFiles: flag(top["x-ship-files"]),
   };
 };
 
-/** Converts a draft to specs. With a project, its files are shipped. Throws `invalid` with an issue for each problem. */
-export const finishStack = (draft: Draft, project?: Project, deployed: Deployed = new Map()): Stack => {
+const NOTHING: Deployed = { services: new Map(), volumes: new Set() };
+
+/** Converts a draft to specs, and ships the files of its project. Throws `invalid` with an issue for each problem. */
+export const finishStack = (draft: Draft, project: Project, deployed = NOTHING): Stack => {
   const { name: stack, env, directory, root, networks, volumes, sources } = draft;
   const { found } = root;
-  if (project === undefined) for (const source of sources.local) refuseIfShipped(source, deployed);
-  const shipments = project ? shipmentsOf(sources.local, draft.services, { stack, project, deployed, volumes }) : [];
+  const shipments = shipmentsOf(sources.local, draft.services, { stack, project, deployed, volumes });
   const services = withBackups(withShipments(draft.services, shipments), volumes.values(), found);
   throwIfFound(found);
   const shipped = shipments.map((shipment) => ({ at: shipment.source.at, spec: configSpecOf(shipment) }));
@@ -269,13 +255,13 @@ export const finishStack = (draft: Draft, project?: Project, deployed: Deployed 
       ...listed("Ignoring unsupported options", found.ignored),
       ...describeUnset(found),
       ...firstOf([...ofNames, ...found.warnings], "more warnings"),
-      ...describeRelative(services),
-      ...firstOf(project ? shippingWarnings(shipments, sources.others, directory ?? "/") : [], "more warnings"),
+      ...describeHomePaths(sources.others),
+      ...firstOf(shippingWarnings(shipments, sources.others, directory ?? "/"), "more warnings"),
       ...made.flatMap(({ key }, i) => bridgeWarnings(key, networkSpecs[i]!, serviceSpecs)),
     ],
     places,
     env,
     directory,
-    merged: project && directory ? withRelativeMounts(root.node, directory) : root.node,
+    merged: directory ? withRelativeMounts(root.node, directory) : root.node,
   };
 };

@@ -34,15 +34,10 @@ const toYaml = (node: Node, write: Write): Scalar | YAMLMap | YAMLSeq => {
 };
 
 /** Other extensions than ours only contain anchors, which are already replaced by their contents. */
-const isWritten = (key: string): boolean =>
-  ["x-tests", "x-ship-files"].includes(key) || (key !== "name" && !key.startsWith("x-"));
+const isWritten = (key: string): boolean => key === "x-tests" || (key !== "name" && !key.startsWith("x-"));
 
 export const renderStack = (
-  {
-    name,
-    merged,
-    shipments = [],
-  }: { readonly name: string; readonly merged: Node; readonly shipments?: readonly unknown[] },
+  { name, merged }: { readonly name: string; readonly merged: Node },
   hasVariables = false,
 ): string => {
   // With this schema, numbers and booleans stay as they were written.
@@ -53,7 +48,6 @@ export const renderStack = (
     { kind: "mapping", entries: new Map(kept) },
     hasVariables ? asWritten : escapeDollars,
   ) as YAMLMap;
-  if (shipments.length > 0) contents.set("x-ship-files", "true");
   contents.items.unshift(new Pair(new Scalar("name"), new Scalar(name)));
   document.contents = contents;
   return document.toString({ lineWidth: 0 });

@@ -1,7 +1,7 @@
 import { Option } from "commander";
 import { fieldError } from "#base/errors.ts";
 import type { Verb } from "#tsctl/cli.ts";
-import { openStack, readStack, type StackFileOptions, shipFilesOption, stackFileOptions } from "#tsctl/stack/read.ts";
+import { openStack, readStack, type StackFileOptions, stackFileOptions } from "#tsctl/stack/read.ts";
 import { renderSpecs } from "#tsctl/stack/render-specs.ts";
 
 type Options = StackFileOptions & {
@@ -11,7 +11,7 @@ type Options = StackFileOptions & {
 };
 
 export const stackConfig: Verb = (noun, cli) =>
-  stackFileOptions(shipFilesOption(noun.command("config")))
+  stackFileOptions(noun.command("config"))
     .description("Check stack files and show them as one file, with all variables replaced")
     .option("--name <stack>", "name of the stack (default: the name in the file, or that of its folder)")
     .option("--skip-interpolation", "only merge the files, and keep their variables")

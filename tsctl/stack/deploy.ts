@@ -6,7 +6,7 @@ import { printUrls } from "#tsctl/route/urls.ts";
 import { describeAction } from "#tsctl/stack/describe-action.ts";
 import { describeShipped } from "#tsctl/stack/describe-shipped.ts";
 import { followDeployment } from "#tsctl/stack/follow-deployment.ts";
-import { shipFilesOption, stackFileOptions } from "#tsctl/stack/read.ts";
+import { stackFileOptions } from "#tsctl/stack/read.ts";
 import {
   messageOption,
   pruneOption,
@@ -27,7 +27,7 @@ const detachOption = (command: Command): Command =>
 export const stackDeploy: Verb = (noun, cli) =>
   detachOption(
     registryOptions(
-      pruneOption(stackFileOptions(timeoutOption(messageOption(shipFilesOption(noun.command("deploy")))))),
+      pruneOption(stackFileOptions(timeoutOption(messageOption(noun.command("deploy"))))),
     ),
   )
     .alias("up")

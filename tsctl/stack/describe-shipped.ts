@@ -6,21 +6,28 @@ export type Shipped = Readonly<Record<"path" | "config" | "volume", string> & Re
   readonly as: Shipment["choice"];
 };
 
-export const shippedOf = ({ source, choice, config, volume }: Shipment): Shipped => ({
+/** @param newVolumes has the names of the volumes that get a stream of files */
+export const shippedOf = (
+  { source, choice, config, volume }: Shipment,
+  newVolumes: Readonly<Record<string, string>>,
+): Shipped => ({
   path: source.path,
-  as: choice,
+  as: choice === "copy" && config === undefined && !Object.hasOwn(newVolumes, volume!.source) ? "volume" : choice,
   config: config?.name ?? "",
   volume: volume?.source ?? "",
   files: config?.files ?? 0,
   bytes: config?.bytes ?? 0,
 });
 
-export const describeShipped = ({ path, as, volume, files, bytes }: Shipped): string => {
+export const describeShipped = ({ path, as, config, volume, files, bytes }: Shipped): string => {
   const amount = `${files} ${files === 1 ? "file" : "files"}, ${humanSize(bytes)}`;
   const texts: Record<Shipped["as"], string> = {
     "read-only": `is shipped read-only (${amount})`,
-    volume: `is the volume ${volume}, without files of this machine`,
-    copy: `is the volume ${volume}, which gets a copy only while it is empty (${amount})`,
+    volume: `is the volume ${volume}, which gets no files of this machine`,
+    copy:
+      config === ""
+        ? `is the new volume ${volume}, which begins with a copy of it`
+        : `is the volume ${volume}, which gets a copy only while it is empty (${amount})`,
     empty: "is an empty read-only folder",
     bind: "stays a path on the nodes",
   };

@@ -5,11 +5,11 @@ import { observationMs } from "#tsctl/policy/observe.ts";
 import { describePlannedTraffic } from "#tsctl/service/traffic-text.ts";
 import { CHANGES, describePlanned } from "#tsctl/stack/describe-plan.ts";
 import { describeShipped } from "#tsctl/stack/describe-shipped.ts";
-import { shipFilesOption, stackFileOptions } from "#tsctl/stack/read.ts";
+import { stackFileOptions } from "#tsctl/stack/read.ts";
 import { pruneOption, registryOptions, type StackRequestOptions, sendStack } from "#tsctl/stack/request.ts";
 
 export const stackPlan: Verb = (noun, cli) =>
-  registryOptions(inspectOptions("{{.PlanID}}", pruneOption(stackFileOptions(shipFilesOption(noun.command("plan"))))))
+  registryOptions(inspectOptions("{{.PlanID}}", pruneOption(stackFileOptions(noun.command("plan")))))
     .description("Show what `stack deploy` would change")
     .argument("[stack]", "name of the stack (default: the name in the file)")
     .option("--observe <duration>", "time to look for flows that a change of policy would deny; 0 skips it", "5s")

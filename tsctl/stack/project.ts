@@ -25,7 +25,8 @@ const LIMIT_TEXTS: Readonly<Record<Limit, string>> = {
   packedBytes: `${SHIPPING_LIMITS.packedBytes >> 10} KiB after compression`,
 };
 
-const FOR_DATA = "If it is the data of a local run, write the mount in the long syntax, with x-ship: volume";
+/** Enough to tell code from data. A folder of data may have millions. */
+const SAMPLED_ENTRIES = 5_000;
 
 const isIn = (path: string, folder: string): boolean => path === folder || isBelow(path, folder);
 
@@ -57,16 +58,32 @@ class LocalProject implements Project {
     });
   }
 
+  entriesOf(source: string, skipped: ReadonlySet<string>): string[] {
+    const entries: string[] = [];
+    const folders = [""];
+    // The loop also visits the folders that it adds.
+    for (const folder of folders) {
+      if (entries.length >= SAMPLED_ENTRIES) break;
+      // What can't be read is refused later, if it is needed.
+      for (const entry of attempt(() => readdirSync(join(source, folder), { withFileTypes: true })) ?? []) {
+        if (entry.name === ".git" || skipped.has(join(source, folder, entry.name))) continue;
+        const path = `${folder}${entry.name}${entry.isDirectory() ? "/" : ""}`;
+        entries.push(path);
+        if (entry.isDirectory()) folders.push(path);
+      }
+    }
+    return entries;
+  }
+
   pack(source: string, { emptied, as }: PackOptions): Packed {
-    if (this.kindOf(source) === "missing")
-      throw this.#error(source, "it does not exist", "Create it, or give the mount x-ship: volume");
+    if (this.kindOf(source) === "missing") throw this.#error(source, "it does not exist", "Create it");
     // A source that is refused leaves the room to the others.
     const spent = { ...this.#spent };
     const spend = (limit: Limit, amount: number): void => {
       spent[limit] += amount;
       if (spent[limit] <= SHIPPING_LIMITS[limit]) return;
       const reason = `the stack would ship more than ${LIMIT_TEXTS[limit]}`;
-      throw this.#error(source, reason, `Put large files into an image with build. ${FOR_DATA}`);
+      throw this.#error(source, reason, "Put large files into an image with build");
     };
     const entries: TreeEntry[] = as === undefined ? [] : [{ path: "", mode: 0o755, content: undefined }];
     const add = (file: string, path: string): void =>
@@ -94,7 +111,7 @@ class LocalProject implements Project {
       throw this.#error(
         file,
         "it is a socket, a pipe or a device",
-        "Remove it, or give the mount x-ship: volume or bind",
+        "Remove it",
       );
     const value = readlinkSync(file);
     if (isAbsolute(value))
@@ -121,7 +138,7 @@ class LocalProject implements Project {
       if (error instanceof TswarmError) throw error;
       // Node.js replaces the bytes that it can't decode.
       if (path.includes("\ufffd")) throw this.#error(path, "its name is not UTF-8", "Rename it");
-      throw this.#error(path, fileReason(error), `Make it readable. ${FOR_DATA}`);
+      throw this.#error(path, fileReason(error), "Make it readable");
     }
   }
 

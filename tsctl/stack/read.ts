@@ -3,14 +3,14 @@ import type { Command } from "commander";
 import { TswarmError } from "#base/errors.ts";
 import { decodeText } from "#base/text/decode-text.ts";
 import type { StackText } from "#specs/stack/load.ts";
-import type { Stack, StackOptions } from "#specs/stack/parse.ts";
+import type { Draft, Stack, StackOptions } from "#specs/stack/parse.ts";
 import type { Deployed } from "#specs/stack/shipping/decide.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { collect } from "#tsctl/output/list.ts";
 import { readLocalFile } from "#tsctl/read-limited.ts";
 import { findStackFiles } from "#tsctl/stack/find-files.ts";
 
-export type StackFileOptions = { composeFile?: readonly string[]; profile?: readonly string[]; shipFiles?: true };
+export type StackFileOptions = { composeFile?: readonly string[]; profile?: readonly string[] };
 
 /** Adds the options for stack files, which `deploy` and `config` have in common. */
 export const stackFileOptions = (command: Command): Command =>
@@ -21,12 +21,6 @@ export const stackFileOptions = (command: Command): Command =>
       collect,
     )
     .option("--profile <name>", "also use services with this profile (repeatable)", collect);
-
-export const shipFilesOption = (command: Command): Command =>
-  command.option(
-    "--ship-files",
-    "make the sources of relative bind mounts part of the release; missing and empty ones become volumes",
-  );
 
 /**
  * The folder to which paths in stack files are relative. As in Docker, it is that of the first file. Files from a pipe,
@@ -76,15 +70,14 @@ export const readStack = async (
   cli: Cli,
   options: StackFileOptions & { readonly test?: true },
   naming: Naming,
-  findDeployed?: (stack: string) => Promise<Deployed>,
+  findDeployed?: (draft: Draft) => Promise<Deployed>,
 ): Promise<Stack> => {
   // Loaded on demand, because only a few commands need the YAML parser.
   const { draftStack, finishStack } = await import("#specs/stack/parse.ts");
   const draft = draftStack(...(await openStack(cli, options, naming)));
   const { projectIn } = await import("#tsctl/stack/project.ts");
-  const project = options.shipFiles || draft.shipsFiles ? projectIn(draft.directory!) : undefined;
-  const deployed = draft.sources.local.length > 0 ? await findDeployed?.(draft.name) : undefined;
-  const stack = finishStack(draft, project, deployed);
+  const deployed = draft.sources.local.length > 0 ? await findDeployed?.(draft) : undefined;
+  const stack = finishStack(draft, projectIn(draft.directory!), deployed);
   const { networkTestWarnings } = await import("#specs/stack/network-tests.ts");
   // With `--test` they are errors.
   const ofTests = options.test ? [] : networkTestWarnings(stack.merged);

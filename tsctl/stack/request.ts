@@ -1,16 +1,13 @@
 import { type Command, Option } from "commander";
 import { TswarmError, validationError } from "#base/errors.ts";
 import { type DeployStackResponse, ResolveImage } from "#proto/gen/control.ts";
-import { specName } from "#proto/model/object-names.ts";
 import { checkReleaseMessage } from "#proto/model/release.ts";
 import type { Places } from "#specs/stack/locate.ts";
 import type { NetworkTest } from "#specs/stack/network-tests.ts";
-import type { Deployed } from "#specs/stack/shipping/decide.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { type RegistryAuthFlag, registryAuth, registryAuthOption } from "#tsctl/flags/registry-auth.ts";
 import type { StackSpecs } from "#tsctl/policy/impact.ts";
 import { type Shipped, shippedOf } from "#tsctl/stack/describe-shipped.ts";
-import { listStackServices } from "#tsctl/stack/members.ts";
 import { readStack, type StackFileOptions } from "#tsctl/stack/read.ts";
 
 const RESOLVE_IMAGE = {
@@ -46,11 +43,6 @@ const adviseBuild = (error: TswarmError, { services }: Places): TswarmError => {
   return validationError(error.code, "The stack", issues);
 };
 
-const deployedIn = async (cli: Cli, stack: string): Promise<Deployed> => {
-  const services = (await listStackServices(cli, stack)).map(({ service }) => service!);
-  return new Map(services.flatMap(({ spec, pendingDelete }) => (pendingDelete ? [] : [[specName(spec), spec!]])));
-};
-
 /**
  * Sends the stack of the user's files to the managers. Their errors name lines of the files. With the option `test`, also
  * returns the tests in the files, which are checked before.
@@ -70,7 +62,9 @@ export const sendStack = async (
   }
 > => {
   checkReleaseMessage(options.message);
-  const stack = await readStack(cli, options, { name: name ?? "", needsName: true }, (named) => deployedIn(cli, named));
+  const stack = await readStack(cli, options, { name: name ?? "", needsName: true }, async (draft) =>
+    (await import("#tsctl/stack/deployed.ts")).deployedFor(cli, draft),
+  );
   const { networks, files, places, merged } = stack;
   const tests = options.test ? (await import("#specs/stack/network-tests.ts")).networkTestsIn(merged) : [];
   const control = await cli.control();
@@ -78,6 +72,7 @@ export const sendStack = async (
     ? await (await import("#tsctl/stack/build.ts")).buildStack(cli, stack, options.quiet ?? false)
     : stack.services;
   const images = services.map(({ task }) => task?.container?.image ?? "");
+  const streamed = stack.shipments.filter((shipment) => shipment.streamed !== undefined);
   const request = {
     ...{ name: stack.name, networks, services, files },
     prune: options.prune ?? false,
@@ -85,18 +80,26 @@ export const sendStack = async (
     planId: options.planId ?? "",
     resolveImage: RESOLVE_IMAGE[options.resolveImage],
     registryAuth: await registryAuth(cli, options, images),
+    ...(streamed.length > 0 && { firstFiles: { volumes: streamed.map(({ volume }) => volume!.source) } }),
   };
-  const response = await control[method](request).catch(async (error) => {
-    const { locateInFile } = await import("#specs/stack/locate.ts");
-    throw error instanceof TswarmError ? locateInFile(adviseBuild(error, places), places) : error;
-  });
+  const call = (chosen: typeof method): Promise<DeployStackResponse> =>
+    control[chosen](request).catch(async (error) => {
+      const { locateInFile } = await import("#specs/stack/locate.ts");
+      throw error instanceof TswarmError ? locateInFile(adviseBuild(error, places), places) : error;
+    });
+  // Files are sent only for a deployment that the managers would accept, and before any task could miss them.
+  const plan = method === "planStack" || streamed.length > 0 ? await call("planStack") : undefined;
+  const newVolumes = plan?.newVolumes?.nodeIds ?? {};
+  if (method === "deployStack" && Object.keys(newVolumes).length > 0)
+    await (await import("#tsctl/stack/send-first-files.ts")).sendFirstFiles(cli, streamed, newVolumes, options);
+  const response = method === "planStack" ? plan! : await call(method);
   for (const warning of response.warnings ?? []) cli.err.write(`warning: ${warning}\n`);
   return {
     ...response,
     stack: stack.name,
     tests,
     specs: { ...stack, services },
-    shipped: stack.shipments.map(shippedOf),
+    shipped: stack.shipments.map((shipment) => shippedOf(shipment, newVolumes)),
   };
 };
 

@@ -116,6 +116,11 @@ const withFolder = async (path: string, use: (folder: number) => Promise<void>):
   await use(folder);
 };
 
+const unpackInVolume = (folder: string, archive: AsyncIterable<Uint8Array>, write: WriteFiles): Promise<void> => {
+  const options = { keepsKinds: write.keepKinds, needsEnd: true, ownsFolder: true, guard: createWriteGuard(folder) };
+  return withFolder(folder, (root) => unpackFiles(root, write.path, archive, options));
+};
+
 /** Reads or writes the files of a volume. */
 const serveVolume = async (
   name: string,
@@ -141,17 +146,17 @@ const serveVolume = async (
       withPlace(root, request.value, (place) => sendArchive(withChecksum(packFiles(place, ".")))),
     );
   if (request.$case !== "write") throw new TswarmError("unsupported", "volumes can only be read and written");
-  const { path, keepKinds, onlyEmpty } = request.value;
-  const options = { keepsKinds: keepKinds, needsEnd: true, ownsFolder: true, guard: createWriteGuard(mountpoint) };
   const unpack = (folder: string, source: AsyncIterable<Uint8Array>): Promise<void> =>
-    withFolder(folder, (root) => unpackFiles(root, path, source, options));
-  return volumes.fill({ name, mountpoint }, { archive: verifyChecksum(archive), unpack, force: !onlyEmpty });
+    unpackInVolume(folder, source, request.value);
+  return volumes.fill({ name, mountpoint }, { archive: verifyChecksum(archive), unpack, force: !request.value.onlyEmpty });
 };
+
+type FilesContext = Pick<StreamContext, "tasks" | "images" | "volumes" | "volumeReports" | "tags" | "describe">;
 
 /** Resolves when everything was sent. */
 export const serveFiles = async (
   { taskId, start }: AgentFilesRequest,
-  { tasks, images, volumes, tags, describe }: Pick<StreamContext, "tasks" | "images" | "volumes" | "tags" | "describe">,
+  { tasks, images, volumes, volumeReports, tags, describe }: FilesContext,
   out: Queue<AgentFrame>,
   input: AsyncIterable<ClientFrame>,
   signal: AbortSignal,
@@ -166,6 +171,12 @@ export const serveFiles = async (
       await out.waitForRoom(MAX_WAITING_BYTES);
     }
   };
+  if (start!.volume !== "" && request.$case === "write" && request.value.newVolume) {
+    const write = (folder: string): Promise<void> => unpackInVolume(folder, archiveFrom(input), request.value);
+    await volumes.moves.upload({ ...request.value.newVolume, name: start!.volume, write, signal });
+    // The deployment that follows relies on the record.
+    return volumeReports.recorded();
+  }
   if (start!.volume !== "") return serveVolume(start!.volume, request, volumes, sendArchive, archiveFrom(input));
   const files = await tasks.openFiles(taskId);
   const { merged, upper, image, task, firstId } = files;

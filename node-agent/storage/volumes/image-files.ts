@@ -107,6 +107,12 @@ export const copyFromImage = async (image: ImageFolder, to: string): Promise<voi
   if (from !== undefined) await runCopy(confined(from, to, "exec cp -a /from/. /to"));
 };
 
+/** Gives the files of one user in a folder to another. The folder itself changes last, so an interrupted call can be noticed. */
+export const changeOwner = async (folder: string, from: number, to: { uid: number; gid: number }): Promise<void> => {
+  const command = confined("", folder, `exec chown -R -h --from=${from} ${to.uid}:${to.gid} /to`);
+  await runProgram("failed to give the volume's files to the container's user", command, COPY_LIMIT_MS);
+};
+
 /**
  * Creates the folder for the files of a new volume, with all files of the image or not at all.
  * @param isDurable the volume is used again after a power loss, which must not leave it with empty files

@@ -12,6 +12,7 @@ import { readTextIfExists, syncFolder, writeFileDurably } from "#base/node/files
 import { BOOT_ID } from "#node-agent/containers/runtime/container-record.ts";
 import { refuseMounts } from "#node-agent/storage/volumes/filesystem.ts";
 import { refuseOccupied } from "#node-agent/storage/volumes/host-paths.ts";
+import { type Upload, uploadVolume } from "#node-agent/storage/volumes/upload.ts";
 import { type ClaimRoom, measure, type Progress } from "#node-agent/storage/volumes/room.ts";
 import { distrustChangedFiles, type Link, receiveFolder, sendFolder } from "#node-agent/storage/volumes/rsync.ts";
 import { openFiles, viewForMove } from "#node-agent/storage/volumes/volume-files.ts";
@@ -42,6 +43,8 @@ export type VolumeMoves = {
   adopt(moved: Moved): Promise<void>;
   /** Removes the received files, also if they were adopted. */
   discard(moved: Moved): Promise<void>;
+  /** Takes a new volume from a client instead of another node. */
+  upload(upload: Upload): Promise<void>;
 };
 
 type Options = {
@@ -108,6 +111,7 @@ export const createVolumeMoves = ({
   };
 
   return {
+    upload: (upload) => uploadVolume({ dir, claimRoom, requireFiles, onChange }, upload),
     send: (moved, isLast, connect, signal) =>
       inTurn(moved, async (folder) => {
         const { volume } = moved;

@@ -22,7 +22,7 @@ import { createLinks } from "#node-agent/tasks/reconcile/links.ts";
 import type { NamespaceOwners } from "#node-agent/tasks/reconcile/namespace-owners.ts";
 import { awaitImageVolumes, keepData } from "#node-agent/tasks/reconcile/replica-data.ts";
 import { replacedFiles } from "#node-agent/tasks/reconcile/shared-files.ts";
-import { ownEmptyFolders, removeShippedFiles, unpackShippedFiles } from "#node-agent/tasks/reconcile/shipped-files.ts";
+import { ownShippedVolumes, removeShippedFiles, unpackShippedFiles } from "#node-agent/tasks/reconcile/shipped-files.ts";
 import type { StatusContext } from "#node-agent/tasks/reconcile/statuses.ts";
 import type { TaskContext } from "#node-agent/tasks/reconcile/task-context.ts";
 import { taskPaths } from "#node-agent/tasks/reconcile/task-files.ts";
@@ -121,7 +121,7 @@ const createContainer = async (
     seeds,
   );
   cleanup.defer(close);
-  await ownEmptyFolders(task, mounts, ownerOf);
+  await ownShippedVolumes(task, mounts, ownerOf);
   if (users !== undefined) {
     // Not earlier, because new volumes must get the image's files with their plain owners.
     await rootfs.unmount({ dir: paths.rootfs });

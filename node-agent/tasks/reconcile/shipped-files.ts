@@ -4,12 +4,14 @@
 import { chmod, lchown, lstat, mkdir, opendir, readFile, rm, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { fieldError } from "#base/errors.ts";
+import { KeyedMutex } from "#base/flow-control/mutex.ts";
 import type { FileMount } from "#node-agent/containers/runtime/runtime.ts";
+import { changeOwner } from "#node-agent/storage/volumes/image-files.ts";
 import { hasOptions } from "#node-agent/storage/volumes/volume-folder.ts";
 import { unpackTree } from "#proto/file-tree.ts";
 import type { TreeEntry } from "#proto/gen/file_tree.ts";
 import type { Mount, Task } from "#proto/gen/types.ts";
-import { isShipped, SHIPPED_LABEL } from "#proto/model/shipped-files.ts";
+import { isShipped, SENDER_ID, SHIPPED_LABEL } from "#proto/model/shipped-files.ts";
 
 type Owner = { readonly uid: number; readonly gid: number };
 
@@ -78,12 +80,25 @@ export const unpackShippedFiles = async (
   return result;
 };
 
+/** By path. No task may start while another one is still changing the owner. */
+const turns = new KeyedMutex();
+
+const ownVolume = async (path: string, ownerOf: () => Owner): Promise<void> => {
+  const stats = await lstat(path);
+  const isUnowned = stats.uid === SENDER_ID || (stats.isDirectory() && stats.uid === 0 && (await isEmpty(path)));
+  if (!isUnowned) return;
+  const owner = ownerOf();
+  if (owner.uid === stats.uid) return;
+  if (stats.uid === SENDER_ID && stats.isDirectory()) await changeOwner(path, SENDER_ID, owner);
+  else await lchown(path, owner.uid, owner.gid);
+};
+
 /**
- * Gives the container's user the empty volumes that stand for folders of the project, unless the image has given them another
- * owner than root. On the user's machine, these folders were writable.
+ * Gives the container's user the volumes that stand for folders of the project: their first files, or the empty folder unless the
+ * image has given it another owner than root. On the user's machine, these folders were writable.
  * @param prepared the task's mounts, with paths on this node
  */
-export const ownEmptyFolders = async (
+export const ownShippedVolumes = async (
   { spec }: Task,
   prepared: readonly Mount[],
   ownerOf: () => Owner,
@@ -91,9 +106,6 @@ export const ownEmptyFolders = async (
   const own = spec!.container!.mounts;
   for (const [i, { source, labels, readOnly, driverOpts }] of prepared.entries()) {
     if (!(SHIPPED_LABEL in labels) || readOnly || hasOptions(driverOpts) || own[i]!.type !== "volume") continue;
-    const stats = await lstat(source);
-    if (!stats.isDirectory() || stats.uid !== 0 || !(await isEmpty(source))) continue;
-    const { uid, gid } = ownerOf();
-    if (uid !== 0) await lchown(source, uid, gid);
+    await turns.run(source, () => ownVolume(source, ownerOf));
   }
 };

@@ -56,7 +56,7 @@ const MAPPINGS: readonly Mapping[] = [
   { path: "volumes.*", keys: namesOf(VOLUME), place: "directly in a volume of the top-level volumes" },
   { path: "volumes.*.x-backup", keys: namesOf(BACKUP) },
   { path: "volumes.*.x-backup.keep", keys: namesOf(RETENTION) },
-  { path: "", keys: ["x-tests", "x-ship-files"], place: "at the top level of the file" },
+  { path: "", keys: ["x-tests"], place: "at the top level of the file" },
   { path: "x-tests", keys: namesOf(TEST) },
   { path: "x-tests.fault", keys: namesOf(FAULT) },
 ];

@@ -1,6 +1,8 @@
 // Finds the bind mounts of a stack whose sources are on the user's machine, beside the stack file.
 
 import type { Mount } from "#proto/gen/types.ts";
+import { isScratch } from "#proto/model/data.ts";
+import { isGlobal } from "#proto/model/service.ts";
 import { relativePath } from "#specs/stack/paths.ts";
 import { addIssue, isNothing, oneOf, type Value, valueAt } from "#specs/stack/reader.ts";
 import { writtenSource } from "#specs/stack/service/mounts.ts";
@@ -16,7 +18,7 @@ export type Source = {
   readonly absolute: string;
   /** Such as "./conf" or "../shared". */
   readonly path: string;
-  /** The place of its first mount. */
+  /** The place of the first use. */
   readonly at: Value;
   readonly uses: readonly Use[];
 };
@@ -39,12 +41,12 @@ export const bindSources = (services: readonly StackService[], directory: string
         : [],
     ),
   );
-  return [...Map.groupBy(all, ({ mount }) => plainPath(mount.source))].map(([absolute, uses]) => ({
-    absolute,
-    path: relativePath(directory, absolute),
-    at: uses[0]!.at,
-    uses,
-  }));
+  // Remedies rewrite the first use, so that must be no `volumes_from`.
+  const rank = ({ at }: Use): number => Number(writtenSource(at) === undefined);
+  return [...Map.groupBy(all, ({ mount }) => plainPath(mount.source))].map(([absolute, found]) => {
+    const uses = found.toSorted((a, b) => rank(a) - rank(b));
+    return { absolute, path: relativePath(directory, absolute), at: uses[0]!.at, uses };
+  });
 };
 
 /** Whether a mount names it by a relative path, or has `x-ship`. */
@@ -61,13 +63,34 @@ export const choiceOf = ({ path, uses }: Source): Choice | undefined => {
     if (choice !== undefined && choice !== first)
       addIssue(at!, `another mount of ${path} has x-ship: ${first}`, "Choose the same for both");
   }
-  return first;
+  return first ?? (uses.some(({ mount }) => mount.sameOnAllNodes) ? "bind" : undefined);
 };
 
 export const isWritten = ({ uses }: Source): boolean => uses.some(({ mount }) => !mount.readOnly);
 
+/** Whether it only takes logs, caches and the like, and no two services need it to meet on a node. */
+export const isForScratch = ({ uses }: Source): boolean => {
+  const placed = new Set(uses.flatMap(({ service }) => (isGlobal(service.spec) ? [] : service)));
+  return placed.size <= 1 && uses.every(({ mount }) => mount.readOnly || isScratch(plainPath(mount.target)));
+};
+
+/** The absolute paths in the source that no container sees, because its service mounts something else there. */
+export const hiddenIn = ({ absolute, uses }: Source): string[] => {
+  const [first = [], ...others] = uses.map(({ service, mount }) => {
+    const outer = plainPath(mount.target);
+    return mountsOf(service)
+      .map(({ item }) => plainPath(item.target))
+      .flatMap((target) => (isBelow(target, outer) ? plainPath(`${absolute}/${target.slice(outer.length)}`) : []));
+  });
+  return first.filter((path) => others.every((hidden) => hidden.includes(path)));
+};
+
+const inYaml = (path: string): string => (/^[\w./~-]+$/.test(path) ? path : JSON.stringify(path));
+
 /** Its first mount in the long syntax, for remedies. Most files have the short one, which has no place for a choice. */
-export const withChoice = ({ path, uses: [first] }: Source, choice: Choice): string => {
+export const withChoice = ({ path, at, uses: [first] }: Source, choice: Choice): string => {
   const { target, readOnly } = first!.mount;
-  return `{ type: bind, source: ${path}, target: ${target}, ${readOnly ? "read_only: true, " : ""}x-ship: ${choice} }`;
+  // The mount may be in a file of another folder.
+  const source = inYaml(writtenSource(at) ?? path);
+  return `{ type: bind, source: ${source}, target: ${inYaml(target)}, ${readOnly ? "read_only: true, " : ""}x-ship: ${choice} }`;
 };

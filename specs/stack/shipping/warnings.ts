@@ -1,25 +1,18 @@
 // Says where shipped files behave differently from the bind mounts of Compose.
 
-import { isLocalVolume } from "#proto/model/data.ts";
-import { isGlobal } from "#proto/model/service.ts";
-import { SAME_NODE_LABEL } from "#specs/same-node.ts";
 import { isKeptTogether, type Shipment } from "./ship.ts";
-import { isBelow, isWritten, plainPath, type Source, type Use, withChoice } from "./sources.ts";
+import { isBelow, plainPath, type Source, type Use } from "./sources.ts";
 
-const hasReplicas = ({ service: { spec } }: Use): boolean =>
-  spec.replicas > 1 || spec.autoscale !== undefined || isGlobal(spec);
+const hasReplicas = ({ service: { spec } }: Use): boolean => spec.replicas > 1 || spec.autoscale !== undefined;
 
-/** The sources whose volumes several replicas mount, by whether these get one node. A label in the file needs no warning. */
-const withReplicas = (shipments: readonly Shipment[], isTogether: boolean): Source[] =>
-  shipments.flatMap(({ source, volume }) => {
-    if (volume === undefined || !isLocalVolume(volume) || SAME_NODE_LABEL in volume.labels) return [];
-    return source.uses.some((use) => hasReplicas(use) && isKeptTogether(volume, use.service) === isTogether)
-      ? source
-      : [];
-  });
+/** The sources whose volumes bring several replicas to one node. */
+const sharedByReplicas = (shipments: readonly Shipment[]): Source[] =>
+  shipments.flatMap(({ source, volume }) =>
+    volume && source.uses.some((use) => hasReplicas(use) && isKeptTogether(volume, use.service)) ? source : [],
+  );
 
-const about = (sources: readonly Source[], text: (paths: string, first: Source) => string): string[] =>
-  sources.length === 0 ? [] : [text(sources.map(({ path }) => (path === "." ? "./" : path)).join(", "), sources[0]!)];
+const about = (sources: readonly Source[], text: (paths: string) => string): string[] =>
+  sources.length === 0 ? [] : [text(sources.map(({ path }) => (path === "." ? "./" : path)).join(", "))];
 
 /** Whether the service of this use mounts `inner` where its mount of `outer` would show it. */
 const mountsInPlace = ({ service, mount }: Use, outer: Source, inner: Source): boolean => {
@@ -47,23 +40,13 @@ export const shippingWarnings = (
   const isInProject = ({ absolute }: Source): boolean => directory !== "/" && isBelow(`${absolute}/`, directory);
   return [
     ...about(
-      byDefault("read-only").filter(isWritten),
-      (paths, first) =>
-        `Shipped files are read-only, so writes to these will fail: ${paths}. Add :ro if that is right. For a writable volume, write ${withChoice(first, "copy")}`,
-    ),
-    ...about(
       byDefault("empty"),
       (paths) => `These have no files, and no service writes to them: ${paths}. Check their paths`,
     ),
     ...about(
-      withReplicas(shipments, true),
+      sharedByReplicas(shipments),
       (paths) =>
-        `New replicas that mount these run on one node, so that they share the files: ${paths}. To spread them, use a volume on NFS, or give each node its own with the volume's label ${SAME_NODE_LABEL}=false`,
-    ),
-    ...about(
-      withReplicas(shipments, false),
-      (paths) =>
-        `Replicas that can't run on one node don't share these: ${paths}. If they must, use a volume on NFS. The volume's label ${SAME_NODE_LABEL}=false ends this warning`,
+        `New replicas that mount these run on one node, so that they share the files: ${paths}. To spread them, use a volume on NFS, or give each its own with max_replicas_per_node: 1`,
     ),
     ...about(
       byDefault("read-only").filter(({ absolute }) => isBelow(`${directory}/`, absolute)),

@@ -1,6 +1,6 @@
 // Three Compose projects with files beside them, with Debian's nginx, PostgreSQL and Prometheus.
-import { randomBytes } from "node:crypto";
-import { mkdirSync } from "node:fs";
+import { createHash, randomBytes } from "node:crypto";
+import { closeSync, mkdirSync, openSync, readdirSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
 import { SHIPPING_LIMITS } from "#proto/model/shipped-files.ts";
@@ -32,8 +32,7 @@ const PROJECTS = {
     "html/private": { text: "", mode: 0o600 },
   },
   shop: {
-    "compose.yaml": `x-ship-files: true
-services:
+    "compose.yaml": `services:
   db:
     image: localhost/postgres:1
     entrypoint: /start.sh
@@ -83,7 +82,7 @@ describe("Compose projects with files beside them", function () {
       ...["unshare", "--mount", "sh", "-c", `mount --bind "$0" "$1" && cd "$1" && "$2" ${line} 2>&1; echo "exit $?"`],
       ...[pathOf(project), pathOf("laptop"), join(ROOT, "bin/tsctl")],
     );
-  const deploy = (project, changes = {}, flag = "--ship-files") => {
+  const deploy = (project, changes = {}, flag = "") => {
     writeProject(pathOf(project), changes);
     const output = inProject(project, `stack deploy -q ${flag} ${project}`);
     expect(output.trim(), output).to.match(/exit 0$/);
@@ -103,27 +102,26 @@ describe("Compose projects with files beside them", function () {
     for (const [name, files] of Object.entries(PROJECTS)) writeProject(pathOf(name), files);
     const images = ["web", "postgres", "prometheus"].map((name) => `--allow-image localhost/${name}:1`).join(" ");
     tokens.ci = at(
-      `user create ci --role deployer --stack site --stack shop --stack watch --stack pics ${images}`,
+      `user create ci --role deployer --stack site --stack shop --stack watch --stack pics --stack big ${images}`,
     ).trim();
     tokens.sam = at("user create sam --role viewer").trim();
   });
   after(() => cluster?.down());
 
-  it("name the flag, and have a plan", () => {
-    expect(inProject("site", "stack plan site")).to.include("With --ship-files");
+  it("have a plan", () => {
     expect(inProject("shop", "stack plan --observe 0 shop"))
       .to.include("./init is shipped read-only (1 file")
       .and.to.include("./pgdata is the volume shop_pgdata");
   });
 
   it("serve a site from all nodes, with its modes, links and empty folders", () => {
-    expect(deploy("site")).to.include("writes to these will fail: ./nginx.conf.");
+    expect(deploy("site")).to.include("./nginx.conf is shipped read-only");
     expect(tasksOf("site_web").map(({ Node }) => Node)).to.have.members(["node1", "node2", "node3"]);
     expect([page(), sh("site_proxy", "ls /usr/lib/nginx")]).to.eql(["first", "inner"]);
     expect(
       sh("site_web", "cd /srv/html; touch cache/x; stat -c %a private; ls -d empty; touch x 2>&1 || true"),
     ).to.equal("600\nempty\ntouch: x: Read-only file system");
-    expect(inProject("site", "stack plan --ship-files --observe 0 site")).to.include("No changes");
+    expect(inProject("site", "stack plan --observe 0 site")).to.include("No changes");
   });
 
   it("update only the service with changed files, and roll them back, also at the limit of their size", () => {
@@ -135,21 +133,20 @@ describe("Compose projects with files beside them", function () {
     expect([page(), tasksOf("site_proxy")[0].ID]).to.eql(["second", ID]);
   });
 
-  it("are hidden from viewers, and safe from a rotation and a forgotten flag", () => {
+  it("are hidden from viewers, and safe from a rotation", () => {
     const { Name } = list(cluster, "node1", "config", "ls").find((row) => row.Name.includes("nginx.conf"));
     const [data] = /"[\w+/=]{80,}"/.exec(inProject("site", `config inspect ${Name}`));
     expect(inProject("site", `config inspect ${Name}`, "sam")).not.to.include(data);
     expect(refused(cluster, "node1", "config", "rotate", Name, pathOf("site/nginx.conf"))).to.include(
       "has shipped files",
     );
-    expect(inProject("site", "stack deploy site")).to.include("Add --ship-files");
   });
 
   it("keep a database, also after a local run has filled its folder", () => {
-    deploy("shop", {}, "");
+    deploy("shop");
     sh("shop_db", "test $(id -u) != 0 && pg_dump -f /dumps/first.sql");
     sh("shop_db", "psql -c 'INSERT INTO notes VALUES (2)'");
-    expect(deploy("shop", { "pgdata/PG_VERSION": "15", "init/2.sql": "" }, "")).to.include("Updating service shop_db");
+    expect(deploy("shop", { "pgdata/PG_VERSION": "15", "init/2.sql": "" })).to.include("Updating service shop_db");
     expect(sh("shop_db", "psql -Atc 'SELECT sum(id) FROM notes'")).to.equal("3");
   });
 
@@ -161,12 +158,12 @@ describe("Compose projects with files beside them", function () {
     deploy("shop", {}, "--prune");
   });
 
-  it("name the volume that a release leaves behind, also after the stack was removed", () => {
+  it("name the volume that a release leaves behind, and find it after the stack was removed", () => {
     const chosen = "{ type: bind, source: ./other, target: /data, x-ship: volume }";
     writeProject(pathOf("shop"), { "other.yaml": PROJECTS.shop["compose.yaml"].replace("./pgdata:/data", chosen) });
     expect(inProject("shop", "stack plan -c other.yaml --observe 0 shop")).to.include("no longer mounts shop_pgdata");
     at("stack rm shop");
-    expect(inProject("shop", "stack plan --observe 0 shop")).to.include("not the existing volume shop_pgdata");
+    expect(inProject("shop", "stack plan --observe 0 shop")).to.include("./pgdata is the volume shop_pgdata");
   });
 
   it("keep what a container writes to copies, in a user namespace", async () => {
@@ -196,6 +193,58 @@ describe("Compose projects with files beside them", function () {
     at("service scale pics_app=4");
     expect(seen(["app.1", "app.2", "app.3", "app.4", "view.1", "view.2"])).to.eql(Array(6).fill("cat"));
     at("stack rm pics");
+  });
+
+  describe("with 2 GB in a folder", () => {
+    const digest = createHash("md5");
+    const volumeFolders = () =>
+      ["node1", "node2", "node3"].flatMap((name) =>
+        readdirSync(join(cluster.node(name).dir, "data/volumes")).filter((folder) => /^(big_|\.removed)/.test(folder)),
+      );
+    before(() => {
+      const compose = `services:
+  db:
+    image: localhost/web:1
+    user: "1234"
+    command: [sleep, "9999"]
+    stop_signal: KILL
+    deploy: { placement: { constraints: [node.hostname==node2] } }
+    volumes: [./mysql:/var/lib/mysql]
+`;
+      writeProject(pathOf("big"), { "compose.yaml": compose, "mysql/shop/rows": { text: "first\n", mode: 0o600 } });
+      const file = openSync(pathOf("big/mysql/ibdata1"), "w");
+      for (let mib = 0; mib < 2048; mib++) {
+        const piece = randomBytes(1 << 20);
+        digest.update(piece);
+        writeSync(file, piece);
+      }
+      closeSync(file);
+    });
+
+    it("leave nothing if tsctl is killed during the transfer", async () => {
+      const log = pathOf("progress");
+      const kill = `until grep -qs ' 20%' ${log} || ! kill -0 $!; do sleep 0.1; done; kill -9 $!; wait; cat ${log}`;
+      expect(inProject("big", `stack deploy big >${log} & ${kill}`)).to.include("20%").and.not.include("100%");
+      await eventually("the received files are gone", 60_000, () => volumeFolders().length === 0);
+      expect(at("service ls") + at("volume ls")).not.to.include("big_");
+    });
+
+    it("send it once, with bounded memory, and give it to the container's user", () => {
+      const follow = `while kill -0 $! 2>/dev/null; do grep -s VmHWM /proc/$!/status; sleep 0.5; done; wait $!`;
+      const output = inProject("big", `stack deploy big & ${follow}`);
+      expect(output).to.match(/Sending \.\/mysql: 50% of 2.*is the new volume big_mysql.*exit 0/s);
+      const peaks = [...output.matchAll(/VmHWM:\s*(\d+)/g)].map(([, kib]) => Number(kib) >> 10);
+      expect(Math.max(...peaks)).to.be.within(20, 400);
+      expect(sh("big_db", "md5sum /var/lib/mysql/ibdata1")).to.include(digest.digest("hex"));
+      sh("big_db", "cd /var/lib/mysql; echo second >> shop/rows; touch new");
+      writeProject(pathOf("big"), { "mysql/shop/rows": "local\n" });
+      for (const line of ["service update -q --force big_db", "stack rm big"]) {
+        at(line);
+        expect(inProject("big", "stack deploy big")).to.include("exit 0").and.not.include("Sending");
+        expect(sh("big_db", "cat /var/lib/mysql/shop/rows")).to.equal("first\nsecond");
+      }
+      at("stack rm --volumes big");
+    });
   });
 
   it("return to the node with the data of a bind mount", () => {

@@ -2,6 +2,7 @@
 
 import type { Clock } from "#base/clock.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
+import { placeNewVolumes, requireFirstFiles } from "#control-plane/api/control/first-files.ts";
 import { refreshListeners } from "#control-plane/api/control/new-ports.ts";
 import { refuseOlderClient } from "#control-plane/api/control/older-clients.ts";
 import type { ImageResolver } from "#control-plane/api/control/resolve-images.ts";
@@ -101,7 +102,7 @@ export const stackHandlers = (
         ...openPortWarnings(tx, spec),
         ...enforcementWarnings(tx, spec.task).map((warning) => `${specName(spec)}: ${warning}`),
         ...lostOptionWarnings(state.serviceByName(specName(spec))?.spec, spec),
-        ...shippingWarnings(tx, stack, state.serviceByName(specName(spec))?.spec, spec),
+        ...shippingWarnings(state.serviceByName(specName(spec))?.spec, spec),
         ...volumeWarnings(tx, spec),
         ...avoidWarnings(tx, spec),
         ...backupWarnings(tx, spec),
@@ -119,7 +120,9 @@ export const stackHandlers = (
       ...policyWarnings(tx, written),
     ];
     const response = { ...plan, warnings: all, ...(restored && { restoredRelease: restored.number }) };
-    if (isPlan) return response;
+    const { firstFiles } = request;
+    if (isPlan) return firstFiles ? { ...response, newVolumes: placeNewVolumes(tx, ctx, written, firstFiles) } : response;
+    if (firstFiles) requireFirstFiles(tx, written, firstFiles);
     if (restored === undefined) recordDeployment(tx, stack, request.services, specs);
     declareVolumes(tx, stack, specs, restored !== undefined);
     const recorded = yield* recordRelease(tx, ctx, {

@@ -1,3 +1,5 @@
+# For 0.4.0, which does not ship by default.
+x-ship-files: true
 services:
   app:
     image: localhost/busybox:1
