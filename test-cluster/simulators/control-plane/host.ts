@@ -31,6 +31,7 @@ import { NO_CONTAINER_FILES } from "#node-agent/tasks/reconcile/testing/no-conta
 import { requestMoves } from "#node-agent/tasks/shutdown/host-shutdown.ts";
 import type { StreamRequest } from "#proto/gen/dispatcher.ts";
 import { NodeDescription, type NodeRole, type Task, type TaskStatus } from "#proto/gen/types.ts";
+import { volumesOn } from "#proto/model/data.ts";
 import { CLUSTER_VERSION } from "#proto/versions.ts";
 import { serveBuilds } from "#test-cluster/simulators/control-plane/builds.ts";
 import type { SimNet } from "#test-cluster/simulators/control-plane/grpc.ts";
@@ -301,7 +302,7 @@ export class SimHost {
         },
         isUnreported: records.isUnreported,
         stopping: (task: Task) => {
-          if (this.workload === undefined || task.spec!.container!.mounts.length === 0) return;
+          if (this.workload === undefined || volumesOn(task).length === 0) return;
           this.workload.useVolumes(task);
           onChange("");
         },

@@ -10,7 +10,15 @@ import { NodeImage } from "#proto/gen/types.ts";
 export const IMAGE = "localhost/web:1";
 const DIGEST = "sha256:web";
 
-const CONFIG: ResolvedImage["config"] = {
+/** By digest, the paths that images declare with VOLUME. */
+const DECLARED_VOLUMES: Readonly<Record<string, readonly string[]>> = {
+  "sha256:database": ["/data"],
+  "sha256:scratch": ["/tmp", "/var/cache/app"],
+};
+
+export const declaredVolumesOf = (digest: string): readonly string[] => DECLARED_VOLUMES[digest] ?? [];
+
+const CONFIG: Omit<ResolvedImage["config"], "volumes"> = {
   env: [],
   entrypoint: [],
   cmd: ["/app"],
@@ -18,7 +26,6 @@ const CONFIG: ResolvedImage["config"] = {
   user: "",
   stopSignal: "",
   exposedPorts: [],
-  volumes: [],
   labels: {},
   healthCheck: undefined,
 };
@@ -89,7 +96,8 @@ export class SimImages {
   #resolve(ref: string): ResolvedImage | undefined {
     const digest = this.#tags.get(ref) ?? ref;
     if (!this.#digests.has(digest)) return undefined;
-    return { digest, names: this.#namesOf(digest), pulled: [], config: CONFIG, layers: ["/layer"], sizeBytes: 1 };
+    const config = { ...CONFIG, volumes: declaredVolumesOf(digest) };
+    return { digest, names: this.#namesOf(digest), pulled: [], config, layers: ["/layer"], sizeBytes: 1 };
   }
 
   async *#save(ref: string): AsyncGenerator<Buffer> {

@@ -13,7 +13,7 @@ const MINUTE_MS = 60_000;
 const ON_WORKERS = { constraints: ["node.role==worker"] };
 const TASK = { container: { image: IMAGE }, networks: [{ target: "net" }], placement: ON_WORKERS };
 const WEB = { replicas: 8, task: TASK, ports: [{ target: 80, published: 8080 }] };
-const VOLUME = { type: "volume", source: "data", target: "/data" };
+const VOLUME = { type: "volume", source: "data-{{.Task.Slot}}", target: "/data" };
 const ALL_KINDS = {
   web: WEB,
   db: { replicas: 4, task: { ...TASK, container: { image: IMAGE, mounts: [VOLUME] } } },

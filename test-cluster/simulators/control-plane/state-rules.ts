@@ -14,6 +14,7 @@ import {
 import { isOnlyCreated } from "#proto/model/container.ts";
 import { hasEnded, isLeaving, isLive, isRunning, observed } from "#proto/model/task.ts";
 import { ClaimChecks } from "#test-cluster/simulators/control-plane/claims.ts";
+import { hasData } from "#test-cluster/simulators/control-plane/has-data.ts";
 import type { Commit } from "#test-cluster/simulators/control-plane/reference.ts";
 
 const mayOverlap = (service: Service | undefined): boolean =>
@@ -131,11 +132,12 @@ export class StateRules {
    * The task's agent can't report its end, and the documented time has passed (docs/reference/node-states.md). Whether
    * that justifies a replacement is for working-containers.ts to judge.
    */
-  #isOutOfReach({ nodeId, serviceId, spec }: Task): boolean {
+  #isOutOfReach(task: Task): boolean {
+    const { nodeId, serviceId } = task;
     const state = this.#state.get("node", nodeId)?.status?.state ?? NodeState.NODE_DOWN;
     if (state !== NodeState.NODE_DISCONNECTED) return state === NodeState.NODE_DOWN;
     const isReplica = this.#state.get("service", serviceId)?.spec?.serviceMode === ServiceMode.REPLICATED;
-    return isReplica && spec!.container!.mounts.length === 0;
+    return isReplica && !hasData(task);
   }
 
   #checkStart(task: Task): void {
@@ -155,12 +157,12 @@ export class StateRules {
     this.allowedOverlaps.set(task.id, beside);
   }
 
-  /** With start-first updates, a running task may only stop when another task runs in its slot. */
+  /** With start-first updates, a running task without data may only stop when another task runs in its slot. */
   #checkStop(task: Task): void {
     const service = this.#state.get("service", task.serviceId);
     const order = service?.spec?.update?.order;
     if (service === undefined || service.pendingDelete || order !== UpdateOrder.START_FIRST) return;
-    if (service.spec?.rollback?.order !== UpdateOrder.START_FIRST) return;
+    if (service.spec?.rollback?.order !== UpdateOrder.START_FIRST || hasData(task)) return;
     // Tasks that must not be restarted are ended, not replaced.
     if (task.spec?.restart?.condition !== RestartCondition.RESTART_ANY) return;
     const node = this.#state.get("node", task.nodeId);

@@ -49,10 +49,10 @@ const NOT_COMMITTED = new Set([
 ]);
 const PATIENCE_MS = 20_000;
 const SERVICES = 6;
-/** The tasks of these services must not run twice. A volume also ties its task to a node, and a bind mount does not. */
+/** The tasks of these services must not run twice. */
 const MOUNTS = new Map([
-  ["s3", [{ type: "bind", source: "/srv/data", target: "/data" }]],
-  ["s4", [{ type: "volume", source: "data", target: "/data" }]],
+  ["s3", [{ type: "bind", source: "/srv/data-{{.Task.Slot}}", target: "/data" }]],
+  ["s4", [{ type: "volume", source: "data-{{.Task.Slot}}", target: "/data" }]],
 ]);
 const JOB = "s5";
 const NETWORKS = 3;
@@ -152,6 +152,12 @@ export class Users {
           },
           true,
         );
+    for (const { volume: name } of state.all("loss"))
+      this.#run(
+        "accept loss",
+        async (c) => void (await c.acceptVolumeLoss({ name, fromArchive: false, nodeId: "" })),
+        true,
+      );
     for (const service of state.all("service")) {
       const { spec, pendingDelete } = service;
       if (pendingDelete || spec === undefined) continue;
@@ -422,7 +428,8 @@ export class Users {
       const { node } = (await control.getNode({ ref })).node!;
       const annotations = { name: "", labels: { op: mark } };
       const spec = { ...node!.spec!, annotations, availability };
-      return ["node", (await control.updateNode({ id: node!.id, version: node!.meta!.version, spec })).node];
+      const request = { id: node!.id, version: node!.meta!.version, spec, allowDowntime: true };
+      return ["node", (await control.updateNode(request)).node];
     };
   }
 

@@ -165,7 +165,7 @@ describe("the records of volumes", () => {
     c.create("db", using(["data"]));
     c.settle();
     await agentOf("n2", [{ name: "data", usedAt: 2, owners: [{ ...owners[0], slot: 2 }] }]);
-    expect(remove("n3").join()).to.include("db starts without the data");
+    expect(remove("n3").join()).to.include("db waits for the data");
   });
 
   it("are deleted with their node", async () => {

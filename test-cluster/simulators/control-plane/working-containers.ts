@@ -4,6 +4,7 @@ import type { State, StateEvent } from "#control-plane/state/types.ts";
 import type { View } from "#node-agent/cluster/session/view.ts";
 import { ServiceMode, type Task, TaskState, UpdateOrder } from "#proto/gen/types.ts";
 import type { Excuses } from "#test-cluster/simulators/control-plane/excuses.ts";
+import { hasData } from "#test-cluster/simulators/control-plane/has-data.ts";
 import type { Container, SimHost } from "#test-cluster/simulators/control-plane/host.ts";
 import type { World } from "#test-cluster/simulators/control-plane/world.ts";
 
@@ -117,8 +118,7 @@ export class WorkingContainers {
 
   #checkOverlap(started: Started, other: Started): void {
     const spec = this.#state.get("service", other.task.serviceId)?.spec;
-    const hasData = other.task.spec!.container!.mounts.length > 0;
-    if (!hasData && spec?.serviceMode !== ServiceMode.REPLICATED_JOB) return;
+    if (!hasData(other.task) && spec?.serviceMode !== ServiceMode.REPLICATED_JOB) return;
     if (spec?.update?.order === UpdateOrder.START_FIRST && this.#excuses.isAsked(other.task)) return;
     if (this.#excuses.isLost(other.task) || this.#excuses.isLost(started.task)) return;
     const [first, second] = [other, started].map(({ task, host }) => `${task.id} on ${host.name}`);

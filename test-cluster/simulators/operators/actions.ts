@@ -162,7 +162,7 @@ export const drawAction = (random: Random, shop: Shop, hosts: readonly SimHost[]
     { line: `${UPDATE} --constraint-add node.hostname==${host.name} ${withData}` },
     { line: `${UPDATE} --force ${withData}` },
     inTurn({ line: `service rm ${withData}` }, deploy(shop, goodRelease, inFile)),
-    { line: `node update --availability drain --wait --timeout 30s ${host.name}`, drains: host },
+    { line: `node update --availability drain --allow-downtime --wait --timeout 30s ${host.name}`, drains: host },
     activate(host),
     backupJob(pick(random, ["", "--schedule '* * * * *'"])),
     { line: `service create ${WAIT} --name large --reserve-cpu 7 ${IMAGE}` },

@@ -1,6 +1,7 @@
-// The volumes of a simulated host. They survive everything, also the removal of the node.
+// The volumes and other folders of a simulated host. They survive everything, also the removal of the node.
 import { type Owner, withOwner } from "#node-agent/storage/volumes/owners.ts";
 import type { Mount, Task } from "#proto/gen/types.ts";
+import { dataOf, volumesOn } from "#proto/model/data.ts";
 import type { Workload } from "#test-cluster/simulators/control-plane/host.ts";
 import { EPOCH, type World } from "#test-cluster/simulators/control-plane/world.ts";
 
@@ -9,12 +10,20 @@ export const mountsOf = ({ expanded, spec }: Task): readonly Mount[] => (expande
 export type DiskVolume = {
   readonly owners: readonly Owner[];
   readonly usedAt: number;
-  /** The ids of the tasks of which it has all writes. */
-  readonly writers: readonly string[];
+  /** The ids of its writes. That of a task stands for all which the task makes. */
+  readonly writes: readonly string[];
   /** Of the move that has brought it, until a task uses it. */
   readonly moveId?: string;
   /** Of the restore that has created it. */
   readonly restoreId?: string;
+};
+
+/** Where the files are that a container has at a path. */
+export type Place = {
+  /** Empty if the agent has not made it a volume. */
+  readonly volume: string;
+  /** Empty if the files are in the volume's own folder. */
+  readonly path: string;
 };
 
 export class Disk {
@@ -24,6 +33,10 @@ export class Disk {
   readonly volumes = new Map<string, DiskVolume>();
   /** The copies that moves have not adopted yet. */
   readonly incoming = new Map<string, DiskVolume>();
+  /** The writes outside of the folders of volumes, by path. They outlast the removal of a volume. */
+  readonly #paths = new Map<string, readonly string[]>();
+  /** By id, the tasks as they were when they got their volumes. */
+  readonly #prepared = new Map<string, Task>();
 
   constructor(world: World, reportMs: number) {
     this.#world = world;
@@ -34,21 +47,38 @@ export class Disk {
   readonly use: Workload["useVolumes"] = (task) => {
     const { time } = this.#world;
     let hasNews = false;
-    for (const { source } of mountsOf(task)) {
+    this.#prepared.set(task.id, task);
+    for (const source of volumesOn(task)) {
       const before = this.volumes.get(source)?.owners;
       const owners = withOwner(before ?? [], source, task);
       hasNews ||= owners !== before;
-      const writers = this.volumes.get(source)?.writers ?? [];
-      this.volumes.set(source, { owners, writers, usedAt: Math.round(EPOCH + time.now) });
+      const writes = this.volumes.get(source)?.writes ?? [];
+      this.volumes.set(source, { owners, writes, usedAt: Math.round(EPOCH + time.now) });
     }
     return hasNews;
   };
 
-  write(task: Task): void {
-    for (const { source } of mountsOf(task)) {
-      const volume = this.volumes.get(source);
-      if (volume !== undefined) this.volumes.set(source, { ...volume, writers: [...volume.writers, task.id] });
-    }
+  placeOf(taskId: string, target: string): Place {
+    const task = this.#prepared.get(taskId)!;
+    const mount = mountsOf(task).find((each) => each.target === target);
+    const volume = dataOf(task).find((each) => each.target === target)?.source ?? "";
+    const mounted = mount?.type === "bind" ? mount.source : mount?.driverOpts.device;
+    return { volume, path: mounted ?? (volume === "" ? `/tasks/${taskId}${target}` : "") };
+  }
+
+  read({ volume, path }: Place): readonly string[] {
+    return (path === "" ? this.volumes.get(volume)?.writes : this.#paths.get(path)) ?? [];
+  }
+
+  write(place: Place, id: string): void {
+    const writes = [...this.read(place), id];
+    const volume = this.volumes.get(place.volume);
+    if (place.path !== "") this.#paths.set(place.path, writes);
+    else if (volume !== undefined) this.volumes.set(place.volume, { ...volume, writes });
+  }
+
+  allWrites(): string[] {
+    return [...this.volumes.values().map(({ writes }) => writes), ...this.#paths.values()].flat();
   }
 
   readonly describe: Workload["volumes"] = () => {

@@ -34,7 +34,7 @@ import { OperatorRules, type Rule } from "#test-cluster/simulators/operators/rul
 import { drawLayout, hasBuilds, SECRET, Shop } from "#test-cluster/simulators/operators/shop.ts";
 import { type Login, type Outcome, typeCommand } from "#test-cluster/simulators/operators/terminal.ts";
 
-const STEPS = 10;
+export const STEPS = 10;
 const OPERATORS = 2;
 const LOOK_MS = 50;
 /** The longest that operators may be busy with one step. */
@@ -45,11 +45,11 @@ const SETTLE_MS = 60_000;
  * Room for the log of a whole run. The size of a command's receipt depends on how V8 stores its numbers at the moment, so
  * smaller segments would fill at different times in two runs of one seed.
  */
-const SEGMENT_BYTES = 4 << 20;
+export const SEGMENT_BYTES = 4 << 20;
 
-export type Operated = {
+export type Operated<R extends string = Rule> = {
   /** The first violation of each rule. */
-  readonly violations: ReadonlyMap<Rule, string>;
+  readonly violations: ReadonlyMap<R, string>;
   /** The commands with their exit codes, and the faults and violations between them. */
   readonly story: readonly string[];
 };
@@ -191,6 +191,8 @@ class Operation implements Operated {
 
   async #deployAgain(): Promise<void> {
     const repairs = [...this.#cluster.hosts.map(activate), { line: "service rm large" }];
+    for (const { volume } of this.#cluster.reference.state.all("loss"))
+      repairs.push({ line: `volume accept-loss ${volume}` });
     if (this.#shop.layout.hasOverlaps) repairs.push(...this.#cluster.hosts.map(reopen));
     for (const action of repairs) await this.#complete(action);
     // Later commands mostly replace a failed migration, so some runs end with one.
@@ -299,12 +301,4 @@ export const operate = async (seed: number, options: OperateOptions = {}): Promi
   const operation = new Operation(seed, options);
   await operation.run();
   return { violations: operation.violations, story: operation.story };
-};
-
-/** Returns the steps without which the seed still violates the rule. */
-export const shrink = async (seed: number, rule: Rule): Promise<Set<number>> => {
-  const skipped = new Set<number>();
-  for (let number = STEPS; number > 0; number--)
-    if ((await operate(seed, { skipped: new Set([...skipped, number]) })).violations.has(rule)) skipped.add(number);
-  return skipped;
 };

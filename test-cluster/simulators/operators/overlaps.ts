@@ -26,7 +26,7 @@ export const reopen = ({ name }: SimHost): Action => ({ line: `node update --lab
 const update = (service: string): Action => ({ line: `service update ${WAIT} --force ${service}` });
 
 const drain = ({ name }: SimHost, flags = ""): Action => ({
-  line: `node update --availability drain ${flags} ${name}`,
+  line: `node update --availability drain --allow-downtime ${flags} ${name}`,
 });
 
 const drawWorker = ({ random, cluster }: Stage): SimHost => pick(random, cluster.hosts.slice(cluster.managers.length));
@@ -60,7 +60,7 @@ const onVolumes = (stage: Stage): Scene => {
 const leavingNode = (stage: Stage): Scene => {
   const { random, cluster } = stage;
   const [host, other] = [pick(random, cluster.hosts), pick(random, cluster.hosts)];
-  const close: Action = { line: `node update --label-add ${CLOSED_LABEL}=yes ${host.name}` };
+  const close: Action = { line: `node update --allow-downtime --label-add ${CLOSED_LABEL}=yes ${host.name}` };
   const gap = between(random, 0, 2_000);
   const first = pick(random, [update(WEB), update(WEB), drawCrash(stage, WEB)]);
   const reboot = shutdown(cluster, drawWorker(stage), CLOSED_MS);

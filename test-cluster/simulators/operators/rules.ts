@@ -199,7 +199,7 @@ export class OperatorRules {
   }
 
   #hasData(host: SimHost, { volume, task }: Home): boolean {
-    return this.#shop.disks.get(host)!.volumes.get(volume)?.writers.includes(task.id) ?? false;
+    return this.#shop.disks.get(host)!.volumes.get(volume)?.writes.includes(task.id) ?? false;
   }
 
   /** Where a move has taken the data, once the former host no longer has it. */

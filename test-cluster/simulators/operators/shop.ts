@@ -11,7 +11,7 @@ import { healthyAfter } from "#test-cluster/simulators/control-plane/slow-start.
 import type { World } from "#test-cluster/simulators/control-plane/world.ts";
 import { chance, pick } from "#test-cluster/simulators/kit/draw.ts";
 import { CommandLog } from "#test-cluster/simulators/operators/command-log.ts";
-import type { Disk } from "#test-cluster/simulators/operators/disk.ts";
+import { type Disk, mountsOf } from "#test-cluster/simulators/operators/disk.ts";
 import { createRepository } from "#test-cluster/simulators/operators/repository.ts";
 import { serveVolumes } from "#test-cluster/simulators/operators/volume-streams.ts";
 
@@ -33,7 +33,7 @@ export type Layout = {
   readonly hasHostPort: boolean;
   /** The stack creates its secret from a file. Otherwise the secret is external. */
   readonly hasSecretFile: boolean;
-  /** The volumes of `queue` have the slot in their names. Otherwise only their owners tell them apart. */
+  /** The volumes of `queue` have the slot in their names. Otherwise they are on separate nodes, and only their owners tell them apart. */
   readonly hasSlotNames: boolean;
   /** `web` has a canary, and is autoscaled. */
   readonly followsTraffic?: boolean;
@@ -93,6 +93,7 @@ const stackFile = (layout: Layout, release: string, secretFile: string, context:
   const healthcheck = startMs > 0 ? { test, start_interval: `${startIntervalMs}ms` } : undefined;
   const replicated = { replicas: hasOverlaps ? 3 : 2, update_config: { ...update_config, parallelism } };
   const placement = hasOverlaps && { constraints: [`node.labels.${CLOSED_LABEL}!=yes`] };
+  const separate = layout.hasSlotNames ? undefined : { max_replicas_per_node: 1 };
   const services = {
     db: { ...plain, secrets: [SECRET], volumes: ["data:/data"], deploy: { update_config } },
     migrate: { ...released, restart: "no", depends_on: { db: { condition: "service_healthy" } } },
@@ -110,7 +111,7 @@ const stackFile = (layout: Layout, release: string, secretFile: string, context:
       healthcheck,
       deploy: { ...replicated, placement, update_config: { ...replicated.update_config, order: layout.order } },
     },
-    queue: { ...plain, volumes: ["queue:/queue"], healthcheck, deploy: replicated },
+    queue: { ...plain, volumes: ["queue:/queue"], healthcheck, deploy: { ...replicated, placement: separate } },
     monitor: { ...plain, deploy: { mode: "global", update_config } },
   };
   const queue = {
@@ -228,7 +229,7 @@ export class Shop {
         const instance = { host, task, secrets, password: secrets[0], exit };
         this.#instances.set(task.id, instance);
         this.onStart(instance);
-        disk.write(task);
+        for (const { target } of mountsOf(task)) disk.write(disk.placeOf(task.id, target), task.id);
         this.#runProgram(instance);
       },
     };

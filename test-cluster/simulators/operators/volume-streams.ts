@@ -10,16 +10,16 @@ import {
   MoveOffer,
   type StreamRequest,
 } from "#proto/gen/dispatcher.ts";
+import { volumesOn } from "#proto/model/data.ts";
 import { answerStream, type Send } from "#test-cluster/simulators/control-plane/answer-stream.ts";
 import type { Agent } from "#test-cluster/simulators/control-plane/host.ts";
-import { type Disk, type DiskVolume, mountsOf } from "#test-cluster/simulators/operators/disk.ts";
+import type { Disk, DiskVolume } from "#test-cluster/simulators/operators/disk.ts";
 import type { Repository } from "#test-cluster/simulators/operators/repository.ts";
 
 /** A pass is long enough for faults and other commands to meet it. */
 const PASS_MS = 1_500;
 
-const usersOf = ({ tasks }: Agent, name: string) =>
-  tasks().filter((task) => mountsOf(task).some(({ source }) => source === name));
+const usersOf = ({ tasks }: Agent, name: string) => tasks().filter((task) => volumesOn(task).includes(name));
 
 /** As the real agent, it waits for tasks that are about to release the volume. */
 const untilUnused = async (agent: Agent, name: string): Promise<void> => {
@@ -33,8 +33,8 @@ const moveStep = async (disk: Disk, agent: Agent, { moveId, volume, step }: Agen
     if (step.value) await untilUnused(agent, volume);
     const found = disk.volumes.get(volume);
     if (found === undefined) throw new TswarmError("not_found", `the source has no files of ${volume}`);
-    const writers = found.writers.filter((id) => !usersOf(agent, volume).some((task) => task.id === id));
-    const key = Buffer.from(JSON.stringify({ ...found, writers, moveId }));
+    const writes = found.writes.filter((id) => !usersOf(agent, volume).some((task) => task.id === id));
+    const key = Buffer.from(JSON.stringify({ ...found, writes, moveId }));
     send({ $case: "move", value: { frame: { $case: "offer", value: MoveOffer.fromPartial({ key }) } } });
   } else if (step?.$case === "adopt") {
     if (disk.volumes.has(volume)) throw new TswarmError("conflict", `the destination has ${volume} already`);
@@ -81,7 +81,7 @@ const setAside = async ({ disk, agent }: Call, { volume, keptAs }: AgentRestoreR
   if (keptAs === "") throw new TswarmError("name_conflict", `the node has a volume ${volume} already`);
   disk.volumes.set(keptAs, present);
   disk.volumes.delete(volume);
-  return present.writers;
+  return present.writes;
 };
 
 const restore = async (call: Call, request: AgentRestoreRequest): Promise<void> => {
@@ -95,9 +95,9 @@ const restore = async (call: Call, request: AgentRestoreRequest): Promise<void> 
     const replaced = await setAside(call, request);
     const saved = repository.writersOf(snapshot);
     // Replicas that share the volume with an owner of the snapshot give up their later writes too.
-    const writers = replaced.some((id) => saved.includes(id)) ? [...saved, ...replaced] : saved;
+    const writes = replaced.some((id) => saved.includes(id)) ? [...saved, ...replaced] : saved;
     const owners = request.owners.map(({ service, slot }) => ({ service, slot }));
-    disk.volumes.set(volume, { owners, restoreId, usedAt: 0, writers });
+    disk.volumes.set(volume, { owners, restoreId, usedAt: 0, writes });
   }
   await agent.describe();
   send({ $case: "done", value: true });

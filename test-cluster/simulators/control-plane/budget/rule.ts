@@ -23,6 +23,7 @@ import {
 } from "#test-cluster/simulators/control-plane/budget/causes.ts";
 import type { Decision } from "#test-cluster/simulators/control-plane/budget/decisions.ts";
 import { type Replica, Replicas, serves } from "#test-cluster/simulators/control-plane/budget/replicas.ts";
+import { hasData } from "#test-cluster/simulators/control-plane/has-data.ts";
 import type { Commit } from "#test-cluster/simulators/control-plane/reference.ts";
 import type { World } from "#test-cluster/simulators/control-plane/world.ts";
 
@@ -57,7 +58,7 @@ const isBroken = (replica: Replica, time: number): boolean => {
 const staysDrained = (replica: Replica, time: number): boolean =>
   isOverdue(replica, time) &&
   replica.stoppedBy?.some((cause) => cause !== "update") === true &&
-  replica.tasks.every(({ spec }) => spec!.container!.mounts.length === 0);
+  !replica.tasks.some(hasData);
 
 const isAwayByPlan = (replica: Replica, time: number): boolean =>
   replica.stoppedBy !== undefined && !replica.hasSetback && !isOverdue(replica, time) && replica.tasks.some(isWanted);
