@@ -1188,6 +1188,24 @@ export interface DeployStackRequest {
     | undefined;
   /** for the history */
   message?: string | undefined;
+  firstFiles?: FirstFiles | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The volumes that begin with files of the client. A plan chooses their nodes, and a deployment is refused until they exist. */
+export interface FirstFiles {
+  volumes: string[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface NewVolumes {
+  nodeIds: { [key: string]: string };
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface NewVolumes_NodeIdsEntry {
+  key: string;
+  value: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1200,7 +1218,11 @@ export interface DeployStackResponse {
     | string
     | undefined;
   /** from RestoreRelease: the number of the release that it has chosen */
-  restoredRelease?: number | undefined;
+  restoredRelease?:
+    | number
+    | undefined;
+  /** in plans with `first_files` */
+  newVolumes?: NewVolumes | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2466,6 +2488,20 @@ export interface WriteFiles {
   onlyEmpty: boolean;
   /** the files belong to the user of the container, not to those in the archive */
   containerOwner: boolean;
+  /** the volume must not exist. It appears when the archive is complete */
+  newVolume?: NewVolume | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface NewVolume {
+  labels: { [key: string]: string };
+  bytes: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface NewVolume_LabelsEntry {
+  key: string;
+  value: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -14190,6 +14226,9 @@ export const DeployStackRequest: MessageFns<DeployStackRequest> = {
     if (message.message !== undefined) {
       writer.uint32(162).string(message.message);
     }
+    if (message.firstFiles !== undefined) {
+      FirstFiles.encode(message.firstFiles, writer.uint32(74).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -14286,6 +14325,14 @@ export const DeployStackRequest: MessageFns<DeployStackRequest> = {
             message.message = reader.string();
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.firstFiles = FirstFiles.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -14326,6 +14373,257 @@ export const DeployStackRequest: MessageFns<DeployStackRequest> = {
       ? RegistryAuthList.fromPartial(object.registryAuth)
       : undefined;
     message.message = object.message ?? undefined;
+    message.firstFiles = (object.firstFiles !== undefined && object.firstFiles !== null)
+      ? FirstFiles.fromPartial(object.firstFiles)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseFirstFiles(): FirstFiles {
+  return { volumes: [] };
+}
+
+export const FirstFiles: MessageFns<FirstFiles> = {
+  encode(message: FirstFiles, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.volumes) {
+      writer.uint32(10).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): FirstFiles {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFirstFiles();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.volumes.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<FirstFiles>): FirstFiles {
+    return FirstFiles.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<FirstFiles>): FirstFiles {
+    const message = createBaseFirstFiles();
+    message.volumes = object.volumes?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseNewVolumes(): NewVolumes {
+  return { nodeIds: {} };
+}
+
+export const NewVolumes: MessageFns<NewVolumes> = {
+  encode(message: NewVolumes, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    globalThis.Object.entries(message.nodeIds).forEach(([key, value]: [string, string]) => {
+      NewVolumes_NodeIdsEntry.encode({ key: key as any, value }, writer.uint32(10).fork()).join();
+    });
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): NewVolumes {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseNewVolumes();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            const entry1 = NewVolumes_NodeIdsEntry.decode(reader, reader.uint32());
+            if (entry1.value !== undefined) {
+              message.nodeIds[entry1.key] = entry1.value;
+            }
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<NewVolumes>): NewVolumes {
+    return NewVolumes.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<NewVolumes>): NewVolumes {
+    const message = createBaseNewVolumes();
+    message.nodeIds = (globalThis.Object.entries(object.nodeIds ?? {}) as [string, string][]).reduce(
+      (acc: { [key: string]: string }, [key, value]: [string, string]) => {
+        if (value !== undefined) {
+          acc[key] = globalThis.String(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    return message;
+  },
+};
+
+function createBaseNewVolumes_NodeIdsEntry(): NewVolumes_NodeIdsEntry {
+  return { key: "", value: "" };
+}
+
+export const NewVolumes_NodeIdsEntry: MessageFns<NewVolumes_NodeIdsEntry> = {
+  encode(message: NewVolumes_NodeIdsEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== "") {
+      writer.uint32(10).string(message.key);
+    }
+    if (message.value !== "") {
+      writer.uint32(18).string(message.value);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): NewVolumes_NodeIdsEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseNewVolumes_NodeIdsEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<NewVolumes_NodeIdsEntry>): NewVolumes_NodeIdsEntry {
+    return NewVolumes_NodeIdsEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<NewVolumes_NodeIdsEntry>): NewVolumes_NodeIdsEntry {
+    const message = createBaseNewVolumes_NodeIdsEntry();
+    message.key = object.key ?? "";
+    message.value = object.value ?? "";
     return message;
   },
 };
@@ -14350,6 +14648,9 @@ export const DeployStackResponse: MessageFns<DeployStackResponse> = {
     }
     if (message.restoredRelease !== undefined) {
       writer.uint32(40).uint64(message.restoredRelease);
+    }
+    if (message.newVolumes !== undefined) {
+      NewVolumes.encode(message.newVolumes, writer.uint32(50).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -14415,6 +14716,14 @@ export const DeployStackResponse: MessageFns<DeployStackResponse> = {
             message.restoredRelease = longToNumber(reader.uint64());
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.newVolumes = NewVolumes.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -14449,6 +14758,9 @@ export const DeployStackResponse: MessageFns<DeployStackResponse> = {
     message.warnings = object.warnings?.map((e) => e) || [];
     message.releaseId = object.releaseId ?? undefined;
     message.restoredRelease = object.restoredRelease ?? undefined;
+    message.newVolumes = (object.newVolumes !== undefined && object.newVolumes !== null)
+      ? NewVolumes.fromPartial(object.newVolumes)
+      : undefined;
     return message;
   },
 };
@@ -26964,6 +27276,9 @@ export const WriteFiles: MessageFns<WriteFiles> = {
     if (message.containerOwner !== false) {
       writer.uint32(24).bool(message.containerOwner);
     }
+    if (message.newVolume !== undefined) {
+      NewVolume.encode(message.newVolume, writer.uint32(42).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -27020,6 +27335,14 @@ export const WriteFiles: MessageFns<WriteFiles> = {
             message.containerOwner = reader.bool();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.newVolume = NewVolume.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -27053,6 +27376,194 @@ export const WriteFiles: MessageFns<WriteFiles> = {
     message.keepKinds = object.keepKinds ?? false;
     message.onlyEmpty = object.onlyEmpty ?? false;
     message.containerOwner = object.containerOwner ?? false;
+    message.newVolume = (object.newVolume !== undefined && object.newVolume !== null)
+      ? NewVolume.fromPartial(object.newVolume)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseNewVolume(): NewVolume {
+  return { labels: {}, bytes: 0 };
+}
+
+export const NewVolume: MessageFns<NewVolume> = {
+  encode(message: NewVolume, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    globalThis.Object.entries(message.labels).forEach(([key, value]: [string, string]) => {
+      NewVolume_LabelsEntry.encode({ key: key as any, value }, writer.uint32(10).fork()).join();
+    });
+    if (message.bytes !== 0) {
+      writer.uint32(16).uint64(message.bytes);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): NewVolume {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseNewVolume();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            const entry1 = NewVolume_LabelsEntry.decode(reader, reader.uint32());
+            if (entry1.value !== undefined) {
+              message.labels[entry1.key] = entry1.value;
+            }
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.bytes = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<NewVolume>): NewVolume {
+    return NewVolume.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<NewVolume>): NewVolume {
+    const message = createBaseNewVolume();
+    message.labels = (globalThis.Object.entries(object.labels ?? {}) as [string, string][]).reduce(
+      (acc: { [key: string]: string }, [key, value]: [string, string]) => {
+        if (value !== undefined) {
+          acc[key] = globalThis.String(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    message.bytes = object.bytes ?? 0;
+    return message;
+  },
+};
+
+function createBaseNewVolume_LabelsEntry(): NewVolume_LabelsEntry {
+  return { key: "", value: "" };
+}
+
+export const NewVolume_LabelsEntry: MessageFns<NewVolume_LabelsEntry> = {
+  encode(message: NewVolume_LabelsEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== "") {
+      writer.uint32(10).string(message.key);
+    }
+    if (message.value !== "") {
+      writer.uint32(18).string(message.value);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): NewVolume_LabelsEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseNewVolume_LabelsEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<NewVolume_LabelsEntry>): NewVolume_LabelsEntry {
+    return NewVolume_LabelsEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<NewVolume_LabelsEntry>): NewVolume_LabelsEntry {
+    const message = createBaseNewVolume_LabelsEntry();
+    message.key = object.key ?? "";
+    message.value = object.value ?? "";
     return message;
   },
 };

@@ -124,9 +124,10 @@ const describeUnset = ({ unset }: Findings): string[] => listed("Variables that 
 /** @param others the sources of the bind mounts that are not shipped */
 const describeHomePaths = (others: readonly Source[]): string[] => {
   const uses = others.flatMap((source) => source.uses).filter(({ mount }) => !mount.createSource);
-  return listed("Bind mounts use paths of this machine", new Set(uses.flatMap(({ at }) => writtenSource(at) ?? []))).map(
-    (line) => `${line}. Nodes without them reject the tasks`,
-  );
+  return listed(
+    "Bind mounts use paths of this machine",
+    new Set(uses.flatMap(({ at }) => writtenSource(at) ?? [])),
+  ).map((line) => `${line}. Nodes without them reject the tasks`);
 };
 
 /** Throws if reading the files has found problems. */

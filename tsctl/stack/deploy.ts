@@ -25,11 +25,7 @@ const detachOption = (command: Command): Command =>
   command.option("-d, --detach", "return immediately instead of following the services");
 
 export const stackDeploy: Verb = (noun, cli) =>
-  detachOption(
-    registryOptions(
-      pruneOption(stackFileOptions(timeoutOption(messageOption(noun.command("deploy"))))),
-    ),
-  )
+  detachOption(registryOptions(pruneOption(stackFileOptions(timeoutOption(messageOption(noun.command("deploy")))))))
     .alias("up")
     .description(
       "Create or update the objects of a stack file in one transaction, and wait until its services are stable",

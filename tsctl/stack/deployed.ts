@@ -8,7 +8,9 @@ import { listStackServices } from "#tsctl/stack/members.ts";
 /** What the cluster has of the stack's relative bind mounts. */
 export const deployedFor = async (cli: Cli, { name: stack, sources, volumes }: Draft): Promise<Deployed> => {
   const found = (await listStackServices(cli, stack)).map(({ service }) => service!);
-  const services = new Map(found.flatMap(({ spec, pendingDelete }) => (pendingDelete ? [] : [[specName(spec), spec!]])));
+  const services = new Map(
+    found.flatMap(({ spec, pendingDelete }) => (pendingDelete ? [] : [[specName(spec), spec!]])),
+  );
   const names = possibleLeftovers(sources.local, { stack, volumes }, services);
   if (names.length === 0) return { services, volumes: new Set() };
   const listed = await (await cli.control()).listVolumes({ filters: [{ key: "name", values: names }], size: false });

@@ -32,7 +32,9 @@ describe("the first files of a volume", () => {
   });
 
   it("keep their owners if the source belongs to somebody else", async () => {
-    const [[, owner, , , , name]] = await listed(firstFilesOf(join(dir, "a"), { emptied: new Set(), as: "file" }, own + 1));
+    const [[, owner, , , , name]] = await listed(
+      firstFilesOf(join(dir, "a"), { emptied: new Set(), as: "file" }, own + 1),
+    );
     expect([owner, name]).to.eql([`${own}/${process.getgid()}`, "file"]);
   });
 

@@ -38,7 +38,8 @@ function* entriesOf(source: string, { emptied, as = "." }: PackOptions): Generat
     const stats = reading(file, () => (file === source ? statSync(file) : lstatSync(rawPath(file))));
     if (stats.isFile() || stats.isDirectory() || stats.isSymbolicLink()) yield { file, name, stats };
     if (!stats.isDirectory() || (file !== source && emptied.has(file))) return;
-    for (const child of reading(file, () => namesIn(rawPath(file)))) yield* visit(`${file}/${child}`, `${name}/${child}`);
+    for (const child of reading(file, () => namesIn(rawPath(file))))
+      yield* visit(`${file}/${child}`, `${name}/${child}`);
   }
   yield* visit(source, as);
 }
@@ -81,7 +82,11 @@ const headerOf = ({ file, name, stats }: Entry, sender: number | undefined): New
   const common = { name, mode, mtime, uid, gid };
   if (stats.isDirectory()) return { ...common, type: "directory" };
   if (stats.isFile()) return { ...common, type: "file", size };
-  return { ...common, type: "symlink", linkname: decodeName(reading(file, () => readlinkSync(rawPath(file), "latin1"))) };
+  return {
+    ...common,
+    type: "symlink",
+    linkname: decodeName(reading(file, () => readlinkSync(rawPath(file), "latin1"))),
+  };
 };
 
 /**

@@ -193,7 +193,10 @@ describe("shipping the files of a stack", () => {
   it("keeps data out of the release, so that any clone gives the same specs", () => {
     const mounts = ["./mysql:/var/lib/mysql", "./app.db:/app.db", chosen("copy")];
     const before = ship(mounts, { "mysql/ibdata1": Buffer.alloc(20 << 20), "app.db": "1", "d/a.py": "1" });
-    expect([before.files, before.shipments.map(({ streamed }) => streamed.as)]).to.eql([[], [undefined, "file", undefined]]);
+    expect([before.files, before.shipments.map(({ streamed }) => streamed.as)]).to.eql([
+      [],
+      [undefined, "file", undefined],
+    ]);
     for (const files of [{}, { "mysql/ibdata1": "2", "app.db": "2", "d/b": "2" }])
       expect(ship(mounts, files, { before }).services).to.eql(before.services);
   });
@@ -206,7 +209,11 @@ describe("shipping the files of a stack", () => {
   });
 
   it("leaves out the folders that other mounts hide from all containers", () => {
-    const files = { "a/main.js": "1", "a/node_modules/x.db": Buffer.alloc(17 << 20), "a/.venv/python": { link: "/usr" } };
+    const files = {
+      "a/main.js": "1",
+      "a/node_modules/x.db": Buffer.alloc(17 << 20),
+      "a/.venv/python": { link: "/usr" },
+    };
     const mounts = ["./a:/app/", "/app/node_modules", { type: "tmpfs", target: "/app/.venv" }];
     expect(pathsIn(ship(mounts, files))).to.eql(["", ".venv", "main.js", "node_modules"]);
     const services = { b: { image: "i", volumes: ["./a:/b:ro", "/b/.venv"] } };
@@ -266,13 +273,19 @@ describe("shipping the files of a stack", () => {
       it(`offers the node's path and ${other} if ${mount} is a bind mount`, () => {
         const before = ship([mount], files, { ships: false });
         const offers = offersOf(() => ship([mount], files, { before }));
-        expect(offers.flatMap((offer) => choices(ship([offer], files, { before })))).to.eql(["./d bind", `./d ${other}`]);
+        expect(offers.flatMap((offer) => choices(ship([offer], files, { before })))).to.eql([
+          "./d bind",
+          `./d ${other}`,
+        ]);
       });
 
     it("asks if a removed stack has left data at the node's path", () => {
       const left = (possible) => possible.filter((name) => name.startsWith("bind."));
       // Paths in /tmp are no data.
-      expect(offersOf(() => ship(["./d:/d"], {}, { left, at: "/no/project" }))).to.eql([chosen("bind"), chosen("volume")]);
+      expect(offersOf(() => ship(["./d:/d"], {}, { left, at: "/no/project" }))).to.eql([
+        chosen("bind"),
+        chosen("volume"),
+      ]);
     });
 
     it("hides data only if the mount chooses that", () => {

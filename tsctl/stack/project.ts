@@ -107,12 +107,7 @@ class LocalProject implements Project {
   #contentOf(source: string, file: string, stats: Stats): TreeEntry["content"] {
     if (stats.isDirectory()) return undefined;
     if (stats.isFile()) return { $case: "data", value: readLocalFile(file) };
-    if (!stats.isSymbolicLink())
-      throw this.#error(
-        file,
-        "it is a socket, a pipe or a device",
-        "Remove it",
-      );
+    if (!stats.isSymbolicLink()) throw this.#error(file, "it is a socket, a pipe or a device", "Remove it");
     const value = readlinkSync(file);
     if (isAbsolute(value))
       throw this.#error(file, `it is a link to the absolute path ${value}`, "Replace it by a relative link or a copy");

@@ -8,14 +8,8 @@ import { askFiles } from "#tsctl/container/files/files.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 import { placeForVolume } from "#tsctl/volume/place.ts";
 
-/** Yields the files of a volume as a tar archive. Warns if tasks may change them meanwhile. */
+/** Yields the files of a volume as a tar archive. */
 export async function* readVolume(cli: Cli, volume: string, node: string): AsyncGenerator<Uint8Array> {
-  const { volumes } = await (await cli.control()).listVolumes({
-    filters: [{ key: "name", values: [volume] }],
-    size: false,
-  });
-  const users = volumes.filter(({ name }) => name === volume).flatMap(({ tasks }) => tasks);
-  if (users.length > 0) warn(cli, `${users.join(", ")} may change files meanwhile. Stop it if they belong together`);
   yield* archiveOf(callFiles(await cli.control(), { volume, node }, { $case: "read", value: "/" }));
 }
 

@@ -21,7 +21,8 @@ describe("volumes that begin with files of the user", () => {
     const placement = { constraints: node ? [`node.id==${node}`] : [] };
     return c.specOf(name, { task: { container: { mounts }, placement }, ...more });
   };
-  const request = (services, volumes) => DeployStackRequest.fromPartial({ name: "s", services, firstFiles: { volumes } });
+  const request = (services, volumes) =>
+    DeployStackRequest.fromPartial({ name: "s", services, firstFiles: { volumes } });
   const placed = async (services, volumes = ["a", "b"]) =>
     (await api.planStack(request(services, volumes), {})).newVolumes.nodeIds;
   const deploy = (services, volumes = ["a", "b"]) => api.deployStack(request(services, volumes), {});

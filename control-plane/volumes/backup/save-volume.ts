@@ -1,5 +1,6 @@
 // The leader's side of one attempt to save a volume.
 
+import { attempt } from "#base/attempt.ts";
 import { TswarmError } from "#base/errors.ts";
 import { interrupted, openUntil } from "#control-plane/nodes/dispatcher/ask-node.ts";
 import { repositoryOf } from "#control-plane/operations/cluster/backup-settings.ts";
@@ -12,6 +13,7 @@ import {
   awaitsUpdate,
   type Copy,
   copyOf,
+  type Policies,
   type ServicePolicy,
   servicesWith,
   tasksWith,
@@ -25,6 +27,7 @@ import { lossRemedy } from "#proto/model/lost-data.ts";
 import { isLost, isReady } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { hasEnded, isLive, isRunning, isWithdrawn } from "#proto/model/task.ts";
+import { companionsOf } from "./companions.ts";
 import { allPoliciesIn } from "./policies.ts";
 import { stopWriters } from "./stop-writers.ts";
 
@@ -40,13 +43,13 @@ const taskForCommand = (tx: ReadTx, { volume, node }: Copy, found: readonly Serv
   throw new TswarmError("unavailable", `${task.name} is not ready for the command \`before\``);
 };
 
-const requestFor = (tx: ReadTx, series: BackupSeries): AgentBackupRequest => {
+const requestFor = (tx: ReadTx, policies: Policies, series: BackupSeries): AgentBackupRequest => {
   const repository = repositoryOf(tx);
   const copy = copyOf(tx, series);
   if (copy === undefined) throw new TswarmError("not_found", "the volume was removed");
   const { volume, owners, node } = copy;
   if (isLost(node)) throw new TswarmError("conflict", `${nodeName(node)} is down`);
-  const found = allPoliciesIn(tx).of(copy);
+  const found = policies.of(copy);
   const [loss] = lossesOf(tx, copy);
   const bereft = loss && servicesWith(tx, copy).find((service) => awaitsUpdate(service, copy));
   // Once an update has followed, the new data is worth saving. Its snapshots say that they follow a loss.
@@ -91,11 +94,23 @@ const untilBack = async (context: JobContext, stopped: readonly Stopped[]): Prom
   );
 };
 
+/** How the attempt has ended for a volume that was saved with another one. `series` is as it was at the beginning. */
+export type Companion = { readonly series: BackupSeries } & ({ snapshot: BackupSnapshot } | { error: string });
+
+export type Saved = { readonly snapshot: BackupSnapshot; readonly companions: readonly Companion[] };
+
 /** Returns undefined if another change has taken the turn during the first copy. The node is then free for other backups. */
-export const saveVolume = async (context: JobContext, series: BackupSeries): Promise<BackupSnapshot | undefined> => {
-  const { replicated, broker, signal } = context;
+export const saveVolume = async (context: JobContext, series: BackupSeries): Promise<Saved | undefined> => {
+  const { replicated, broker, clock, signal } = context;
   const { state } = replicated;
-  const request = requestFor(state, series);
+  const policies = allPoliciesIn(state);
+  const own = requestFor(state, policies, series);
+  // One that is refused learns the reason in its own attempt.
+  const asked = companionsOf(state, policies, series, clock.now()).flatMap(
+    (other) => attempt(() => ({ ...requestFor(state, policies, other), series: other })) ?? [],
+  );
+  const request = { ...own, companions: asked.map(({ snapshot, before, taskId }) => ({ snapshot, before, taskId })) };
+  const companions: Companion[] = [];
   const { nodeId } = series.original ?? series;
   const stream = await openUntil(broker, nodeId, { $case: "backup", value: request }, signal);
   const proceed = (): Promise<void> => stream.send({ frame: { $case: "proceed", value: true } });
@@ -116,9 +131,14 @@ export const saveVolume = async (context: JobContext, series: BackupSeries): Pro
       await proceed();
     } else if (frame?.$case === "released" && state.get("backup", series.id)?.holdsTasks)
       await write(context, (tx) => changeSeries(tx, series.id, (now) => ({ ...now, holdsTasks: false })));
-    else if (frame?.$case === "saved") {
+    else if (frame?.$case === "companion") {
+      const { volume, snapshot, error } = frame.value;
+      const other = asked.find((each) => each.series.volume === volume);
+      const end = other && snapshot ? { snapshot: acceptSnapshot(other.snapshot!, snapshot) } : { error };
+      if (other !== undefined) companions.push({ series: other.series, ...end });
+    } else if (frame?.$case === "saved") {
       await untilBack(context, stopped);
-      return acceptSnapshot(request.snapshot!, frame.value);
+      return { snapshot: acceptSnapshot(request.snapshot!, frame.value), companions };
     }
   }
   throw interrupted();

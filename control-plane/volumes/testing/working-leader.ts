@@ -30,6 +30,8 @@ export const workingLeader = (c: ReturnType<typeof savedCluster>) => {
     command: async (): Promise<void> => {},
     upload: async (_volume: string, _nodeId: string): Promise<void> => {},
     fullNodes: [] as string[],
+    /** They fail when they are saved with another volume. */
+    brokenVolumes: [] as string[],
     openStreams: 0,
   };
   async function* answer(nodeId: string, { $case, value }: Request, closed: Promise<never>): AsyncGenerator<unknown> {
@@ -58,6 +60,14 @@ export const workingLeader = (c: ReturnType<typeof savedCluster>) => {
     if ($case === "backup") {
       yield framed("backup", "released");
       await Promise.race([agents.upload(value.snapshot!.volume, nodeId), closed]);
+      for (const { volume } of value.companions.map(({ snapshot }) => snapshot!)) {
+        const saved = { volume, snapshot: BackupSnapshot.fromPartial({ id: "4567abcd" }) };
+        yield framed(
+          "backup",
+          "companion",
+          agents.brokenVolumes.includes(volume) ? { volume, error: "broken" } : saved,
+        );
+      }
       yield framed("backup", "saved", BackupSnapshot.fromPartial({ id: "0123abcd" }));
     }
     yield { frame: { $case: "done", value: true } };

@@ -4,12 +4,14 @@ import { TswarmError } from "#base/errors.ts";
 import { cleanMessage } from "#base/linux/program.ts";
 import type { Queue } from "#base/queue.ts";
 import type { StreamContext } from "#node-agent/api/streams/stream-context.ts";
-import { HOLD_LIMIT_MS } from "#node-agent/storage/volumes/backup/local-copy.ts";
+import { HOLD_LIMIT_MS, type Writers } from "#node-agent/storage/volumes/backup/local-copy.ts";
+import type { Part } from "#node-agent/storage/volumes/backup/save.ts";
 import type { Rest } from "#node-agent/tasks/reconcile/resting-volumes.ts";
 import {
   type AgentBackupRequest,
   type AgentFrame,
   type AgentRestoreRequest,
+  type BackupCompanion,
   type BackupFrame,
   type ClientFrame,
   VolumeStep,
@@ -45,7 +47,7 @@ const untilTasksAreStopped = (stream: Stream, restartsTasks?: true): Promise<voi
 };
 
 const runBefore = async (
-  { before, taskId }: AgentBackupRequest,
+  { before, taskId }: BackupCompanion,
   { tasks, runtime }: Pick<StreamContext, "tasks" | "runtime">,
   outer: AbortSignal,
 ): Promise<void> => {
@@ -74,17 +76,29 @@ const runBefore = async (
   throw new TswarmError("internal", [`the command \`before\` ${end}`, cleanMessage(output) || []].flat().join(": "));
 };
 
+/** Freezes the containers that write to volumes while their last changes are copied. */
+export const frozenWriters = ({ tasks }: Pick<StreamContext, "tasks">): Writers => ({
+  whileHeld: (volumes, work) => tasks.requests.holdWriters(volumes, HOLD_LIMIT_MS, work),
+});
+
 export const serveBackup = async (request: AgentBackupRequest, context: StreamContext, stream: Stream) => {
-  const { repository, snapshot, consistent } = request;
+  const { repository, snapshot, consistent, companions } = request;
   const { signal } = stream;
   const onStep = stepReporter(stream);
-  const prepare = async (): Promise<void> => {
-    if (request.taskId === "") return;
-    onStep(VolumeStep.VOLUME_COMMAND);
-    await runBefore(request, context, signal);
-    onStep(VolumeStep.VOLUME_TURN);
-    await untilAllowed(stream);
-  };
+  const partOf = (part: BackupCompanion): Part => ({
+    snapshot: part.snapshot!,
+    async prepare() {
+      if (part.taskId === "") return;
+      onStep(VolumeStep.VOLUME_COMMAND);
+      const failure = await runBefore(part, context, signal).then(() => undefined, TswarmError.from);
+      // The others go on if it is a companion, and need the turn for that.
+      if (failure === undefined || part !== request) {
+        onStep(VolumeStep.VOLUME_TURN);
+        await untilAllowed(stream);
+      }
+      if (failure !== undefined) throw failure;
+    },
+  });
   let rest: Rest | undefined;
   const writers = {
     async beforeLastPass(): Promise<void> {
@@ -93,7 +107,7 @@ export const serveBackup = async (request: AgentBackupRequest, context: StreamCo
       await untilTasksAreStopped(stream, true);
       rest.requireStopped();
     },
-    whileHeld: (work: () => Promise<void>) => context.tasks.requests.holdWriters(snapshot!.volume, HOLD_LIMIT_MS, work),
+    ...frozenWriters(context),
     release(): void {
       rest?.end();
       send(stream, { $case: "released", value: true });
@@ -101,9 +115,10 @@ export const serveBackup = async (request: AgentBackupRequest, context: StreamCo
   };
   const saved = await context.volumes.save({
     repository: repository!,
-    snapshot: snapshot!,
+    ...partOf(request),
+    companions: companions.map(partOf),
+    onCompanion: (value) => send(stream, { $case: "companion", value }),
     signal,
-    prepare,
     onStep,
     writers: consistent === "none" ? undefined : writers,
   });

@@ -1,9 +1,11 @@
 // Serves `tsctl cp`, `diff`, `export` and `commit` for containers of this node.
+
 import { closeSync, constants, fstatSync, openSync } from "node:fs";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { withFd } from "#base/linux/descriptors.ts";
 import { isMounted } from "#base/linux/mount-table.ts";
 import type { Queue } from "#base/queue.ts";
+import { frozenWriters } from "#node-agent/api/streams/backups.ts";
 import { commitContainer } from "#node-agent/api/streams/commit.ts";
 import { readFiles } from "#node-agent/api/streams/read-files.ts";
 import { MAX_WAITING_BYTES, type StreamContext } from "#node-agent/api/streams/stream-context.ts";
@@ -125,12 +127,12 @@ const unpackInVolume = (folder: string, archive: AsyncIterable<Uint8Array>, writ
 const serveVolume = async (
   name: string,
   request: Request,
-  volumes: StreamContext["volumes"],
+  { volumes, tasks, signal }: Pick<StreamContext, "volumes" | "tasks"> & { readonly signal: AbortSignal },
   sendArchive: (archive: AsyncIterable<Uint8Array>) => Promise<void>,
   archive: AsyncIterable<Uint8Array>,
 ): Promise<void> => {
   const similar = await volumes.list({ size: false, filters: [{ key: "name", values: [name] }] });
-  const { mountpoint, error, driverOpts } = similar.find((v) => v.name === name) ?? {};
+  const { mountpoint, error, driverOpts, tasks: users = [] } = similar.find((v) => v.name === name) ?? {};
   if (mountpoint === undefined)
     throw fieldError("not_found", "volume", `${name} is not on this node`, "See `tsctl volume ls`");
   if (error) throw new TswarmError("unavailable", error);
@@ -141,14 +143,25 @@ const serveVolume = async (
       `${name} is not mounted`,
       "Start a container that uses it, and use `tsctl cp`",
     );
-  if (request.$case === "read")
-    return withFolder(mountpoint, (root) =>
-      withPlace(root, request.value, (place) => sendArchive(withChecksum(packFiles(place, ".")))),
+  if (request.$case === "read") {
+    const writers = users.length > 0 ? frozenWriters({ tasks }) : undefined;
+    await using moment = await volumes.openMoment({ volume: name, writers, signal });
+    // An archive without its checksum is refused.
+    async function* unchanged(files: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+      yield* files;
+      moment.requireUnchanged();
+    }
+    return await withFolder(moment.path, (root) =>
+      withPlace(root, request.value, (place) => sendArchive(withChecksum(unchanged(packFiles(place, "."))))),
     );
+  }
   if (request.$case !== "write") throw new TswarmError("unsupported", "volumes can only be read and written");
   const unpack = (folder: string, source: AsyncIterable<Uint8Array>): Promise<void> =>
     unpackInVolume(folder, source, request.value);
-  return volumes.fill({ name, mountpoint }, { archive: verifyChecksum(archive), unpack, force: !request.value.onlyEmpty });
+  return volumes.fill(
+    { name, mountpoint },
+    { archive: verifyChecksum(archive), unpack, force: !request.value.onlyEmpty },
+  );
 };
 
 type FilesContext = Pick<StreamContext, "tasks" | "images" | "volumes" | "volumeReports" | "tags" | "describe">;
@@ -177,7 +190,8 @@ export const serveFiles = async (
     // The deployment that follows relies on the record.
     return volumeReports.recorded();
   }
-  if (start!.volume !== "") return serveVolume(start!.volume, request, volumes, sendArchive, archiveFrom(input));
+  if (start!.volume !== "")
+    return serveVolume(start!.volume, request, { volumes, tasks, signal }, sendArchive, archiveFrom(input));
   const files = await tasks.openFiles(taskId);
   const { merged, upper, image, task, firstId } = files;
   try {

@@ -40,7 +40,10 @@ export type StreamContext = {
   readonly logger: Logger;
   readonly tasks: TaskRunner;
   readonly runtime: Runtime;
-  readonly volumes: Pick<Volumes, "list" | "create" | "fill" | "remove" | "forget" | "moves" | "save" | "restore">;
+  readonly volumes: Pick<
+    Volumes,
+    "list" | "create" | "fill" | "remove" | "forget" | "moves" | "save" | "openMoment" | "restore"
+  >;
   readonly images: Pick<ImageStore, "save" | "inspect" | "receive" | "resolve">;
   readonly tags: Pick<TagReports, "named" | "recorded">;
   readonly supplyImage: ImageSupply;

@@ -54,7 +54,7 @@ const refusal = (work) =>
     ({ message }) => message,
   );
 const read = async (name) => {
-  using files = await volumes.openFiles(name);
+  await using files = await volumes.openMoment({ volume: name });
   return contents(files.path);
 };
 

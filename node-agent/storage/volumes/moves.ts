@@ -12,9 +12,9 @@ import { readTextIfExists, syncFolder, writeFileDurably } from "#base/node/files
 import { BOOT_ID } from "#node-agent/containers/runtime/container-record.ts";
 import { refuseMounts } from "#node-agent/storage/volumes/filesystem.ts";
 import { refuseOccupied } from "#node-agent/storage/volumes/host-paths.ts";
-import { type Upload, uploadVolume } from "#node-agent/storage/volumes/upload.ts";
 import { type ClaimRoom, measure, type Progress } from "#node-agent/storage/volumes/room.ts";
 import { distrustChangedFiles, type Link, receiveFolder, sendFolder } from "#node-agent/storage/volumes/rsync.ts";
+import { type Upload, uploadVolume } from "#node-agent/storage/volumes/upload.ts";
 import { openFiles, viewForMove } from "#node-agent/storage/volumes/volume-files.ts";
 import {
   checkVolumeName,

@@ -25,6 +25,7 @@ import { runProgram } from "#base/linux/program.ts";
 import { removeFolders } from "#base/linux/remove-folders.ts";
 import type { Logger } from "#base/log.ts";
 import { checkArchive } from "#node-agent/storage/images/layers/tar-entries.ts";
+import { type Moment, openMoment, type Reading } from "#node-agent/storage/volumes/backup/read-at-once.ts";
 import { type RestoreOptions, type Restoring, restoreVolume } from "#node-agent/storage/volumes/backup/restore.ts";
 import { type Saving, saveVolume } from "#node-agent/storage/volumes/backup/save.ts";
 import { createChanges } from "#node-agent/storage/volumes/changes.ts";
@@ -39,7 +40,6 @@ import {
   type TaskVolumesOptions,
   usersOf,
 } from "#node-agent/storage/volumes/task-volumes.ts";
-import { openFiles, type VolumeFiles } from "#node-agent/storage/volumes/volume-files.ts";
 import {
   checkVolumeName,
   createVolume,
@@ -93,8 +93,8 @@ export type Volumes = TaskVolumes & {
    * @throws TswarmError `conflict` if the volume must be empty and is not, or if somebody else changes it meanwhile
    */
   fill(volume: Pick<Volume, "name" | "mountpoint">, filling: Filling): Promise<void>;
-  /** For a program that reads the files. Throws `not_found` or `conflict`. */
-  openFiles(name: string): Promise<VolumeFiles>;
+  /** For an archive. Throws `not_found`, `conflict` or `exhausted`. */
+  openMoment(reading: Reading): Promise<Moment>;
   readonly moves: VolumeMoves;
   save(saving: Saving): Promise<BackupSnapshot>;
   restore(request: AgentRestoreRequest, restoring: Restoring): Promise<void>;
@@ -180,14 +180,20 @@ const prepareFolder = (dir: string): string => {
 
 const createTransfers = (
   given: Omit<RestoreOptions, "claimRoom"> & Pick<Tracking, "requireFiles"> & { runDir: string },
-): Pick<Volumes, "openFiles" | "moves" | "save" | "restore"> => {
+): Pick<Volumes, "openMoment" | "moves" | "save" | "restore"> => {
   const options = { ...given, claimRoom: createDiskRoom(() => freeBytesIn(given.dir)) };
   /** The work for a former leader may still be ending. */
   const turns = new KeyedMutex();
+  const whenSaved = <T>([first, ...others]: readonly string[], work: () => Promise<T>): Promise<T> =>
+    first === undefined ? work() : turns.run(`save ${first}`, () => whenSaved(others, work));
   return {
-    openFiles: (name) => openFiles(given.dir, name),
+    openMoment: (reading) => whenSaved(reading.writers ? [reading.volume] : [], () => openMoment(options, reading)),
     moves: createVolumeMoves(options),
-    save: (saving) => turns.run(`save ${saving.snapshot.volume}`, () => saveVolume(options, saving)),
+    save(saving) {
+      const names = [saving, ...(saving.companions ?? [])].map(({ snapshot }) => snapshot.volume);
+      // In one order, so that two backups can't wait for each other.
+      return whenSaved(names.sort(), () => saveVolume(options, saving));
+    },
     restore: (request, restoring) => turns.run(request.volume, () => restoreVolume(options, request, restoring)),
   };
 };

@@ -15,7 +15,7 @@ describe("a container that a backup has frozen", () => {
     await settle();
   });
   afterEach(() => host.close());
-  const isConsistent = (work) => runner.requests.holdWriters("data", 1_000, work);
+  const isConsistent = (work) => runner.requests.holdWriters(["data"], 1_000, work);
 
   it("can't be unpaused, and says why", async () => {
     const unpause = async () => {

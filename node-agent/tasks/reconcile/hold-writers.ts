@@ -1,4 +1,4 @@
-// Keeps all containers from writing to a volume for a moment. The managers don't learn of it, so connections only wait.
+// Keeps all containers from writing to volumes for a moment. The managers don't learn of it, so connections only wait.
 
 import type { Runtime } from "#node-agent/containers/runtime/runtime.ts";
 import type { Entry } from "#node-agent/tasks/reconcile/entry.ts";
@@ -6,7 +6,7 @@ import { TaskState } from "#proto/gen/types.ts";
 import { writtenVolumes } from "#proto/model/data.ts";
 
 /** Returns false if a container may have run during `work`. */
-type HoldWriters = (volume: string, limitMs: number, work: () => Promise<void>) => Promise<boolean>;
+type HoldWriters = (volumes: readonly string[], limitMs: number, work: () => Promise<void>) => Promise<boolean>;
 
 /** Its process may begin before the agent has recorded that. */
 const isStarting = ({ status, container }: Entry): boolean =>
@@ -14,8 +14,9 @@ const isStarting = ({ status, container }: Entry): boolean =>
 
 export const createHoldWriters =
   (entries: ReadonlyMap<string, Entry>, runtime: Pick<Runtime, "hold">): HoldWriters =>
-  async (volume, limitMs, work) => {
-    const writers = (): Entry[] => [...entries.values()].filter(({ task }) => writtenVolumes(task).includes(volume));
+  async (volumes, limitMs, work) => {
+    const writers = (): Entry[] =>
+      [...entries.values()].filter(({ task }) => writtenVolumes(task).some((name) => volumes.includes(name)));
     const running = (): Entry[] => writers().filter(({ container }) => container === "running");
     const summary = (): string =>
       JSON.stringify(running().map(({ task, status, pauses }) => [task.id, status.pid, status.paused, pauses]));

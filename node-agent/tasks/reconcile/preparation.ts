@@ -22,7 +22,11 @@ import { createLinks } from "#node-agent/tasks/reconcile/links.ts";
 import type { NamespaceOwners } from "#node-agent/tasks/reconcile/namespace-owners.ts";
 import { awaitImageVolumes, keepData } from "#node-agent/tasks/reconcile/replica-data.ts";
 import { replacedFiles } from "#node-agent/tasks/reconcile/shared-files.ts";
-import { ownShippedVolumes, removeShippedFiles, unpackShippedFiles } from "#node-agent/tasks/reconcile/shipped-files.ts";
+import {
+  ownShippedVolumes,
+  removeShippedFiles,
+  unpackShippedFiles,
+} from "#node-agent/tasks/reconcile/shipped-files.ts";
 import type { StatusContext } from "#node-agent/tasks/reconcile/statuses.ts";
 import type { TaskContext } from "#node-agent/tasks/reconcile/task-context.ts";
 import { taskPaths } from "#node-agent/tasks/reconcile/task-files.ts";

@@ -224,7 +224,9 @@ describe("Compose projects with files beside them", function () {
     it("leave nothing if tsctl is killed during the transfer", async () => {
       const log = pathOf("progress");
       const kill = `until grep -qs ' 20%' ${log} || ! kill -0 $!; do sleep 0.1; done; kill -9 $!; wait; cat ${log}`;
-      expect(inProject("big", `stack deploy big >${log} & ${kill}`)).to.include("20%").and.not.include("100%");
+      expect(inProject("big", `stack deploy big >${log} & ${kill}`))
+        .to.include("20%")
+        .and.not.include("100%");
       await eventually("the received files are gone", 60_000, () => volumeFolders().length === 0);
       expect(at("service ls") + at("volume ls")).not.to.include("big_");
     });

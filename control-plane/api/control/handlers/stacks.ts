@@ -121,7 +121,8 @@ export const stackHandlers = (
     ];
     const response = { ...plan, warnings: all, ...(restored && { restoredRelease: restored.number }) };
     const { firstFiles } = request;
-    if (isPlan) return firstFiles ? { ...response, newVolumes: placeNewVolumes(tx, ctx, written, firstFiles) } : response;
+    if (isPlan)
+      return firstFiles ? { ...response, newVolumes: placeNewVolumes(tx, ctx, written, firstFiles) } : response;
     if (firstFiles) requireFirstFiles(tx, written, firstFiles);
     if (restored === undefined) recordDeployment(tx, stack, request.services, specs);
     declareVolumes(tx, stack, specs, restored !== undefined);
