@@ -5,7 +5,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import type { Logger } from "#base/log.ts";
 import { realClock } from "#base/node/system.ts";
 import { dispatcherOf, type Membership } from "#node-agent/cluster/membership/current-membership.ts";
-import type { TaskVolumesOptions } from "#node-agent/storage/volumes/task-volumes.ts";
+import type { TaskVolumesOptions } from "#node-agent/storage/volumes/volume-opener.ts";
 import { openVolumes, type Volumes } from "#node-agent/storage/volumes/volumes.ts";
 import { isStandalone } from "#proto/model/task.ts";
 import { localVolumesOf, withReports } from "./reported-volumes.ts";

@@ -8,7 +8,6 @@ import { programOutput } from "#base/linux/program.ts";
 import { syncFolder } from "#base/node/files.ts";
 import { COPY_LIMIT_MS } from "#node-agent/storage/volumes/image-files.ts";
 import { markPristine, stagingOf } from "#node-agent/storage/volumes/pristine-volumes.ts";
-import type { TaskVolumes, TaskVolumesOptions } from "#node-agent/storage/volumes/task-volumes.ts";
 import { replaceFiles, rootOf } from "#node-agent/storage/volumes/volume-files.ts";
 import {
   type ContainerFiles,
@@ -23,9 +22,18 @@ import {
   type VolumeSpec,
   writeSpec,
 } from "#node-agent/storage/volumes/volume-folder.ts";
-import { containerWith, newSpec, recordUse, type VolumeOpener } from "#node-agent/storage/volumes/volume-opener.ts";
+import { containerWith, newSpec, recordUse, type TaskVolumesOptions, type VolumeOpener } from "#node-agent/storage/volumes/volume-opener.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { type DataMount, dataOf, isUnnamed } from "#proto/model/data.ts";
+
+export type ContainerFollower = {
+  /** Records the data of a container that exists already. Returns false if a volume has the files of another container. */
+  adopt(task: Task, taskDir: string): Promise<boolean>;
+  /** Gives volumes the files that an ended container has in its own folders. @param mountRootfs called first if there are any */
+  collect(task: Task, taskDir: string, mountRootfs: () => Promise<void>): Promise<void>;
+  /** Whether the container of another task still has the files of this task's volumes. If so, `collect` calls `wake`. */
+  awaitsFiles(task: Task, wake: () => void): boolean;
+};
 
 /** Where a task's container has these files. Undefined if it has mounted their volume. */
 const filesInContainer = (task: Task, taskDir: string, mount: DataMount): ContainerFiles | undefined => {
@@ -83,7 +91,7 @@ const takeFromContainer = async (dir: string, name: string): Promise<void> => {
 export const followContainers = (
   options: TaskVolumesOptions,
   opener: VolumeOpener,
-): Pick<TaskVolumes, "adopt" | "collect" | "awaitsFiles"> => {
+): ContainerFollower => {
   const { dir, onChange } = options;
   const holderOf = ({ source }: DataMount): string | undefined => containerWith(join(dir, source))?.taskDir;
   const waiters = new Set<() => void>();

@@ -3,8 +3,7 @@
 
 import { existsSync, mkdirSync } from "node:fs";
 import { dirname, join } from "node:path";
-import type { Logger } from "#base/log.ts";
-import { followContainers } from "#node-agent/storage/volumes/container-files.ts";
+import { type ContainerFollower, followContainers } from "#node-agent/storage/volumes/container-files.ts";
 import { unmountFilesystem } from "#node-agent/storage/volumes/filesystem.ts";
 import { createFiles, type ImageFolder } from "#node-agent/storage/volumes/image-files.ts";
 import { ownerWarning } from "#node-agent/storage/volumes/owners.ts";
@@ -17,7 +16,7 @@ import {
   mountedFilesystems,
   ownersOf,
 } from "#node-agent/storage/volumes/volume-folder.ts";
-import { hasSource, imageOf, recordUse, VolumeOpener } from "#node-agent/storage/volumes/volume-opener.ts";
+import { hasSource, imageOf, recordUse, type TaskVolumesOptions, VolumeOpener } from "#node-agent/storage/volumes/volume-opener.ts";
 import type { Mount, Task } from "#proto/gen/types.ts";
 import { dataOf, isUnnamed, writtenVolumes } from "#proto/model/data.ts";
 import { isStandalone } from "#proto/model/task.ts";
@@ -33,7 +32,7 @@ export type PreparedMounts = {
   close(): void;
 };
 
-export type TaskVolumes = {
+export type TaskVolumes = ContainerFollower & {
   /** Throws `invalid` if the node lacks the source of a bind mount. For containers that are not started yet. */
   check(task: Task): Promise<void>;
   /**
@@ -45,30 +44,10 @@ export type TaskVolumes = {
   prepare(task: Task, taskDir: string, rootfs: string, seeds?: ReadonlyMap<string, string>): Promise<PreparedMounts>;
   /** Call it before the container starts, when the former task of its replica has ended. */
   starting(task: Task, taskDir: string): Promise<void>;
-  /** Records the data of a container that exists already. Returns false if a volume has the files of another container. */
-  adopt(task: Task, taskDir: string): Promise<boolean>;
-  /** Gives volumes the files that an ended container has in its own folders. @param mountRootfs called first if there are any */
-  collect(task: Task, taskDir: string, mountRootfs: () => Promise<void>): Promise<void>;
-  /** Whether the container of another task still has the files of this task's volumes. If so, `collect` calls `wake`. */
-  awaitsFiles(task: Task, wake: () => void): boolean;
   /** Records that the cluster stops the task: its files are newer than those of other nodes. Await it before reporting the end. */
   stopping(task: Task): Promise<void> | void;
   /** Unmounts the filesystems that no task uses any more. The task must no longer be one of `tasks`. */
   release(task: Task): Promise<void>;
-};
-
-export type TaskVolumesOptions = {
-  /** The folder of all volumes. */
-  readonly dir: string;
-  /** The folder of the agent's sockets. */
-  readonly runDir: string;
-  /** The tasks that hold resources of this node. Their containers may use volumes. */
-  readonly tasks: () => readonly Task[];
-  /** Whether a task has ended. If it is still one of `tasks`, it is about to release its volumes. */
-  readonly hasEnded: (taskId: string) => boolean;
-  /** Called after a volume was created, changed or removed. */
-  readonly onChange: (name: string) => void;
-  readonly logger: Logger;
 };
 
 const volumesOf = (task: Task): Mount[] => [

@@ -18,7 +18,6 @@ import { deliverFiles, isFileOrFolder, isOnServer, placeAt } from "#node-agent/s
 import { createFiles, fillIfEmpty, type ImageFolder } from "#node-agent/storage/volumes/image-files.ts";
 import { withOwner } from "#node-agent/storage/volumes/owners.ts";
 import { markPristine, stageRenewal, stagingOf } from "#node-agent/storage/volumes/pristine-volumes.ts";
-import type { TaskVolumesOptions } from "#node-agent/storage/volumes/task-volumes.ts";
 import {
   type ContainerFiles,
   checkVolumeName,
@@ -36,6 +35,20 @@ import {
 import type { Mount, Task } from "#proto/gen/types.ts";
 import { boundPath, type DataMount } from "#proto/model/data.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
+
+export type TaskVolumesOptions = {
+  /** The folder of all volumes. */
+  readonly dir: string;
+  /** The folder of the agent's sockets. */
+  readonly runDir: string;
+  /** The tasks that hold resources of this node. Their containers may use volumes. */
+  readonly tasks: () => readonly Task[];
+  /** Whether a task has ended. If it is still one of `tasks`, it is about to release its volumes. */
+  readonly hasEnded: (taskId: string) => boolean;
+  /** Called after a volume was created, changed or removed. */
+  readonly onChange: (name: string) => void;
+  readonly logger: Logger;
+};
 
 export const imageOf = ({ spec }: Task): string => spec!.container!.imageDigest;
 

@@ -37,9 +37,9 @@ import { createDiskRoom, freeBytesIn } from "#node-agent/storage/volumes/room.ts
 import {
   createTaskVolumes,
   type TaskVolumes,
-  type TaskVolumesOptions,
   usersOf,
 } from "#node-agent/storage/volumes/task-volumes.ts";
+import type { TaskVolumesOptions } from "#node-agent/storage/volumes/volume-opener.ts";
 import {
   checkVolumeName,
   createVolume,
