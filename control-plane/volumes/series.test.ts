@@ -121,7 +121,12 @@ describe("the series of backups", () => {
       const frame = { $case: "saved", value: BackupSnapshot.fromPartial(answer) };
       const broker = { open: () => ({ frames: [{ frame: { $case: "backup", value: { frame } } }] }) };
       const replicated = { state: c.state, write: (operation) => ({ value: c.run((tx) => operation(tx, c.ctx)) }) };
-      return saveJobs(c.state, 1, new Map())[0].run({ replicated, broker, signal: new AbortController().signal });
+      return saveJobs(c.state, 1, new Map())[0].run({
+        replicated,
+        broker,
+        clock: { now: () => 1 },
+        signal: new AbortController().signal,
+      });
     };
     expect(await saveWith({ id: "" }).catch(String)).to.include("has reported the id");
     await saveWith({ id: "0123abcd", series: "cluster", bytes: 7, at: Number.MAX_SAFE_INTEGER, createdAt: 5 });

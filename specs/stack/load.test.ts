@@ -333,7 +333,7 @@ services:
     command: |
       echo "$$HOME"
       exit
-    volumes: [./data:/data, data:/d]
+    volumes: [/srv/data:/data, data:/d]
     env_file: web.env
     profiles: [p]
   other: { image: i, profiles: [q] }

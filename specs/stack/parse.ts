@@ -17,7 +17,6 @@ import { locateInFile, type Places } from "#specs/stack/locate.ts";
 import { type Naming, stackName, withStackName } from "#specs/stack/name.ts";
 import { stackNetwork } from "#specs/stack/network.ts";
 import type { Node } from "#specs/stack/node.ts";
-import { withRelativeMounts } from "#specs/stack/paths.ts";
 import { selectServices } from "#specs/stack/profiles.ts";
 import {
   addIssue,
@@ -148,7 +147,7 @@ export const mergeStackFiles = (files: readonly StackText[], options: StackOptio
   const env = withDotenv({ env: shell, directory, readFile });
   const root = loadStack(files, { env, directory, readFile, found, keepsVariables: true });
   throwIfFound(found);
-  return { name: stackName(root, options), merged: directory ? withRelativeMounts(root.node, directory) : root.node };
+  return { name: stackName(root, options), merged: root.node };
 };
 
 /** A stack whose relative bind mounts are still as in the file. What they become depends on the cluster. */
@@ -263,6 +262,6 @@ export const finishStack = (draft: Draft, project: Project, deployed = NOTHING):
     places,
     env,
     directory,
-    merged: directory ? withRelativeMounts(root.node, directory) : root.node,
+    merged: root.node,
   };
 };

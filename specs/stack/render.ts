@@ -1,6 +1,7 @@
 // Writes a merged stack file as YAML, which can be deployed again.
 import { Document, Pair, Scalar, YAMLMap, YAMLSeq } from "yaml";
 import type { Child, Node, TextNode } from "#specs/stack/node.ts";
+import { withRelativeMounts } from "#specs/stack/paths.ts";
 
 /** Texts that would be read as a missing value without quotes. */
 const NEEDS_QUOTES = /^(~|null|)$/i;
@@ -36,10 +37,17 @@ const toYaml = (node: Node, write: Write): Scalar | YAMLMap | YAMLSeq => {
 /** Other extensions than ours only contain anchors, which are already replaced by their contents. */
 const isWritten = (key: string): boolean => key === "x-tests" || (key !== "name" && !key.startsWith("x-"));
 
+type RenderOptions = {
+  /** The folder from which the result will be read. Relative mounts become relative to it, so that they are still shipped. */
+  readonly directory?: string;
+  readonly hasVariables?: boolean;
+};
+
 export const renderStack = (
-  { name, merged }: { readonly name: string; readonly merged: Node },
-  hasVariables = false,
+  stack: { readonly name: string; readonly merged: Node },
+  { directory, hasVariables = false }: RenderOptions = {},
 ): string => {
+  const merged = directory === undefined ? stack.merged : withRelativeMounts(stack.merged, directory);
   // With this schema, numbers and booleans stay as they were written.
   const document = new Document(null, { schema: "failsafe" });
   const top = merged.kind === "mapping" ? [...merged.entries] : [];
@@ -48,7 +56,7 @@ export const renderStack = (
     { kind: "mapping", entries: new Map(kept) },
     hasVariables ? asWritten : escapeDollars,
   ) as YAMLMap;
-  contents.items.unshift(new Pair(new Scalar("name"), new Scalar(name)));
+  contents.items.unshift(new Pair(new Scalar("name"), new Scalar(stack.name)));
   document.contents = contents;
   return document.toString({ lineWidth: 0 });
 };

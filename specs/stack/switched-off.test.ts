@@ -20,10 +20,4 @@ describe("an extension", () => {
   ])
     it(`is refused with a value of another shape: ${service}${volume}`, () =>
       expect(() => parse(service, volume)).to.throw(field));
-
-  for (const value of ["[a]", "{ a: b }", "rsync"])
-    it(`is refused with a value of another shape: x-ship-files: ${value}`, () => {
-      const text = `x-ship-files: ${value}\nservices: { a: { image: a } }`;
-      expect(() => parseStack(text, { name: "s" })).to.throw("x-ship-files");
-    });
 });

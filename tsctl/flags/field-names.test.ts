@@ -85,7 +85,7 @@ const SAME: Readonly<Record<string, string>> = {
 const LOCAL = new Set([
   ...["--detach", "--detach-keys", "--quiet", "--help", "--env-file", "--timeout", "--wait", "--with-registry-auth"],
   ...["--attach", "--sig-proxy", "--cidfile", "--label-file", "--platform", "--publish-all", "--volumes-from"],
-  ...["--cpu-period", "--move-volumes", "node update --force"],
+  ...["--cpu-period", "--move-volumes", "--allow-downtime", "node update --force"],
   // These flags support only their default value.
   ...["--mode", "--scope", "--ipam-driver", "--ipv4"],
 ]);

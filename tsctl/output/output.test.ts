@@ -168,6 +168,7 @@ describe("objects as JSON", () => {
         ...{ state: "failed", at: "", message: "", error: "exit 1", exitCode: 0, pid: 0, containerId: "" },
         ...{ run: 0, restarts: 0, restartReason: "", startedAt: "", paused: false, postStart: [], preStop: [] },
         imageCommand: [],
+        imageVolumes: undefined,
         nodeRestarted: false,
         attempts: undefined,
         warning: undefined,

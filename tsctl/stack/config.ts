@@ -33,11 +33,13 @@ export const stackConfig: Verb = (noun, cli) =>
         return;
       }
       const { renderStack } = await import("#specs/stack/render.ts");
+      // That is where a pipe to `stack deploy` begins its paths.
+      const directory = process.cwd();
       if (!skipInterpolation) {
-        cli.out.write(renderStack(await readStack(cli, options, { name })));
+        cli.out.write(renderStack(await readStack(cli, options, { name }), { directory }));
         return;
       }
       const { mergeStackFiles } = await import("#specs/stack/parse.ts");
       const merged = mergeStackFiles(...(await openStack(cli, options, { name })));
-      cli.out.write(renderStack(merged, true));
+      cli.out.write(renderStack(merged, { directory, hasVariables: true }));
     });

@@ -72,7 +72,7 @@ describe("shipping the files of a stack", () => {
   it("gives the same specs for another clone, and for the output of stack config", () => {
     const files = { "d/b": "1", "d/a": "2" };
     const first = ship(["./d:/e", chosen("copy"), "./v:/v"], files);
-    const again = read(renderStack(first), files);
+    const again = read(renderStack(first, first), files);
     expect([again.services, again.files]).to.eql([first.services, first.files]);
   });
 

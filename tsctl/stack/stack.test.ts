@@ -163,11 +163,17 @@ describe("stack rm", () => {
 
 describe("stack files from a pipe", () => {
   it("have paths relative to the current folder", async () => {
-    const yaml = "services: { web: { image: i, volumes: ['./data:/data'] } }";
+    const yaml = "services: { web: { image: i, build: ./web } }";
     for (const path of ["-", "/dev/stdin", "/dev/fd/63"]) {
       const { out } = await tsctl(undefined, ["stack", "config", "-c", path], { files: { [path]: yaml } });
-      expect(out, path).to.contain(`${process.cwd()}/data:/data`);
+      expect(out, path).to.contain(`${process.cwd()}/web`);
     }
+  });
+
+  it("get mounts from `stack config` that are relative to the current folder", async () => {
+    const files = { "sub/compose.yaml": "services: { web: { image: i, volumes: ['./data:/data'] } }" };
+    const { out } = await tsctl(undefined, ["stack", "config", "-c", "sub/compose.yaml"], { files });
+    expect(out).to.contain("./sub/data:/data");
   });
 });
 

@@ -4,7 +4,9 @@ import { operatedCluster } from "#control-plane/operations/testing/operated-clus
 import { recordLoss } from "#control-plane/operations/volumes/volume-losses.ts";
 import { DeployStackRequest } from "#proto/gen/control.ts";
 import { PortMode, VolumeRecord } from "#proto/gen/types.ts";
+import { STACK_LABEL } from "#proto/model/object-names.ts";
 import { volumeId } from "#proto/model/volume-records.ts";
+import { CLUSTER_VERSION } from "#proto/versions.ts";
 import { stackHandlers } from "./handlers/stacks.ts";
 
 describe("volumes that begin with files of the user", () => {
@@ -12,12 +14,18 @@ describe("volumes that begin with files of the user", () => {
   let api: ReturnType<typeof stackHandlers>;
   beforeEach(() => {
     c = operatedCluster(3);
+    c.run((tx) => tx.put("cluster", { ...tx.cluster(), requiredVersion: CLUSTER_VERSION }));
     const writeInSteps = (_, operation, how) =>
       how?.isPlan ? finish(operation(c.state.begin(), c.ctx)) : c.run((tx) => finish(operation(tx, c.ctx)));
     api = stackHandlers({ state: c.state, writeInSteps }, {}, { now: () => c.ctx.now }, async () => new Map());
   });
   const service = (name, volumes, node, more) => {
-    const mounts = volumes.map((source) => ({ type: "volume", source, target: `/${source}` }));
+    const mounts = volumes.map((source) => ({
+      type: "volume",
+      source,
+      target: `/${source}`,
+      labels: { [STACK_LABEL]: "s" },
+    }));
     const placement = { constraints: node ? [`node.id==${node}`] : [] };
     return c.specOf(name, { task: { container: { mounts }, placement }, ...more });
   };
@@ -49,6 +57,7 @@ describe("volumes that begin with files of the user", () => {
 
   it("join a running replica, although it has the host port", async () => {
     const ports = [{ target: 80, published: 80, mode: PortMode.HOST }];
+    give("n2", "a");
     await deploy([service("db", ["a"], "n2", { ports })], []);
     c.settle();
     expect(await placed([service("db", ["a", "b"], "", { ports })])).to.eql({ b: "n2" });

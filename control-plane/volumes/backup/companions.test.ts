@@ -1,7 +1,9 @@
 import { expect } from "chai";
-import { requestBackups } from "#control-plane/volumes/series.ts";
+import { nextAttempt, requestBackups } from "#control-plane/volumes/series.ts";
 import { savedCluster, using } from "#control-plane/volumes/testing/saved-cluster.ts";
 import { workingLeader } from "#control-plane/volumes/testing/working-leader.ts";
+import { companionsOf } from "./companions.ts";
+import { allPoliciesIn } from "./policies.ts";
 
 describe("the volumes of one task", () => {
   let c: ReturnType<typeof savedCluster>;
@@ -48,8 +50,7 @@ describe("the volumes of one task", () => {
     await backUp("tables", "journal");
     const [failed] = ["tables", "journal"].filter((name) => !saved().includes(name));
     expect([saved().length, series(failed).failure.reason]).to.deep.equal([1, "broken"]);
-    leader.agents.brokenVolumes = [];
-    await leader.pass(10);
-    expect([saved(), series(failed).failure]).to.deep.equal([["tables", "journal"], undefined]);
+    expect(nextAttempt(series(failed))).to.equal(series(failed).failure.since + 5_000);
+    expect(companionsOf(c.state, allPoliciesIn(c.state), series(saved()[0]), c.ctx.now)).to.deep.equal([]);
   });
 });
