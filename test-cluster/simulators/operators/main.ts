@@ -10,6 +10,7 @@
 import { parseArgs } from "node:util";
 import { positiveNumber } from "#test-cluster/simulators/kit/arguments.ts";
 import { installMutations } from "#test-cluster/simulators/kit/mutation.ts";
+import { CARELESS_MUTANTS } from "#test-cluster/simulators/operators/careless/mutants.ts";
 import { MUTANTS } from "#test-cluster/simulators/operators/mutants.ts";
 import type { Operated, OperateOptions } from "#test-cluster/simulators/operators/operate.ts";
 
@@ -24,7 +25,7 @@ const { values } = parseArgs({
     mutant: { type: "string" },
   },
 });
-const mutant = MUTANTS.find(({ name }) => name === values.mutant);
+const mutant = [...MUTANTS, ...CARELESS_MUTANTS].find(({ name }) => name === values.mutant);
 if (values.mutant !== undefined && mutant === undefined) throw new Error(`no such mutant: ${values.mutant}`);
 if (mutant !== undefined) installMutations([mutant]);
 // Import these after the mutation is installed, so that the mutated code is loaded.

@@ -57,7 +57,7 @@ const CONTROL_PLANE = [
     `control-plane/state/node-volumes.ts
      control-plane/operations/volumes/{record-volumes,volume-losses,lost-data}.ts
      node-agent/reports/description/*volume*.ts node-agent/storage/volumes/inventory.ts`,
-    "e2e/data/{lost-volumes,file-remedies}.long operators",
+    "e2e/data/{lost-volumes,file-remedies}.long operators careless",
   ),
   area(
     `control-plane/volumes/* control-plane/volumes/backup/save-{jobs,volume}.ts control-plane/scheduler/fences.ts
@@ -79,7 +79,7 @@ const CONTROL_PLANE = [
      node-agent/tasks/reconcile/hold-writers.ts tsctl/backup/** tsctl/volume/restore-snapshot.ts
      tsctl/cluster/restore-{volumes,repository}.ts tsctl/host/{restore,await-recovery,steps}.ts
      node-agent/storage/images/restore-images.ts node-agent/api/restore-calls.ts`,
-    `e2e/data/{backups,changed-state,disaster,host-restore,saved-images}.long
+    `e2e/data/{backups,changed-state,disaster,host-restore,next-day,saved-images}.long
      e2e/workloads/held-tasks.long`,
   ),
   area(
@@ -103,7 +103,7 @@ const CONTROL_PLANE = [
     `proto/model/data.ts specs/replica-data.ts control-plane/scheduler/host-paths.ts control-plane/state/data-names.ts
      node-agent/storage/volumes/{container-files,host-paths,pristine-volumes,volume-files,volume-opener}.ts
      node-agent/tasks/reconcile/replica-data.ts`,
-    "e2e/data/{data-kinds,upgraded-data}.long",
+    "e2e/data/{data-kinds,upgraded-data}.long careless",
   ),
   area(
     "deploy/stacks/{postgres,etcd}.yaml control-plane/operations/container/run-in-service.ts",
@@ -470,7 +470,7 @@ const TEST_CODE = [
   area("test-cluster/simulators/{raft,kit}/**", "raft simulators/mutants/raft"),
   area(
     "test-cluster/simulators/{control-plane,operators,kit}/**",
-    "control simulators/mutants/{control-plane,operators}",
+    "control careless simulators/mutants/{control-plane,operators,careless}",
   ),
   area("test-cluster/{faults/nemesis,simulators/linearizability}/**", "faults/nemesis/{nemesis,agents}"),
   area("test-cluster/release/upgrade/**", "upgrade:*"),

@@ -31,6 +31,7 @@ export const LOADS: Readonly<Record<string, Partial<Load>>> = {
   "e2e/data/lost-builder.long": { minutes: 2 },
   "e2e/data/lost-volumes.long": { minutes: 3 },
   "e2e/data/newer-restic.long": { minutes: 4 },
+  "e2e/data/next-day.long": { minutes: 3 },
   "e2e/data/other-builders.long": { minutes: 2 },
   "e2e/data/overlapping-volumes.long": { minutes: 3 },
   "e2e/data/volume-jobs.long": { minutes: 2 },

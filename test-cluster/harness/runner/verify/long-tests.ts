@@ -55,6 +55,7 @@ const COMMANDS: readonly LongTest[] = [
   always("raft", 1, `${SIMULATORS}/raft/main.ts --jobs 1 --first 101 --seeds 100`, COMPUTES),
   always("control", 2, `${SIMULATORS}/control-plane/main.ts --first 11 --seeds 30`, COMPUTES),
   always("operators", 2, `${SIMULATORS}/operators/main.ts --first 21 --seeds 40`, COMPUTES),
+  always("careless", 2, `${SIMULATORS}/operators/main.ts --careless --first 11 --seeds 40`, COMPUTES),
   always("interruptions", 8, `${INTERRUPTIONS} --steps 10 --kills 1 --containers 30`, { lock: "interruptions" }),
   always("upgrade:latest", 12, `${UPGRADE} --from c957b8e4`, { ...EARLIER_COMMITS, ...CALM, ...COMPUTES }),
 
@@ -65,6 +66,7 @@ const COMMANDS: readonly LongTest[] = [
   beforeRelease("raft:more", 23, `${SIMULATORS}/raft/main.ts --jobs 1 --first 201 --seeds 2800`, COMPUTES),
   beforeRelease("control:more", 50, `${SIMULATORS}/control-plane/main.ts --first 41 --seeds 960`, COMPUTES),
   beforeRelease("operators:more", 60, `${SIMULATORS}/operators/main.ts --first 61 --seeds 1940`, COMPUTES),
+  beforeRelease("careless:more", 20, `${SIMULATORS}/operators/main.ts --careless --first 51 --seeds 450`, COMPUTES),
   beforeRelease("interruptions:more", 35, INTERRUPTIONS, { lock: "interruptions" }),
   beforeRelease(
     "fuzz:more",
