@@ -744,12 +744,11 @@ mac_address: 02:42:0A:4D:00:05`;
     expect(both.services[0]!.task!.limits!.nanoCpus).to.equal(2e9);
   });
 
-  it("keeps volumes of other drivers on the nodes, with a warning", () => {
+  it("refuses the volumes of plugins, which would be empty folders", () => {
     const text = `${service("volumes: [v:/v]")}\nvolumes: { v: { driver: rexray/dobs, driver_opts: { size: 1 } } }`;
-    const { services, warnings } = parseStack(text, { name: "s" });
-    expect(services[0]!.task!.container!.mounts[0]).to.include({ type: "volume", source: "s_v" });
-    expect(warnings).to.have.length(1);
-    expect(warnings[0]).to.contain("Volume v is a folder on a node, because there is no driver rexray/dobs");
+    expect(() => parseStack(text, { name: "s" })).to.throw(
+      /volumes\.v\.driver.*no volume driver "rexray\/dobs".*remove driver/,
+    );
     const local = parseStack(text.replace("rexray/dobs", "local"), { name: "s" });
     expect(local.warnings).to.deep.equal(["Ignoring unsupported options: size of volumes"]);
   });

@@ -17,11 +17,12 @@ export type StackVolume = Pick<Mount, "driverOpts" | "labels"> & {
 
 export const stackVolume = (key: string, value: Value | undefined, stack: string): StackVolume => {
   const given = fields(value, VOLUME);
-  const driver = text(given.driver);
-  const isLocal = driverProblem(driver) === undefined;
-  if (!isLocal)
-    value!.found.warnings.add(
-      `Volume ${key} is a folder on a node, because there is no driver ${driver}. Its tasks stay on the node with the data`,
+  const problem = driverProblem(text(given.driver));
+  if (problem !== undefined)
+    addIssue(
+      given.driver!,
+      problem.reason,
+      "For a volume on a node, remove driver and driver_opts. For a server such as NFS, remove driver, and write type, device and o in driver_opts",
     );
   const external = externalName(key, given);
   if (external !== undefined)
@@ -29,16 +30,15 @@ export const stackVolume = (key: string, value: Value | undefined, stack: string
   const name = text(given.name) || `${stack}_${key}`;
   const { size, ...driverOpts } = pairs(given.driver_opts);
   // In Docker it needs a filesystem with quotas.
-  if (isLocal && size !== undefined) value!.found.ignored.add("size of volumes");
+  if (size !== undefined) value!.found.ignored.add("size of volumes");
   const backup = stackBackup(name, given["x-backup"]);
   const isOnNode = isLocalVolume(Mount.fromPartial({ type: "volume", source: name, driverOpts }));
-  if (backup !== undefined && !backup.isExcluded && isLocal && !isOnNode)
+  if (backup !== undefined && !backup.isExcluded && !isOnNode)
     addIssue(
       given["x-backup"]!,
       "by its driver_opts, the files of the volume are not on a node",
       "Save them where they are",
     );
   const labels = { ...pairs(given.labels), [STACK_LABEL]: stack };
-  // The options of other drivers mean nothing here.
-  return { name, driverOpts: isLocal ? driverOpts : {}, labels, backup };
+  return { name, driverOpts, labels, backup };
 };
