@@ -25,6 +25,7 @@ import type { TaskRunner } from "#node-agent/tasks/reconcile/task-runner.ts";
 import { type NodeLocalDefinition, type PullImageRequest, PullImageResponse } from "#proto/gen/node.ts";
 import type { NodeDescription } from "#proto/gen/types.ts";
 import { TaskState } from "#proto/gen/types.ts";
+import { refuseLosingContainers } from "#proto/model/container.ts";
 import type { RpcClient } from "#proto/rpc/client.ts";
 import type { Handlers } from "#proto/rpc/server.ts";
 import { checkVolume } from "#specs/container/volume-options.ts";
@@ -114,7 +115,8 @@ export const createLocalService = (
 ): Handlers<NodeLocalDefinition> => ({
   init: (request) => node.init(request),
   join: (request) => node.join(request),
-  async leave({ force }) {
+  async leave({ force, removeContainers }) {
+    if (!removeContainers) refuseLosingContainers(containers.list("").tasks);
     await node.leave(force);
     return {};
   },

@@ -94,8 +94,8 @@ export interface JoinResponse {
 
 export interface LeaveRequest {
   force: boolean;
-  /** the standalone containers go on, in a private cluster of this node */
-  keepContainers?: boolean | undefined;
+  /** otherwise a node with standalone containers refuses to leave */
+  removeContainers?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1259,8 +1259,8 @@ export const LeaveRequest: MessageFns<LeaveRequest> = {
     if (message.force !== false) {
       writer.uint32(8).bool(message.force);
     }
-    if (message.keepContainers !== undefined) {
-      writer.uint32(16).bool(message.keepContainers);
+    if (message.removeContainers !== undefined) {
+      writer.uint32(16).bool(message.removeContainers);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1299,7 +1299,7 @@ export const LeaveRequest: MessageFns<LeaveRequest> = {
               break;
             }
 
-            message.keepContainers = reader.bool();
+            message.removeContainers = reader.bool();
             continue;
           }
         }
@@ -1332,7 +1332,7 @@ export const LeaveRequest: MessageFns<LeaveRequest> = {
   fromPartial(object: DeepPartial<LeaveRequest>): LeaveRequest {
     const message = createBaseLeaveRequest();
     message.force = object.force ?? false;
-    message.keepContainers = object.keepContainers ?? undefined;
+    message.removeContainers = object.removeContainers ?? undefined;
     return message;
   },
 };

@@ -890,7 +890,7 @@ export interface Mount {
   createSource: boolean;
   /** of an image: like that of the container, see ContainerSpec */
   imageDigest: string;
-  /** of a volume: the Engine API has chosen its name. `rm --volumes` and `--rm` remove it with its last container */
+  /** of a volume: tswarm has chosen its name. `rm --volumes` and `--rm` remove it with its last container */
   anonymous?:
     | boolean
     | undefined;

@@ -1,9 +1,9 @@
 // Volumes of containers that others use too, or that go with them.
 
 import { fieldError } from "#base/errors.ts";
-import type { Mount, Task } from "#proto/gen/types.ts";
+import { Mount, type Task, type TaskStatus } from "#proto/gen/types.ts";
 import { isAutoRemoved } from "#proto/model/container.ts";
-import { isLocalVolume } from "#proto/model/data.ts";
+import { derivedName, isLocalVolume, unmountedPaths } from "#proto/model/data.ts";
 import { hasEnded, isStandalone } from "#proto/model/task.ts";
 
 /** Docker marks volumes without a name with this label. */
@@ -65,7 +65,40 @@ export const mountsFrom = (source: Task, readOnly: boolean, own: readonly Mount[
   return mounts;
 };
 
-/** The volumes that Docker's clients have created without a name for this container. They outlive it, and others can use them. */
+const withMounts = (task: Task, mounts: Mount[]): Task => ({
+  ...task,
+  spec: { ...task.spec!, container: { ...task.spec!.container!, mounts } },
+});
+
+/** The name follows from the task, so that the managers and the node choose the same one without waiting for each other. */
+const asAnonymous = ({ id }: Task, mount: Mount): Mount => ({
+  ...mount,
+  source: derivedName(id, mount.target),
+  labels: { ...mount.labels, [ANONYMOUS_LABEL]: "" },
+  anonymous: true,
+});
+
+/** A new standalone container whose volumes without a name outlive it. With `--rm`, they would not anyway. */
+export const withAnonymousVolumes = (task: Task): Task => {
+  const isNameless = ({ type, source }: Mount): boolean => type === "volume" && source === "";
+  const { mounts } = task.spec!.container!;
+  if (isAutoRemoved(task) || !mounts.some(isNameless)) return task;
+  return withMounts(
+    task,
+    mounts.map((mount) => (isNameless(mount) ? asAnonymous(task, mount) : mount)),
+  );
+};
+
+/** A standalone container with an anonymous volume at each `VOLUME` of its image that this status reports. */
+export const withImageMounts = (task: Task, status: TaskStatus | undefined): Task => {
+  const mounts = task.spec?.container?.mounts ?? [];
+  const added = unmountedPaths(status?.imageVolumes?.paths ?? [], mounts).map((target) =>
+    asAnonymous(task, Mount.fromPartial({ type: "volume", target })),
+  );
+  return added.length === 0 ? task : withMounts(task, [...mounts, ...added]);
+};
+
+/** The volumes that were created without a name for this container. They outlive it, and others can use them. */
 export const anonymousVolumes = (task: Task): string[] =>
   mountsOf(task).flatMap(({ anonymous, source }) => (anonymous ? [source] : []));
 

@@ -1,6 +1,7 @@
 // The parts of standalone containers that managers, agents and clients must agree on.
 
-import { TswarmError } from "#base/errors.ts";
+import { fieldError, TswarmError } from "#base/errors.ts";
+import { someOf } from "#base/text/some-of.ts";
 import { HealthState, type Task, TaskState } from "#proto/gen/types.ts";
 import { hasEnded, isStandalone } from "#proto/model/task.ts";
 
@@ -116,3 +117,15 @@ export const isDebugContainer = (task: Pick<Task, "spec" | "networkOwner">): boo
 /** A command as lists show it. Arguments with blanks or quotes are quoted. */
 export const commandText = ([program = "", ...args]: readonly string[]): string =>
   [program, ...args.map((arg) => (/[\s"']/.test(arg) ? `'${arg}'` : arg))].join(" ");
+
+/** Throws `conflict` if one of a node's tasks is a standalone container, whose files would be lost if the node left its cluster. */
+export const refuseLosingContainers = (tasks: readonly Task[]): void => {
+  const kept = tasks.filter((task) => task.serviceId === "" && task.vpn === undefined && !isAutoRemoved(task));
+  if (kept.length === 0) return;
+  throw fieldError(
+    "conflict",
+    "node",
+    `it has standalone containers, which can't leave the cluster with it: ${someOf(kept.map(({ name }) => name))}`,
+    "Remove them with tsctl rm, or run tsctl cluster leave --remove-containers on the node. Their volumes stay",
+  );
+};

@@ -2,6 +2,7 @@
 // volume with a name, so that all kinds have the same records, and are placed, moved, saved and given up in the same way.
 
 import { Mount, type ReplicaData, type Service, type Task, type TaskStatus } from "#proto/gen/types.ts";
+import { isAutoRemoved } from "#proto/model/container.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";
 
@@ -48,7 +49,7 @@ export const isLocalVolume = ({
 const MAX_DERIVED_NAME = 200;
 
 /** Such as "bind.srv.db" for /srv/db. Templates stay, so that the name can be expanded instead of the path. */
-const derivedName = (prefix: string, path: string): string => {
+export const derivedName = (prefix: string, path: string): string => {
   const encoded = (found: string): string => {
     if (found.startsWith("{{")) return found;
     return found.startsWith("/") ? "." : `_${found.codePointAt(0)!.toString(16)}`;
@@ -90,7 +91,7 @@ export const isInside = (path: string, folder: string): boolean =>
   `${path}/`.startsWith(`${folder.replace(/\/$/, "")}/`);
 
 /** The paths among an image's `VOLUME`s that no mount has or contains. Otherwise the volume would hide files of that mount. */
-const unmountedPaths = (paths: readonly string[], mounts: readonly Mount[]): string[] =>
+export const unmountedPaths = (paths: readonly string[], mounts: readonly Mount[]): string[] =>
   paths.filter((path) => !mounts.some(({ target }) => isInside(path, target)));
 
 export const MOST_IMAGE_VOLUMES = 64;
@@ -100,17 +101,19 @@ export const isImageVolumePath = (path: string): boolean =>
   /^(\/[^/\0]+)+$/.test(path) && path.length <= 1_024 && !path.includes("{{") && !/\/\.\.?(\/|$)/.test(path);
 
 /** Those of the paths that an image declares with VOLUME at which this task needs a volume of its own. */
-export const imageVolumesFor = ({ serviceId, serviceTraits, spec }: Task, declared: readonly string[]): string[] => {
-  if (declared.length === 0 || serviceId === "" || serviceTraits?.isJob) return [];
-  const { mounts, configs } = spec!.container!;
+export const imageVolumesFor = (task: Task, declared: readonly string[]): string[] => {
+  if (declared.length === 0 || task.serviceTraits?.isJob || isAutoRemoved(task)) return [];
+  const { mounts, configs } = task.spec!.container!;
   const isData = (path: string): boolean =>
     isImageVolumePath(path) && !isScratch(path) && !configs.some(({ target }) => isInside(path, target));
   return unmountedPaths(declared.filter(isData), mounts);
 };
 
-/** The paths in this status that the managers have not given to the task yet. */
-export const lackedImageVolumes = ({ serviceTraits }: Task, status: TaskStatus | undefined): string[] =>
-  status?.imageVolumes?.paths.filter((path) => !serviceTraits?.data?.imageVolumes.includes(path)) ?? [];
+/** The paths in this status that the managers have not given to the replica yet. */
+export const lackedImageVolumes = ({ serviceId, serviceTraits }: Task, status: TaskStatus | undefined): string[] =>
+  (serviceId === "" ? [] : (status?.imageVolumes?.paths ?? [])).filter(
+    (path) => !serviceTraits?.data?.imageVolumes.includes(path),
+  );
 
 export const withPaths = (data: ReplicaData | undefined, paths: readonly string[]): ReplicaData => ({
   name: data?.name ?? "",

@@ -28,7 +28,7 @@ export const containerRm: Verb = (program, cli) =>
     .description("Remove standalone containers")
     .argument("<container...>", "name, id or unique prefix of an id")
     .option("-f, --force", "remove running containers too; ignore missing ones")
-    .option("-v, --volumes", "remove volumes too that Docker's clients have created for the container without a name")
+    .option("-v, --volumes", "remove the container's anonymous volumes too")
     .action(async (refs: string[], options: TimeoutOption & { force?: true; volumes?: true }) => {
       const control = await cli.control();
       const removed: string[] = [];

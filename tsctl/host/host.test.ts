@@ -104,6 +104,7 @@ describe("tsctl host", () => {
           const { clusterId, advertiseAddr, role } = this;
           return { role, clusterId, nodeId: "node1", advertiseAddr, managerAddrs: [advertiseAddr] };
         },
+        listContainers: async () => ({ tasks: [] }),
         init: async (request: InitRequest) => {
           this.created = request;
           this.clusterId = "new";

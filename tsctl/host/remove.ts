@@ -1,5 +1,6 @@
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { NodeAvailability } from "#proto/gen/types.ts";
+import { refuseLosingContainers } from "#proto/model/container.ts";
 import type { Cli, NodeLocal, RemoteHost, Verb } from "#tsctl/cli.ts";
 import { type ContextChoice, resolveContext } from "#tsctl/context.ts";
 import { refuseData } from "#tsctl/host/data.ts";
@@ -26,9 +27,9 @@ const agentOf = async (remote: RemoteHost): Promise<NodeLocal | undefined> => {
 
 /** Removes the last node, and the contexts that lead to it. @return false if the user did not confirm it */
 const endCluster = async (cli: Cli, host: string, local: NodeLocal, options: Options): Promise<boolean> => {
-  const warning = "This is the last node. Its cluster will be lost, with all services and networks.";
+  const warning = "This is the last node. Its cluster will be lost, with all services, containers and networks.";
   if (!options.force && !(await confirm(cli, warning))) return false;
-  await local.leave({ force: true });
+  await local.leave({ force: true, removeContainers: true });
   const { current, contexts } = cli.contexts.config();
   const kept = Object.fromEntries(Object.entries(contexts).filter(([, context]) => context.host !== host));
   cli.contexts.saveConfig({ ...(current && kept[current] ? { current } : {}), contexts: kept });
@@ -54,6 +55,7 @@ const leaveCluster = async (
       `tsctl connects to the cluster through ${host}`,
       "Choose another node with --host or --context",
     );
+  refuseLosingContainers((await local.listContainers({ ref: "" })).tasks);
   const show = (warnings: readonly string[]): void => warn(cli, ...warnings);
   const drain = async (): Promise<boolean> => {
     if (!moveVolumes) await refuseData(cli, nodeId, host, false);

@@ -22,6 +22,7 @@ import type { RunContainerRequest } from "#proto/gen/control.ts";
 import { PortMode, ServiceSpec, Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
 import { DEBUG_LABEL } from "#proto/model/container.ts";
 import { withLetterInShortId } from "#proto/model/container-id.ts";
+import { withAnonymousVolumes } from "#proto/model/container-volumes.ts";
 import { STACK_LABEL, specName } from "#proto/model/object-names.ts";
 import { withDigests } from "#proto/model/used-images.ts";
 import { containerRestart } from "#specs/policies.ts";
@@ -124,7 +125,7 @@ export const runContainer = (
     allocatePorts(tx, stored, [], id);
     if (node !== undefined) checkFree(tx, node, stored.ports);
   }
-  const made: Task = {
+  const made = withAnonymousVolumes({
     ...Task.fromPartial({}),
     ...identity,
     id,
@@ -136,7 +137,7 @@ export const runContainer = (
     byWorker: input.byWorker ?? false,
     networkOwner,
     userNamespace: decideContainerUsers(tx, stored.task!, networkOwner) || undefined,
-  };
+  });
   refuseNameOfPeer(tx, made);
   checkTaskEnforceable(tx, { ...made, nodeId: node?.id ?? "" });
   const task = input.noStart ? made : nextRun(made, ctx, input.awaitAttach);

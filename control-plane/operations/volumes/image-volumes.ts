@@ -5,9 +5,10 @@ import { MISPLACED } from "#control-plane/scheduler/volumes.ts";
 import { volumeKey, volumesBy } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
+import { withImageMounts } from "#proto/model/container-volumes.ts";
 import { lackedImageVolumes, volumesOn, withImagePaths, withPaths } from "#proto/model/data.ts";
 import { isJob } from "#proto/model/service.ts";
-import { hasEnded, isReplica, isWanted, observed } from "#proto/model/task.ts";
+import { hasEnded, isReplica, isStandalone, isWanted, observed } from "#proto/model/task.ts";
 
 /** Whether the scheduler must decide again, because the volume is from an earlier service of this name. */
 const isElsewhere = (tx: ReadTx, name: string, nodeId: string): boolean =>
@@ -16,6 +17,7 @@ const isElsewhere = (tx: ReadTx, name: string, nodeId: string): boolean =>
 
 /** Gives the service the paths in the task's status. Returns the task with them, or stopped if its node has the wrong files. */
 export const withImageVolumes = (tx: Tx, task: Task): Task => {
+  if (isStandalone(task)) return withImageMounts(task, task.status);
   const paths = lackedImageVolumes(task, task.status);
   const service = paths.length === 0 || hasEnded(task) ? undefined : tx.get("service", task.serviceId);
   if (service === undefined) return task;

@@ -5,7 +5,9 @@ import { type Entry, isWanted, unknownExit } from "#node-agent/tasks/reconcile/e
 import type { StatusContext } from "#node-agent/tasks/reconcile/statuses.ts";
 import { taskPaths } from "#node-agent/tasks/reconcile/task-files.ts";
 import { type Task, TaskState, type TaskStatus } from "#proto/gen/types.ts";
+import { withImageMounts } from "#proto/model/container-volumes.ts";
 import { dataOf, imageVolumesFor, lackedImageVolumes, MOST_IMAGE_VOLUMES, withImagePaths } from "#proto/model/data.ts";
+import { isStandalone } from "#proto/model/task.ts";
 
 /** With the paths in the status, whatever the managers have said. */
 const withReportedPaths = (task: Task, status: TaskStatus): Task => {
@@ -13,9 +15,13 @@ const withReportedPaths = (task: Task, status: TaskStatus): Task => {
   return lacked.length === 0 ? task : withImagePaths(task, lacked);
 };
 
-/** A leader of 0.4.0 gives no paths to a task. */
-export const withOwnPaths = (task: Task, status: TaskStatus): Task =>
-  task.serviceTraits !== undefined && task.serviceTraits.data === undefined ? withReportedPaths(task, status) : task;
+/** A standalone container does not wait for the managers. A leader of 0.4.0 gives no paths to a replica. */
+export const withOwnPaths = (task: Task, status: TaskStatus): Task => {
+  if (isStandalone(task)) return withImageMounts(task, status);
+  return task.serviceTraits !== undefined && task.serviceTraits.data === undefined
+    ? withReportedPaths(task, status)
+    : task;
+};
 
 const reportPaths = ({ imageOf, statuses }: StatusContext, entry: Entry): void => {
   const paths = imageVolumesFor(entry.task, imageOf(entry.task)?.config.volumes ?? []);
@@ -46,7 +52,8 @@ export const awaitImageVolumes = async (context: StatusContext, entry: Entry): P
 
 /** Returns false if a volume has the files of another container. */
 const recordData = async (context: StatusContext, entry: Entry): Promise<boolean> => {
-  reportPaths(context, entry);
+  // A standalone container gets the volumes of its image when it is started again. They begin with its files.
+  if (!isStandalone(entry.task)) reportPaths(context, entry);
   const { dir } = taskPaths(context.tasksDir, entry.task.id);
   const hasAll = await context.volumes.adopt(withReportedPaths(entry.task, entry.status), dir);
   entry.hasUnknownData = false;

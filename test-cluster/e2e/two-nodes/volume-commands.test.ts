@@ -77,6 +77,44 @@ describe("commands that name a volume", () => {
     expect([list(cluster, "node1", "service", "ls"), nodesOf("mistyped")]).to.eql([[], []]);
   });
 
+  it("keep the anonymous volumes of a container and of its image, unless it is removed with -v", async () => {
+    mkdirSync(join(dir, "keeper"));
+    writeFileSync(join(dir, "keeper/Dockerfile"), `FROM ${IMAGE}\nVOLUME /image\n`);
+    at("build", "--quiet", "--tag", "localhost/keeper:1", join(dir, "keeper"));
+    const volumesOf = (id) =>
+      list(cluster, "node1", "volume", "ls").flatMap(({ Name }) => (Name.startsWith(id) ? Name : []));
+    const [kept, removed] = ["kept", "removed"].map((name) => {
+      const script = "echo run | tee -a /given/file >>/image/file";
+      const id = at(
+        "create",
+        "--node",
+        "node2",
+        "--name",
+        name,
+        "-v",
+        "/given",
+        "localhost/keeper:1",
+        "sh",
+        "-c",
+        script,
+      );
+      for (const _ of [1, 2]) at("start", "--attach", name);
+      return id.trim();
+    });
+    expect(at("volume", "prune", "--force")).not.to.contain(kept);
+    expect(refused(cluster, "node2", "cluster", "leave")).to.match(/standalone containers.*kept.*--remove-containers/);
+    at("rm", "kept");
+    at("rm", "-v", "removed");
+    expect([volumesOf(kept), volumesOf(removed)]).to.eql([[`${kept}.given`, `${kept}.image`], []]);
+    for (const name of volumesOf(kept))
+      expect(at("run", "--rm", "-v", `${name}:/d`, IMAGE, "cat", "/d/file")).to.match(/^run\nrun$/m);
+    await eventually(
+      "prune removes them",
+      10_000,
+      () => at("volume", "prune", "--force") && volumesOf(kept).length === 0,
+    );
+  });
+
   it("leave a rotated secret to the volumes of a removed stack", async () => {
     const deploy = (): string => at("stack", "deploy", "-c", stackFile({}), "vault");
     deploy();
