@@ -63,7 +63,7 @@ const changed = (file: string): TswarmError =>
 async function* contentOf({ file, stats }: Entry): AsyncGenerator<Uint8Array> {
   try {
     await using handle = await open(rawPath(file));
-    for (let left = stats.size; left > 0; ) {
+    for (let left = stats.size; left > 0;) {
       const piece = Buffer.allocUnsafe(Math.min(left, PIECE_BYTES));
       const { bytesRead } = await handle.read(piece, 0, piece.length);
       if (bytesRead === 0) throw changed(file);

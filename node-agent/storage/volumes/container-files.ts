@@ -22,7 +22,13 @@ import {
   type VolumeSpec,
   writeSpec,
 } from "#node-agent/storage/volumes/volume-folder.ts";
-import { containerWith, newSpec, recordUse, type TaskVolumesOptions, type VolumeOpener } from "#node-agent/storage/volumes/volume-opener.ts";
+import {
+  containerWith,
+  newSpec,
+  recordUse,
+  type TaskVolumesOptions,
+  type VolumeOpener,
+} from "#node-agent/storage/volumes/volume-opener.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { type DataMount, dataOf, isUnnamed } from "#proto/model/data.ts";
 
@@ -88,10 +94,7 @@ const takeFromContainer = async (dir: string, name: string): Promise<void> => {
   writeSpec(folder, { ...readSpec(folder)!, container: undefined });
 };
 
-export const followContainers = (
-  options: TaskVolumesOptions,
-  opener: VolumeOpener,
-): ContainerFollower => {
+export const followContainers = (options: TaskVolumesOptions, opener: VolumeOpener): ContainerFollower => {
   const { dir, onChange } = options;
   const holderOf = ({ source }: DataMount): string | undefined => containerWith(join(dir, source))?.taskDir;
   const waiters = new Set<() => void>();

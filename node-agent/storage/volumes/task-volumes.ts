@@ -16,7 +16,13 @@ import {
   mountedFilesystems,
   ownersOf,
 } from "#node-agent/storage/volumes/volume-folder.ts";
-import { hasSource, imageOf, recordUse, type TaskVolumesOptions, VolumeOpener } from "#node-agent/storage/volumes/volume-opener.ts";
+import {
+  hasSource,
+  imageOf,
+  recordUse,
+  type TaskVolumesOptions,
+  VolumeOpener,
+} from "#node-agent/storage/volumes/volume-opener.ts";
 import type { Mount, Task } from "#proto/gen/types.ts";
 import { dataOf, isUnnamed, writtenVolumes } from "#proto/model/data.ts";
 import { isStandalone } from "#proto/model/task.ts";

@@ -34,12 +34,7 @@ import { isEmpty } from "#node-agent/storage/volumes/image-files.ts";
 import { Inventory } from "#node-agent/storage/volumes/inventory.ts";
 import { createVolumeMoves, type VolumeMoves } from "#node-agent/storage/volumes/moves.ts";
 import { createDiskRoom, freeBytesIn } from "#node-agent/storage/volumes/room.ts";
-import {
-  createTaskVolumes,
-  type TaskVolumes,
-  usersOf,
-} from "#node-agent/storage/volumes/task-volumes.ts";
-import type { TaskVolumesOptions } from "#node-agent/storage/volumes/volume-opener.ts";
+import { createTaskVolumes, type TaskVolumes, usersOf } from "#node-agent/storage/volumes/task-volumes.ts";
 import {
   checkVolumeName,
   createVolume,
@@ -55,6 +50,7 @@ import {
   type VolumeSpec,
   writeSpec,
 } from "#node-agent/storage/volumes/volume-folder.ts";
+import type { TaskVolumesOptions } from "#node-agent/storage/volumes/volume-opener.ts";
 import { containerWith } from "#node-agent/storage/volumes/volume-opener.ts";
 import { type CreateVolumeRequest, type Filter, Volume } from "#proto/gen/control.ts";
 import type { AgentRestoreRequest } from "#proto/gen/dispatcher.ts";
