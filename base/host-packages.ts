@@ -35,6 +35,8 @@ export const HOST_PACKAGES = [
   { name: "haproxy", minimum: "2.6", neededFor: "features" },
   // It copies volumes to other nodes. The version is for zstd.
   { name: "rsync", minimum: "3.2", neededFor: "features" },
+  // A repository saves the volumes of every node.
+  { name: "restic", neededFor: "features" },
   // For --skip-unused-stages.
   { name: "buildah", minimum: "1.28", neededFor: "builds" },
 ] as const satisfies readonly HostPackage[];

@@ -31,6 +31,7 @@ const IS_PRESENT: Readonly<Record<HostPackageName, () => boolean>> = {
   busybox: () => isInstalled("busybox"),
   haproxy: () => isInstalled("haproxy"),
   rsync: () => isInstalled("rsync"),
+  restic: () => isInstalled("restic"),
   buildah: () => isInstalled("buildah"),
 };
 

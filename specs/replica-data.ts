@@ -3,6 +3,7 @@
 import type { Mount, Service, ServiceSpec } from "#proto/gen/types.ts";
 import { type DataMount, dataOfService, isNetworkType, isWritable } from "#proto/model/data.ts";
 import { isGlobal } from "#proto/model/service.ts";
+import { SHIPPED_LABEL } from "#proto/model/shipped-files.ts";
 import { hostPorts } from "#specs/network/ports.ts";
 import { isSharedVolume, SAME_NODE_LABEL } from "#specs/same-node.ts";
 
@@ -16,9 +17,15 @@ const hasOneOnEachNode = (spec: ServiceSpec): boolean =>
 const isPinned = ({ task }: ServiceSpec): boolean =>
   task?.placement?.constraints.some((text) => /^\s*node\.(hostname|id)\s*==/i.test(text)) ?? false;
 
-/** Whether the spec says that its replicas write to the same files. A bind mount has no labels, so a constraint says that. */
-const isMeantToShare = (spec: ServiceSpec, mount: DataMount): boolean =>
-  mount.kind === "bind" ? isPinned(spec) && mostReplicas(spec) > 1 : isSharedVolume(mount);
+/**
+ * Whether the spec says that its replicas write to the same files. A bind mount has no labels, so a constraint says that.
+ * A constraint and the label of a shipped volume may have other reasons, so they count only with several replicas.
+ */
+const isMeantToShare = (spec: ServiceSpec, mount: DataMount): boolean => {
+  const hasSeveral = mostReplicas(spec) > 1;
+  if (mount.kind === "bind") return isPinned(spec) && hasSeveral;
+  return isSharedVolume(mount) && (hasSeveral || !Object.hasOwn(mount.labels, SHIPPED_LABEL));
+};
 
 /** The data that several replicas would share or not, by the chance of their placement. */
 export const undecidedData = (spec: ServiceSpec): DataMount[] => {

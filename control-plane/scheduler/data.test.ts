@@ -7,8 +7,10 @@ import { recordVolumes } from "#control-plane/operations/volumes/record-volumes.
 import { acceptLosses } from "#control-plane/operations/volumes/volume-losses.ts";
 import { servicesNaming } from "#control-plane/operations/volumes/volume-users.ts";
 import { RecordVolumesRequest } from "#proto/gen/dispatcher.ts";
-import { NodeAvailability, NodeState, UpdateOrder } from "#proto/gen/types.ts";
+import { NodeAvailability, NodeState, ServiceMode, UpdateOrder } from "#proto/gen/types.ts";
 import { volumesOn } from "#proto/model/data.ts";
+import { SHIPPED_LABEL } from "#proto/model/shipped-files.ts";
+import { needsOneWriter } from "#specs/replica-data.ts";
 
 const BIND = { type: "bind", source: "/srv/db", target: "/data" };
 const KINDS = {
@@ -19,6 +21,14 @@ const KINDS = {
   },
   "an anonymous volume": { mounts: [{ type: "volume", target: "/data" }], volume: "db.1.data" },
   "a bind mount": { mounts: [BIND], volume: "bind.srv.db" },
+  "a bind mount of a volume of Docker": {
+    mounts: [{ ...BIND, source: "/var/lib/docker/volumes/db/_data" }],
+    volume: "bind.var.lib.docker.volumes.db._data",
+  },
+  "a bind mount with another one inside": {
+    mounts: [BIND, { ...BIND, source: "/srv/db/uploads", target: "/uploads" }],
+    volume: "bind.srv.db",
+  },
   "a volume of its image": { mounts: [], paths: ["/data"], volume: "db.1.data" },
 };
 
@@ -139,14 +149,80 @@ describe("a replica without data", () => {
 });
 
 describe("a replica with a bind mount on a network filesystem", () => {
-  it("leaves a drained node only for one that has mounted it too", () => {
+  const MOUNTED = { networkMounts: { paths: ["/srv"] } };
+  /** Returns its node, and another one. */
+  const startOnServer = () => {
     const home = start({ mounts: [BIND] }, {}, false);
-    const other = ["n3", "n2"].find((id) => id !== home);
-    change(home, "description", { networkMounts: { paths: ["/srv"] } });
-    change(home, "spec", { availability: NodeAvailability.DRAIN });
-    expect(nodes()).to.eql([]);
-    change(other, "description", { networkMounts: { paths: ["/srv"] } });
-    expect(nodes()).to.eql([other]);
+    change(home, "description", MOUNTED);
+    const [{ id: taskId, status }] = c.running("db");
+    c.run((tx) => applyTaskStatuses(tx, c.ctx, home, [{ taskId, status, addresses: [] }]));
+    return [home, ["n3", "n2"].find((id) => id !== home)];
+  };
+
+  for (const [title, lose] of Object.entries({
+    "a drained node": (home) => change(home, "spec", { availability: NodeAvailability.DRAIN }),
+    "a removed node": remove,
+    "a node that has lost the mount": (home) => {
+      change(home, "description", { networkMounts: { paths: [] } });
+      c.update("db", specOf([BIND], { forceUpdate: 1 }));
+      c.settle(600_000);
+    },
+  }))
+    it(`leaves ${title} only for one that has mounted it too`, () => {
+      const [home, other] = startOnServer();
+      lose(home);
+      expect(c.live("db").filter(({ spec, nodeId }) => nodeId !== "" && (nodeId !== home || spec.forceUpdate))).to.eql(
+        [],
+      );
+      change(other, "description", MOUNTED);
+      expect(nodes()).to.eql([other]);
+    });
+});
+
+describe("a new mount over the volume of an image", () => {
+  for (const [title, [mount, volume]] of Object.entries({
+    "a named volume": [{ type: "volume", source: "pg", target: "/var/pg" }, "pg"],
+    "a target with a slash": [{ type: "volume", source: "pg", target: "/var/pg/" }, "pg"],
+    "the parent folder": [{ type: "volume", source: "pg", target: "/var" }, "pg"],
+    "a volume for each slot": [{ type: "volume", source: "pg{{.Task.Slot}}", target: "/var/pg" }, "pg1"],
+    "a bind mount": [{ ...BIND, target: "/var/pg" }, "bind.srv.db"],
+  }))
+    it(`is refused until its volume exists, with ${title}`, () => {
+      const home = start({ mounts: [], paths: ["/var/pg"] });
+      expect(() => c.update("db", specOf([mount]))).to.throw(`tsctl volume create --node ${home} ${volume}`);
+      record(home, volume, 1);
+      c.update("db", specOf([mount]));
+      c.settle(600_000);
+      expect(c.running("db").flatMap(volumesOn)).to.eql([volume]);
+    });
+});
+
+describe("a volume that was shipped", () => {
+  it("has one writer, although shipping keeps the service on one node", () => {
+    const labels = { "tswarm.same-node": "true" };
+    const needsOne = (more, replicas) => {
+      const mounts = [{ type: "volume", source: "data", target: "/data", labels: { ...labels, ...more } }];
+      return needsOneWriter({ spec: operatedCluster(1).specOf("db", specOf(mounts, {}, { replicas })) });
+    };
+    const shipped = { [SHIPPED_LABEL]: "./data" };
+    expect([needsOne(shipped, 1), needsOne(shipped, 2), needsOne({}, 1)]).to.eql([true, false, false]);
+  });
+});
+
+describe("a global service", () => {
+  it("refuses the drain of its last node only", () => {
+    c = operatedCluster(3);
+    const placement = { constraints: ["node.id!=n3"] };
+    c.create("db", specOf([], { placement }, { serviceMode: ServiceMode.GLOBAL, replicas: 0 }));
+    c.settle();
+    const drain = (id) => {
+      const node = c.state.get("node", id);
+      const drained = { ...node, spec: { ...node.spec, availability: NodeAvailability.DRAIN } };
+      return checkEvictions(c.state, drained, c.ctx.now, false);
+    };
+    expect(drain("n1")).to.eql([]);
+    change("n1", "spec", { availability: NodeAvailability.DRAIN });
+    expect(() => drain("n2")).to.throw(/db would be left without any replica.*--allow-downtime/);
   });
 });
 

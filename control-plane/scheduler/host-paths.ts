@@ -1,15 +1,26 @@
 // What is special about data in a path of the host: it may be on a server, and other nodes may use that path for other data.
 
 import { volumeOn } from "#control-plane/state/node-volumes.ts";
-import type { ReadTx } from "#control-plane/state/types.ts";
+import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { Node, Service, Task } from "#proto/gen/types.ts";
-import { type DataMount, isInside } from "#proto/model/data.ts";
+import { type DataMount, dataOf, isInside } from "#proto/model/data.ts";
 import { isRunning } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 
 /** Whether the node has a network filesystem at the mount's path. */
 export const isOnServer = (node: Node | undefined, { hostPath }: DataMount): boolean =>
   hostPath !== "" && (node?.description?.networkMounts?.paths.some((point) => isInside(hostPath, point)) ?? false);
+
+/** Records the paths that a running task has on a server, because its node may be removed, or lose that mount. */
+export const recordServerPaths = (tx: Tx, task: Task): void => {
+  if (!isRunning(task)) return;
+  const found = dataOf(task).filter((mount) => isOnServer(tx.get("node", task.nodeId), mount));
+  const service = found.length === 0 ? undefined : tx.get("service", task.serviceId);
+  if (service === undefined) return;
+  const known = service.serverPaths?.paths ?? [];
+  const paths = [...new Set([...known, ...found.map(({ hostPath }) => hostPath)])];
+  if (paths.length > known.length) tx.put("service", { ...service, serverPaths: { paths } });
+};
 
 /** Whether the files at this path of the node can be the task's. Services that are pinned to other nodes often use the same path. */
 export const mayBeOwnPath = (tx: ReadTx, node: Node, task: Task, mount: DataMount): boolean => {

@@ -298,8 +298,12 @@ const withServers = <C extends Candidate>(
   mounts: readonly DataMount[],
   earlier: readonly Task[],
   nodes: readonly C[],
+  recorded: readonly string[] = [],
 ): DataPlacement<C> | undefined => {
-  const served = mounts.filter((mount) => earlier.some(({ nodeId }) => isOnServer(tx.get("node", nodeId), mount)));
+  // A task of 0.4.0 has recorded nothing.
+  const wasOnServer = (mount: DataMount): boolean =>
+    recorded.includes(mount.hostPath) || earlier.some(({ nodeId }) => isOnServer(tx.get("node", nodeId), mount));
+  const served = mounts.filter(wasOnServer);
   if (served.length === 0) return undefined;
   const text = `${served.map(({ hostPath }) => hostPath).join(", ")} must be on a network filesystem`;
   return { nodes: nodes.filter(({ node }) => served.every((mount) => isOnServer(node, mount))), text };
@@ -339,7 +343,7 @@ export const nodesWithData = <C extends Candidate>(
   dropUntied(tx, task, mounts, byVolume);
   const former = awaitedBy(tx, task).length === 0 ? formerNodeOf(tx, task, mounts) : undefined;
   if (former !== undefined) return only(nodes.filter(({ node }) => node.id === former.id));
-  if (byVolume.size === 0) return withServers(tx, mounts, replicas, nodes);
+  if (byVolume.size === 0) return withServers(tx, mounts, replicas, nodes, service?.serverPaths?.paths);
   const reads = (name: string): boolean => mounts.every(({ source, readOnly }) => source !== name || readOnly);
   const awaited = awaitedBy(tx, task).filter(({ volume, nodeId }) => byVolume.get(volume)?.has(nodeId));
   for (const [name, ids] of byVolume) if (reads(name)) byVolume.set(name, writtenCopies(name, ids, others));

@@ -1627,6 +1627,13 @@ export interface Service {
   rotatedBeforeCompletion?: boolean | undefined;
   triedSecrets?: TriedSecrets | undefined;
   data?: ReplicaData | undefined;
+  serverPaths?: ServerPaths | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The paths of hosts at which tasks have found a network filesystem. Later tasks run only on nodes that have one there. */
+export interface ServerPaths {
+  paths: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -14763,6 +14770,9 @@ export const Service: MessageFns<Service> = {
     if (message.data !== undefined) {
       ReplicaData.encode(message.data, writer.uint32(610).fork()).join();
     }
+    if (message.serverPaths !== undefined) {
+      ServerPaths.encode(message.serverPaths, writer.uint32(618).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -15051,6 +15061,14 @@ export const Service: MessageFns<Service> = {
             message.data = ReplicaData.decode(reader, reader.uint32());
             continue;
           }
+          case 77: {
+            if (tag !== 618) {
+              break;
+            }
+
+            message.serverPaths = ServerPaths.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -15141,6 +15159,84 @@ export const Service: MessageFns<Service> = {
     message.data = (object.data !== undefined && object.data !== null)
       ? ReplicaData.fromPartial(object.data)
       : undefined;
+    message.serverPaths = (object.serverPaths !== undefined && object.serverPaths !== null)
+      ? ServerPaths.fromPartial(object.serverPaths)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseServerPaths(): ServerPaths {
+  return { paths: [] };
+}
+
+export const ServerPaths: MessageFns<ServerPaths> = {
+  encode(message: ServerPaths, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.paths) {
+      writer.uint32(10).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ServerPaths {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseServerPaths();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.paths.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ServerPaths>): ServerPaths {
+    return ServerPaths.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ServerPaths>): ServerPaths {
+    const message = createBaseServerPaths();
+    message.paths = object.paths?.map((e) => e) || [];
     return message;
   },
 };

@@ -15,9 +15,9 @@ export type DataMount = Mount & {
 
 const SCRATCH = /^\/(tmp|run|var\/(tmp|run|lock|cache|log))(\/|$)|\.sock$/;
 
-/** Each node has its own of these, although files often mount them without `ro`. */
+/** Each node has its own of these, although files often mount them without `ro`. A single volume of Docker is data. */
 const OF_HOST =
-  /^\/(dev|proc|sys|lib\/modules|usr\/(s?bin|share\/zoneinfo)|var\/lib\/(docker|containerd|dbus)|etc\/(localtime|timezone|hostname|hosts|resolv\.conf|machine-id|os-release|passwd|group|ssl\/certs))(\/|$)|^\/$/;
+  /^\/(dev|proc|sys|lib\/modules|usr\/(s?bin|share\/zoneinfo)|var\/lib\/(docker(?!\/volumes\/[^/])|containerd|dbus)|etc\/(localtime|timezone|hostname|hosts|resolv\.conf|machine-id|os-release|passwd|group|ssl\/certs))(\/|$)|^\/$/;
 
 const NETWORK_TYPE =
   /^(nfs|cifs|smb|ceph|glusterfs|9p|afs|lustre|virtiofs|beegfs|gfs2|ocfs2|fuse\.(sshfs|glusterfs|ceph|s3fs|rclone|juicefs|mfs|gcsfuse|seaweedfs))/;
@@ -91,7 +91,7 @@ export const isInside = (path: string, folder: string): boolean =>
   `${path}/`.startsWith(`${folder.replace(/\/$/, "")}/`);
 
 /** The paths among an image's `VOLUME`s that no mount has or contains. Otherwise the volume would hide files of that mount. */
-export const unmountedPaths = (paths: readonly string[], mounts: readonly Mount[]): string[] =>
+export const unmountedPaths = (paths: readonly string[], mounts: readonly Pick<Mount, "target">[]): string[] =>
   paths.filter((path) => !mounts.some(({ target }) => isInside(path, target)));
 
 export const MOST_IMAGE_VOLUMES = 64;
@@ -104,9 +104,8 @@ export const isImageVolumePath = (path: string): boolean =>
 export const imageVolumesFor = (task: Task, declared: readonly string[]): string[] => {
   if (declared.length === 0 || task.serviceTraits?.isJob || isAutoRemoved(task)) return [];
   const { mounts, configs } = task.spec!.container!;
-  const isData = (path: string): boolean =>
-    isImageVolumePath(path) && !isScratch(path) && !configs.some(({ target }) => isInside(path, target));
-  return unmountedPaths(declared.filter(isData), mounts);
+  const paths = declared.filter((path) => isImageVolumePath(path) && !isScratch(path));
+  return unmountedPaths(paths, [...mounts, ...configs]);
 };
 
 /** The paths in this status that the managers have not given to the replica yet. */
@@ -129,8 +128,16 @@ export const withImagePaths = (task: Task, paths: readonly string[]): Task => {
 const IMAGE_VOLUME = Mount.fromPartial({ type: "volume" });
 const NONE: readonly DataMount[] = [];
 
+/** The volume of a folder of the host has the files of bind mounts below it too. */
+const isPartOf = (inner: DataMount, outer: DataMount): boolean =>
+  inner.kind === "bind" &&
+  outer.kind === "bind" &&
+  inner.source !== outer.source &&
+  isInside(inner.hostPath, outer.hostPath);
+
 const dataIn = (mounts: readonly Mount[], { prefix, imageVolumes }: Scope): readonly DataMount[] => {
-  const own = mounts.flatMap((mount) => asData(mount, prefix) ?? []);
+  const all = mounts.flatMap((mount) => asData(mount, prefix) ?? []);
+  const own = all.filter((mount) => !all.some((outer) => isPartOf(mount, outer)));
   if (prefix === undefined) return own;
   const ofImage = (target: string): DataMount => {
     return { ...IMAGE_VOLUME, target, source: derivedName(prefix, target), kind: "image", hostPath: "" };
@@ -149,7 +156,7 @@ export const dataOf = (task: Task): readonly DataMount[] => {
   if (task.serviceId === "") return dataIn(mounts.filter(isLocalVolume), { prefix: undefined, imageVolumes });
   const slot = task.fixedNodeId === "" ? task.slot : GLOBAL_SLOT;
   const prefix = task.serviceTraits?.isJob ? undefined : `${name || task.serviceName}.${slot}`;
-  return dataIn(mounts, { prefix, imageVolumes });
+  return dataIn(mounts, { prefix, imageVolumes: unmountedPaths(imageVolumes, task.spec?.container?.configs ?? []) });
 };
 
 type ServiceData = Pick<Service, "spec"> & { readonly data?: ReplicaData | undefined };
@@ -160,7 +167,7 @@ export const dataNameOfService = ({ spec, data }: ServiceData): string => data?.
 /** The data of a service's next tasks. The names may have templates. */
 export const dataOfService = ({ spec, data }: ServiceData): readonly DataMount[] => {
   const mounts = spec?.task?.container?.mounts ?? [];
-  const imageVolumes = data?.imageVolumes ?? [];
+  const imageVolumes = unmountedPaths(data?.imageVolumes ?? [], spec?.task?.container?.configs ?? []);
   if (mounts.length + imageVolumes.length === 0) return NONE;
   const slot = isGlobal(spec) ? GLOBAL_SLOT : "{{.Task.Slot}}";
   return dataIn(mounts, {

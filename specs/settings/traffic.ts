@@ -5,7 +5,7 @@ import { sameData } from "#base/same-data.ts";
 import { AutoscaleConfig, CanaryConfig } from "#proto/gen/traffic.ts";
 import { EndpointMode, RestartCondition, type ServiceSpec } from "#proto/gen/types.ts";
 import { cpuTarget, SCALE_UP_MARGIN } from "#proto/model/autoscale.ts";
-import { writtenByService } from "#proto/model/data.ts";
+import { dataOfService, isUnnamed, isWritable } from "#proto/model/data.ts";
 import { isNot } from "#proto/model/reasons.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";
 import type { Issues } from "#specs/issues.ts";
@@ -81,7 +81,7 @@ const checkRange = (issues: Issues, field: string, value: number, least: number,
 
 /** Why the service can't simply get a further task, and lose it again. */
 const whyFixed = (spec: ServiceSpec): string | undefined => {
-  const [volume] = writtenByService({ spec });
+  const volume = dataOfService({ spec }).find((mount) => isWritable(mount) && !isUnnamed(mount))?.source;
   const { networks, restart } = spec.task!;
   if (isGlobal(spec) || isJob(spec)) return "only a service of the mode replicated can have it";
   if (volume !== undefined) return `the replicas own the volume ${volume}, and a further task would lack their data`;

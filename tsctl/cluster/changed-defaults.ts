@@ -2,7 +2,7 @@
 
 import { naturalOrder } from "#base/text/natural-order.ts";
 import { type ClusterSpec, type Service, UpdateOrder } from "#proto/gen/types.ts";
-import { type DataMount, dataOfService, isDataBind } from "#proto/model/data.ts";
+import { type DataMount, dataOfService, isDataBind, isUnnamed } from "#proto/model/data.ts";
 import { objectName, STACK_LABEL } from "#proto/model/object-names.ts";
 import { isGlobal } from "#proto/model/service.ts";
 import { needsOneWriter, undecidedData } from "#specs/replica-data.ts";
@@ -32,8 +32,6 @@ const servicesWith =
       const details = service.pendingDelete ? [] : [...new Set(detailsOf(service, inventory))];
       return details.length === 0 ? [] : [[objectName(service), details.join(", ")]];
     });
-
-const isUnnamed = ({ kind }: DataMount): boolean => kind === "anonymous" || kind === "image";
 
 /** As the user has written it. */
 const textOf = (mount: DataMount): string => {

@@ -89,6 +89,14 @@ const evictionsOf = (tx: ReadTx, node: Node, now: number): Eviction[] => {
 
 const textOf = ({ task, text }: Eviction): string => `${task.name} ${text}`;
 
+/** A drain stops these without a warning, unless they are the last ones of their service. */
+const globalTasksOf = (tx: ReadTx, node: Node): Eviction[] =>
+  (isDrained(node) ? tx.tasksOfNode(node.id).filter(isLive) : []).flatMap((task) => {
+    const service = tx.get("service", task.serviceId);
+    const isMeant = service !== undefined && !service.pendingDelete && isGlobal(service.spec);
+    return isMeant ? { task, service, text: "is stopped, and no other node runs one", staysDown: true } : [];
+  });
+
 /** One eviction of each service that serves now, and would have no replica that does. */
 const outagesOf = (tx: ReadTx, evictions: readonly Eviction[]): Eviction[] => {
   const stopping = evictions.filter(
@@ -107,7 +115,7 @@ const downtimeError = (node: Node, outages: readonly Eviction[]): TswarmError =>
   const services = someOf(outages.map(({ service }) => objectName(service)));
   const details = outages.slice(0, MOST_NAMED).map(textOf).join("; ");
   const command = `tsctl node update --availability drain --move-volumes ${nodeName(node)}`;
-  const canMove = isDrained(node) && outages.some(({ task }) => hasVolumes(task));
+  const canMove = isDrained(node) && outages.some(({ task, service }) => hasVolumes(task) && !isGlobal(service.spec));
   const remedy = `${canMove ? `To take the data along: ${command}. ` : ""}To accept that, use tsctl with --allow-downtime`;
   const field = isDrained(node) ? "availability" : "node";
   return fieldError("conflict", field, `${services} would be left without any replica (${details})`, remedy);
@@ -119,7 +127,7 @@ const downtimeError = (node: Node, outages: readonly Eviction[]): TswarmError =>
  */
 export const checkEvictions = (tx: ReadTx, node: Node, now: number, allowsDowntime: boolean): string[] => {
   const evictions = evictionsOf(tx, node, now);
-  const outages = allowsDowntime ? [] : outagesOf(tx, evictions);
+  const outages = allowsDowntime ? [] : outagesOf(tx, [...evictions, ...globalTasksOf(tx, node)]);
   if (outages.length > 0) throw downtimeError(node, outages);
   return [...evictions.map(textOf), ...(isDrained(node) ? stoppedWarnings(tx, node) : [])];
 };

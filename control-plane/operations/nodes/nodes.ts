@@ -12,6 +12,7 @@ import {
 import { checkVersion, resolveNode, store } from "#control-plane/operations/references.ts";
 import { withImageVolumes } from "#control-plane/operations/volumes/image-volumes.ts";
 import { recordDescribedVolumes } from "#control-plane/operations/volumes/record-volumes.ts";
+import { recordServerPaths } from "#control-plane/scheduler/host-paths.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { UpdateNodeRequest } from "#proto/gen/control.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
@@ -258,6 +259,7 @@ export const applyTaskStatuses = (
       runningSince: runningSince(status, task, ctx.now),
     });
     if (!sameData(next, task)) tx.put("task", next);
+    recordServerPaths(tx, next);
   }
 };
 

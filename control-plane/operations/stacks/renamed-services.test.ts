@@ -3,7 +3,7 @@ import { createFakeCluster, makeSpec, setSpec } from "#control-plane/orchestrato
 import { Service } from "#proto/gen/types.ts";
 import { volumesOfService } from "#proto/model/data.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
-import { followRenames } from "./renamed-services.ts";
+import { followRenames, followSingleRename } from "./renamed-services.ts";
 
 const NAMED = { type: "volume", source: "s_pgdata", target: "/data" };
 const KINDS = {
@@ -53,5 +53,32 @@ describe("a deployment that renames a service", () => {
     expect(() => deploy([NAMED], [specOf("s_pg", [NAMED]), specOf("s_db", [NAMED])])).not.to.throw();
     for (const change of [{ readOnly: true }, { target: "/backup" }])
       expect(() => deploy([NAMED], [specOf("s_save", [{ ...NAMED, ...change }], "restic")])).not.to.throw();
+  });
+});
+
+describe("a service of a stack that is created by itself", () => {
+  const create = (mounts, spec, pendingDelete = false) => {
+    const { state, commit } = createFakeCluster(1, 1);
+    commit((tx) => setSpec(tx, "s_db", specOf("s_db", mounts)));
+    const tx = state.begin();
+    tx.put("service", { ...tx.get("service", "s_db"), pendingDelete, data: { name: "", imageVolumes: ["/data"] } });
+    tx.put("service", Service.fromPartial({ id: "new", spec }));
+    return volumesOfService(followSingleRename(tx, tx.get("service", "new")));
+  };
+
+  it("is refused if its twin writes to the same volume", () =>
+    expect(() => create([NAMED], specOf("s_pg", [NAMED]))).to.throw(
+      /s_db.*both would write to volume s_pgdata.*--prune/,
+    ));
+
+  it("may share that volume if it runs another command", () => {
+    const worker = specOf("s_worker", [NAMED]);
+    worker.task.container.args = ["work"];
+    expect(create([NAMED], worker)).to.eql(["s_pgdata"]);
+  });
+
+  it("gets the volumes of a twin that is being removed", () => {
+    expect(create([], specOf("s_pg", []), true)).to.eql(["s_db.{{.Task.Slot}}.data"]);
+    expect(create([], specOf("s_pg", []))).to.eql([]);
   });
 });

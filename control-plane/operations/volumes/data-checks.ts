@@ -5,7 +5,7 @@ import { isOnServer } from "#control-plane/scheduler/host-paths.ts";
 import { volumeKey, volumesBy } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Service, ServiceMode, type ServiceSpec, type VolumeRecord } from "#proto/gen/types.ts";
-import { type DataMount, dataNameOf, dataOfService, volumesOfService } from "#proto/model/data.ts";
+import { type DataMount, dataNameOf, dataOfService, isInside, isUnnamed, volumesOfService } from "#proto/model/data.ts";
 import { nodeNameOr, objectName } from "#proto/model/object-names.ts";
 import { isLive } from "#proto/model/task.ts";
 import { mostReplicas, sharingRemedy, undecidedData } from "#specs/replica-data.ts";
@@ -32,21 +32,25 @@ const refuseUndecided = (tx: ReadTx, before: Service | undefined, service: Servi
   throw fieldError("conflict", fieldOf(spec, mount), reason, sharingRemedy(mount));
 };
 
-/** A new mount must not cover the files that a replica has at its target without one, or in an anonymous volume. */
+/** A new mount must not cover the files that a replica has at or below its target without one, or in an anonymous volume. */
 const refuseCovering = (tx: ReadTx, before: Service, service: Service): void => {
-  const [former, next] = [dataOfService(before), volumesOfService(service)];
-  const owned = (): VolumeRecord[] => volumesBy(tx, volumeKey.owner(objectName(service)));
-  for (const { kind, source, target } of former) {
-    if (kind === "named" || kind === "bind" || next.includes(source)) continue;
-    const mount = dataOfService(service).find((each) => each.target === target);
-    const left = mount?.kind === "named" && owned().find(({ name }) => mayBeVolume(source, name));
-    if (!left || mount.source.includes("{{") || volumesBy(tx, volumeKey.name(mount.source)).length > 0) continue;
-    throw fieldError(
-      "conflict",
-      fieldOf(service.spec!, mount),
-      `the files of ${target} are in volume ${left.name}, and ${mount.source} would begin without them`,
-      `Scale ${objectName(service)} to 0, and run tsctl volume clone ${left.name} ${mount.source}. To begin empty instead: tsctl volume create --node ${nodeOf(tx, left)} ${mount.source}`,
-    );
+  const [name, next] = [objectName(service), dataOfService(service)];
+  for (const { source, target } of dataOfService(before).filter(isUnnamed)) {
+    const mount = next.find((each) => isInside(target, each.target));
+    if (mount === undefined || next.some((each) => each.source === source)) continue;
+    for (const left of volumesBy(tx, volumeKey.owner(name)).filter((each) => mayBeVolume(source, each.name))) {
+      const { slot } = left.owners.find((owner) => owner.service === name)!;
+      const volume = mount.source.replace(/\{\{\s*\.Task\.Slot\s*\}\}/g, String(slot));
+      if (volume.includes("{{") || volumesBy(tx, volumeKey.name(volume)).length > 0) continue;
+      const clone = `Scale ${name} to 0, and run tsctl volume clone ${left.name} ${volume}`;
+      const keep = isInside(mount.target, target) ? clone : `${clone}. Then mount it at ${target}`;
+      throw fieldError(
+        "conflict",
+        fieldOf(service.spec!, mount),
+        `the files of ${target} are in volume ${left.name}, and ${mount.hostPath || volume} would begin without them`,
+        `${keep}. To go on without them: tsctl volume create --node ${nodeOf(tx, left)} ${volume}`,
+      );
+    }
   }
 };
 

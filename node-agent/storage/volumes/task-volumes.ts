@@ -24,7 +24,7 @@ import {
   VolumeOpener,
 } from "#node-agent/storage/volumes/volume-opener.ts";
 import type { Mount, Task } from "#proto/gen/types.ts";
-import { dataOf, isUnnamed, writtenVolumes } from "#proto/model/data.ts";
+import { dataOf, isInside, isUnnamed, writtenVolumes } from "#proto/model/data.ts";
 import { isStandalone } from "#proto/model/task.ts";
 import { withDefaultPropagation } from "#specs/container/bind-mounts.ts";
 import { ownSocketFor } from "./api-sockets.ts";
@@ -130,7 +130,7 @@ export const createTaskVolumes = (
         if (mount.type !== "bind") return mount;
         const socket = ownSocketFor(mount.source, runDir);
         if (socket !== undefined) return { ...mount, source: socket };
-        const bound = data.find(({ kind, target }) => kind === "bind" && target === mount.target);
+        const bound = data.find(({ kind, hostPath }) => kind === "bind" && isInside(mount.source, hostPath));
         await opener.bind(mount, bound, task);
         return withDefaultPropagation(mount, dirname(dir));
       });

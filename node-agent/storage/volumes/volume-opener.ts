@@ -180,7 +180,7 @@ export class VolumeOpener {
     });
   }
 
-  /** @param data the same mount, if it may hold data */
+  /** @param data the mount whose volume has these files, if they may be data */
   async bind(mount: Mount, data: DataMount | undefined, task: Task): Promise<void> {
     const create = async (): Promise<void> => {
       if (!(await hasSource(mount))) mkdirSync(mount.source, { recursive: true });
@@ -188,7 +188,7 @@ export class VolumeOpener {
     if (data === undefined) return create();
     await this.inTurn(data.source, async () => {
       this.#requireFiles(data.source);
-      await this.#deliver(data.source, mount.source);
+      await this.#deliver(data.source, data.hostPath);
       await create();
       this.recordBind(data, task);
     });

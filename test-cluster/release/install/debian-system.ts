@@ -12,7 +12,7 @@ const PACKAGES = [
   ...["systemd-sysv", "dbus", "udev", "openssh-server", "iproute2", "procps", "sudo"],
   ...["crun", "conmon", "nftables", "libnftables1", "tini", "skopeo", "ca-certificates", "libstdc++6", "libatomic1"],
   // As install.sh, mmdebstrap leaves out what these only recommend, such as netavark.
-  ...["xz-utils", "bzip2", "tcpdump", "busybox", "haproxy", "rsync", "buildah"],
+  ...["xz-utils", "bzip2", "tcpdump", "busybox", "haproxy", "rsync", "restic", "buildah"],
 ];
 /** The first network interface gets its address by DHCP. */
 const NETWORK = "[Match]\nName=eth0\n[Network]\nDHCP=yes\n";

@@ -16,6 +16,7 @@ import { lostOptionWarnings } from "#control-plane/operations/routes/checks.ts";
 import { rollbackWarnings } from "#control-plane/operations/services/rollback.ts";
 import { rollbackRefusal } from "#control-plane/operations/services/rollback-refusal.ts";
 import { promoteService } from "#control-plane/operations/services/traffic.ts";
+import { followSingleRename } from "#control-plane/operations/stacks/renamed-services.ts";
 import { repeatFailedOfStack } from "#control-plane/operations/stacks/repeated-deployment.ts";
 import { skippedWarnings } from "#control-plane/orchestrator/rollout/abandoned-migrations.ts";
 import { rolloutOf } from "#control-plane/orchestrator/rollout/progress.ts";
@@ -96,7 +97,7 @@ export const serviceHandlers = (
         const stack = spec?.annotations?.labels[STACK_LABEL];
         const openings = watchOpenings(tx, { networks: [], services: [specName(spec)], stack });
         const withAuth = ops.withRegistryAuth(tx, ctx, spec, auths, loginStack(call, spec));
-        const created = ops.createService(tx, ctx, { spec: withAuth, answers });
+        const created = followSingleRename(tx, ops.createService(tx, ctx, { spec: withAuth, answers }));
         return { ...created, opened: warningsFor(call, "command", openings(created)) };
       };
       const alone = hasPortOnAddress(spec) || hasNewRoutes(spec);
