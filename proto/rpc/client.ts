@@ -28,6 +28,7 @@ import { errorOfCall } from "#proto/rpc/lost-connection.ts";
 import { NO_PROXY } from "#proto/rpc/no-proxy.ts";
 import { hasPieces, joinResponse, PIECES_HEADER } from "#proto/rpc/pieces.ts";
 import { encodeRequest, MAX_REQUEST_BYTES } from "#proto/rpc/request.ts";
+import { deferResets } from "#proto/rpc/reset-stream.ts";
 import { fromServiceError } from "#proto/rpc/status.ts";
 
 export type RpcOptions = {
@@ -65,8 +66,9 @@ export const openChannel = (
   address: string,
   security: ChannelCredentials = credentials.createInsecure(),
   options: ClientOptions = {},
-): Client =>
-  new Client(address, security, {
+): Client => {
+  deferResets();
+  return new Client(address, security, {
     ...NO_PROXY,
     "grpc.max_receive_message_length": MAX_RESPONSE_BYTES,
     "grpc.max_send_message_length": MAX_REQUEST_BYTES,
@@ -81,6 +83,7 @@ export const openChannel = (
       : MANAGER_SERVER_NAME),
     ...options,
   });
+};
 
 /**
  * Keepalive for calls to managers. If the connection is interrupted, calls fail after 2 s instead of hanging for

@@ -16,6 +16,7 @@ import {
 import { fromErrorDetail, fromStatus, TRAILER } from "#proto/rpc/error-detail.ts";
 import { LOST } from "#proto/rpc/lost-connection.ts";
 import { encodeRequest } from "#proto/rpc/request.ts";
+import { resetStream } from "#proto/rpc/reset-stream.ts";
 import { CLUSTER_VERSION } from "#proto/versions.ts";
 
 const header = (headers: IncomingHttpHeaders, name: string): string => {
@@ -119,12 +120,12 @@ export async function* call(
   stream.once("trailers", (headers) => {
     trailers = headers;
   });
-  const abort = () => stream.close(8);
+  const abort = () => resetStream(stream, 8);
   signal?.addEventListener("abort", abort, { once: true });
   let failed: unknown;
   send(stream, method, requests).catch((error) => {
     failed = error;
-    stream.close(8);
+    resetStream(stream, 8);
   });
   try {
     for await (const bytes of messages(stream, maxResponseBytes)) yield method.responseType.decode(bytes);
@@ -143,6 +144,6 @@ export async function* call(
     });
   } finally {
     signal?.removeEventListener("abort", abort);
-    if (!stream.closed) stream.close(8);
+    if (!stream.closed) resetStream(stream, 8);
   }
 }
