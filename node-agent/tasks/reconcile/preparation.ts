@@ -20,7 +20,7 @@ import { writtenFiles } from "#node-agent/tasks/reconcile/file-updates.ts";
 import { createImageMounts, type MountImages } from "#node-agent/tasks/reconcile/image-mounts.ts";
 import { createLinks } from "#node-agent/tasks/reconcile/links.ts";
 import type { NamespaceOwners } from "#node-agent/tasks/reconcile/namespace-owners.ts";
-import { awaitImageVolumes, keepData } from "#node-agent/tasks/reconcile/replica-data.ts";
+import { awaitImageVolumes, keepData, withOwnPaths } from "#node-agent/tasks/reconcile/replica-data.ts";
 import { replacedFiles } from "#node-agent/tasks/reconcile/shared-files.ts";
 import {
   ownShippedVolumes,
@@ -119,7 +119,7 @@ const createContainer = async (
   const ownerOf = () => userIn(merged, user);
   const { mounts: shared, seeds } = await unpackShippedFiles(task, paths.dir, files, ownerOf);
   const { mounts, warning, close } = await volumes.prepare(
-    { ...task, serviceTraits: entry.task.serviceTraits },
+    withOwnPaths({ ...task, serviceTraits: entry.task.serviceTraits }, entry.status),
     paths.dir,
     merged,
     seeds,

@@ -105,7 +105,7 @@ describe("volumes", () => {
     expect(missing(`source=${image}`, "image-subpath=../x")).to.contain("--mount: ../x may lead out");
   });
 
-  it("return to their slots after the service was removed, and are shared only with a warning", async () => {
+  it("return to their slots after the service was removed, and are not shared by chance", async () => {
     const script = "[ -f /d/id ] || echo $SLOT >/d/id; exec sleep 999";
     const create = (...flags: string[]) =>
       at(
@@ -131,14 +131,13 @@ describe("volumes", () => {
       at("service", "rm", "own");
       await eventually("unused volumes", 20_000, () => allOf(copies(), ({ Tasks }) => Tasks === ""));
     };
-    create("--replicas", "2");
+    expect(() => create("--replicas", "2")).to.throw("--replicas-max-per-node 1");
+    create("--replicas", "2", "--replicas-max-per-node", "1");
     expect([await idOf(1), await idOf(2)]).to.deep.equal(["1", "2"]);
     await remove();
     expect(copies().map(({ Owners }) => Owners)).to.have.members(["own.1", "own.2"]);
-    create("--replicas", "3");
+    create("--replicas", "2", "--replicas-max-per-node", "1");
     expect([await idOf(1), await idOf(2)]).to.deep.equal(["1", "2"]);
-    const host = await idOf(3);
-    expect(at("inspect", "own.3")).to.include(`shares volume own with own.${host}`);
     await remove();
     at("volume", "rm", "own");
   });
