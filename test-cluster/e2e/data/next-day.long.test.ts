@@ -21,7 +21,8 @@ const KINDS = ["named", "anonymous", "bind", "image"];
 /** For `node --import`. The clock is a day behind while the file exists. */
 const clockBehind = (file) => `import { existsSync } from "node:fs";
 const { now } = Date;
-Date.now = () => now() - (existsSync(${JSON.stringify(file)}) ? 86_400_000 : 0);`;
+Date.now = () => now() - (existsSync(${JSON.stringify(file)}) ? 86_400_000 : 0);
+globalThis.Date = new Proxy(Date, { construct: (Real, args) => new Real(...(args.length > 0 ? args : [Real.now()])) });`;
 
 describe("a cluster with only a repository", function () {
   this.timeout(600_000);
