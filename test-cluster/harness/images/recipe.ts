@@ -148,6 +148,8 @@ export const layers: Readonly<Record<string, LayerRecipe>> = {
   },
 };
 
+const MARIADB = "mariadbd --user=root --datadir=/data --skip-grant-tables --skip-networking --innodb-log-file-size=8M";
+
 const web = (version: number): Recipe => ({
   name: `localhost/web:${version}`,
   layers: ["nginx", `web-${version}`],
@@ -198,10 +200,8 @@ export const recipes: readonly Recipe[] = [
     config: {
       Env: [PATH],
       Volumes: { "/data": {} },
-      // Without grant tables, an empty folder needs no installation.
-      Cmd: "mariadbd --user=root --datadir=/data --skip-grant-tables --skip-networking --innodb-log-file-size=8M".split(
-        " ",
-      ),
+      // Without grant tables, an empty folder needs no installation. But InnoDB survives a crash only after a first clean end.
+      Cmd: ["sh", "-c", `[ -f /data/ibdata1 ] || ${MARIADB} --bootstrap </dev/null; exec ${MARIADB}`],
     },
   },
   {
