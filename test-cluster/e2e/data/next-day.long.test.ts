@@ -67,6 +67,7 @@ describe("a cluster with only a repository", function () {
     await findCluster("nextday")?.down();
     cluster = await createCluster({ name: "nextday", number: 242, nodes: 3 });
     const srv = ownFolders(cluster);
+    for (const node of ["node1", "node2"]) cluster.onHost(node, "mkdir", `${srv}/files`);
     await formYesterday();
     on("node1", "image load --input", (await ensureImages()).images.find(({ name }) => name === BUSYBOX).archive);
     const pulled = await pushImage();
