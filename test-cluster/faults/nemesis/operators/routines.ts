@@ -96,7 +96,7 @@ const ROUTINES: Readonly<Record<string, Routine>> = {
 
   async drain({ nodes, run }, random) {
     const node = pick(random, nodes);
-    await run({ line: `node update --availability drain --wait --timeout 20s ${node}`, drains: node });
+    await run({ line: `node update --availability drain --allow-downtime --wait --timeout 20s ${node}`, drains: node });
     await sleep(random.int(3_000));
     await run(activate(node));
   },

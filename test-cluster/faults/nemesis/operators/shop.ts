@@ -38,7 +38,10 @@ export class Shop {
       image: IMAGE,
       command: ["sh", "/shared/program.sh", role],
       environment: IDENTITY,
-      volumes: [`${this.#shared}:/shared`, ...volumes.map((name) => `${name}:/volumes/${name}`)],
+      volumes: [
+        { type: "bind", source: this.#shared, target: "/shared", "x-same-on-all-nodes": true },
+        ...volumes.map((name) => `${name}:/volumes/${name}`),
+      ],
       secrets: [SECRET],
       stop_grace_period: "3s",
       deploy: { update_config },
@@ -77,7 +80,7 @@ export class Shop {
     return [
       "--mode replicated-job",
       ...Object.entries(IDENTITY).map(([name, value]) => `--env ${name}=${value}`),
-      `--mount type=bind,source=${this.#shared},target=/shared`,
+      `--mount type=bind,source=${this.#shared},target=/shared,same-on-all-nodes`,
       ...volumes.map((name) => `--mount type=volume,source=shop_${name},target=/volumes/${name},readonly`),
       `${IMAGE} sh /shared/program.sh backup`,
     ].join(" ");
