@@ -1,4 +1,5 @@
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { execFileSync } from "node:child_process";
+import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
@@ -25,5 +26,17 @@ describe("withDependencies", () => {
     };
     expect(Object.fromEntries(withDependencies(root, ["a"]))).to.deep.equal(expected);
     expect(() => withDependencies(root, ["absent"])).to.throw("the npm package absent is missing");
+  });
+
+  it("finds all that the library for certificates loads, also its peers", () => {
+    const copy = mkdtempSync(join(modules, "../copy-"));
+    for (const [place, folder] of withDependencies(join(import.meta.dirname, "../.."), [
+      "@peculiar/x509",
+      "reflect-metadata",
+    ]))
+      cpSync(folder, join(copy, "node_modules", place), { recursive: true });
+    const script =
+      'await import("reflect-metadata"); console.log(typeof (await import("@peculiar/x509")).X509Certificate)';
+    expect(execFileSync(process.execPath, ["--eval", script], { cwd: copy, encoding: "utf8" })).to.equal("function\n");
   });
 });

@@ -7,6 +7,8 @@ export type PackageJson = {
   readonly version: string;
   readonly license?: string;
   readonly dependencies?: Readonly<Record<string, string>>;
+  readonly peerDependencies?: Readonly<Record<string, string>>;
+  readonly peerDependenciesMeta?: Readonly<Record<string, { readonly optional?: boolean }>>;
 };
 
 export const packageJsonOf = (folder: string): PackageJson =>
@@ -18,6 +20,11 @@ export const findPackage = (folder: string, name: string): string | undefined =>
   if (existsSync(join(path, "package.json"))) return path;
   return dirname(folder) === folder ? undefined : findPackage(dirname(folder), name);
 };
+
+const neededBy = ({ dependencies = {}, peerDependencies = {}, peerDependenciesMeta = {} }: PackageJson): string[] => [
+  ...Object.keys(dependencies),
+  ...Object.keys(peerDependencies).filter((name) => !peerDependenciesMeta[name]?.optional),
+];
 
 /**
  * Finds packages and all that they depend on, except for optional dependencies. Returns their folders by the paths that
@@ -32,7 +39,7 @@ export const withDependencies = (root: string, names: readonly string[]): Readon
     if (placed.get(name) === folder) continue;
     const place = placed.has(name) ? `${parent}/node_modules/${name}` : name;
     placed.set(place, folder);
-    for (const dependency of Object.keys(packageJsonOf(folder).dependencies ?? {}))
+    for (const dependency of neededBy(packageJsonOf(folder)))
       wanted.push({ name: dependency, from: folder, parent: place });
   }
   return placed;
