@@ -92,16 +92,12 @@ describe("a cluster with only a repository", function () {
   });
 
   it("saves every kind of data overnight, and gets all back on a new host without the registry", async () => {
-    await eventually(
-      "the first backups have ended",
-      120_000,
-      () => !/saving|waits|runs/.test(on("node1", "backup status")),
-    );
+    await eventually("the state is saved", 60_000, () => savedSeries().length > 0);
     for (const kind of KINDS) on("node1", `exec app_${kind}.1 sh -c`, `echo ${kind} >/data/note`);
-    const before = savedSeries().length;
+    expect(new Set(savedSeries()).size, "before the night").to.equal(1);
     rmSync(pathOf("yesterday"));
-    await eventually("all are saved", 240_000, () => new Set(savedSeries().slice(before)).size === KINDS.length + 1);
-    await eventually("all is recorded", 120_000, () => on("node1", "status").includes("Nothing is wrong"));
+    await eventually("all are saved", 180_000, () => new Set(savedSeries()).size === KINDS.length + 1);
+    await eventually("all is recorded", 60_000, () => on("node1", "status").includes("Nothing is wrong"));
 
     registry.close();
     for (const node of ["node1", "node2"]) {
