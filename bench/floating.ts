@@ -85,7 +85,7 @@ const endAgent = async (signal: NodeJS.Signals): Promise<number> => {
 const cutOffLeader = async (address: string): Promise<number> => {
   const leader = list(cluster, "node1", "node", "ls").find((row) => row.ManagerStatus === "Leader")!.Hostname;
   const others = nodes.filter(({ name }) => name !== leader);
-  for (const { name } of others) at("node", "update", "--availability", "drain", name);
+  for (const { name } of others) at("node", "update", "--availability", "drain", "--allow-downtime", name);
   await eventually("the leader has the address", 10_000, () => nodesWith(cluster, address)[0] === leader);
   for (const { name } of others) at("node", "update", "--availability", "active", name);
   return cutOff(address);

@@ -75,7 +75,7 @@ describe("a volume among 2,000 others", function () {
   });
 
   it("keeps its task waiting during a drain, and moves", async () => {
-    at("node update --availability drain node3");
+    at("node update --availability drain --allow-downtime node3");
     await eventually("it waits", 30_000, () => tasks().some((task) => task.Error.includes("is on node3")));
     at("volume move shop_data --to node2");
     at("node update --availability active node3");

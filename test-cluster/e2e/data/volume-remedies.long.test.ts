@@ -130,7 +130,7 @@ describe("the remedy", () => {
 
     it("starts a database whose node is drained", async () => {
       await createOn("w1", "db");
-      await tsctl("node update --availability drain w1");
+      await tsctl("node update --availability drain --allow-downtime w1");
       await follow(await findings(), "node update");
       await expectData("db", "w1");
     });

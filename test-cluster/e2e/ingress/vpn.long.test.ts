@@ -279,7 +279,7 @@ describe("VPN clients", function () {
 
   it("stay during a prune and a drain, and keep their networks from being removed", async () => {
     at("system prune --force");
-    at("node update --availability drain node2");
+    at("node update --availability drain --allow-downtime node2");
     expect(refusal("stack rm shop")).to.match(/tsctl vpn rm (laptop|phone)/);
     await reachesDb();
     at("node update --availability active node2");

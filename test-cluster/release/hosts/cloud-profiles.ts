@@ -129,7 +129,7 @@ const moveByHook = async (hosts: readonly Host[]): Promise<void> => {
   await eventually("the finding is gone", 10_000, () => !findings().includes("floating"));
 
   const former = holderOf(onLan)!;
-  tsctl(manager, "node", "update", "--availability", "drain", former);
+  tsctl(manager, "node", "update", "--availability", "drain", "--allow-downtime", former);
   await eventually("the addresses have moved", 15_000, () =>
     addresses.every((address) => ![former, undefined].includes(holderOf(address))),
   );
