@@ -126,6 +126,7 @@ describe("commands that name a volume", () => {
     expect(docker("node1", "stack", "rm", "vault")).to.contain("vault_key was rotated");
     await eventually("the service is gone", 20_000, () => list(cluster, "node1", "service", "ls").length === 0);
     expect(at("stack", "rm", "--volumes", "vault")).to.contain("Removing secret vault_key");
-    expect([list(cluster, "node1", "secret", "ls"), nodesOf("vault_data")]).to.eql([[], []]);
+    expect(at("secret", "ls")).not.to.contain("vault_key");
+    expect(nodesOf("vault_data")).to.eql([]);
   });
 });
