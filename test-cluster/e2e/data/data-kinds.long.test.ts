@@ -60,7 +60,7 @@ describe("MariaDB and PostgreSQL with each kind of data", function () {
     loadImages(cluster, archivesOfEngines());
     tsctl(cluster.node("node1"), ...postgresBuild(cluster));
     srv = ownFolders(cluster);
-    cluster.onHost("node2", "mkdir", "--mode=1777", `${srv}/pg-bind`);
+    cluster.onHost("node2", "mkdir", "--mode=1777", `${srv}/pg-bind`, `${srv}/maria-bind`);
     const { url, secretFile } = folderStorage(cluster);
     at(`secret create restic ${secretFile}`);
     at(`cluster update --backup-repository ${url} --backup-secret restic`);

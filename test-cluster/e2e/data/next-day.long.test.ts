@@ -14,6 +14,8 @@ import {
   setAgentEnvironment,
   type TestCluster,
 } from "#test-cluster/harness/namespaces/cluster.ts";
+import { hostOf } from "#test-cluster/release/hosts/host.ts";
+import { startSshd } from "#test-cluster/release/hosts/sshd.ts";
 
 const BUSYBOX = "localhost/busybox:1";
 const KINDS = ["named", "anonymous", "bind", "image"];
@@ -104,14 +106,12 @@ describe("a cluster with only a repository", function () {
       cluster.setLink(node, false);
       await cluster.kill(node);
     }
+    // It gives the host the usual paths of tsctl and of the agent's socket.
+    (await startSshd(hostOf(cluster, "node3"))).close();
     await cluster.startAgent("node3");
     const repository = ["--repository", storage.url, "--secret-file", storage.secretFile];
     const restore = ["host", "restore", ...repository, "--advertise-addr", "eth0", "--timeout", "150s"];
-    const [socket, config] = [
-      `TSWARM_HOST=${cluster.node("node3").socket}`,
-      `TSWARM_CONFIG=${pathOf("contexts.json")}`,
-    ];
-    cluster.onHost("node3", "env", socket, config, join(ROOT, "bin/tsctl"), ...restore);
+    cluster.onHost("node3", "env", `TSWARM_CONFIG=${pathOf("contexts.json")}`, join(ROOT, "bin/tsctl"), ...restore);
     expect(KINDS.map((kind) => on("node3", `exec app_${kind}.1 cat /data/note`).trim())).to.deep.equal(KINDS);
   });
 });
