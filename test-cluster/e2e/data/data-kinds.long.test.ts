@@ -82,7 +82,7 @@ describe("MariaDB and PostgreSQL with each kind of data", function () {
       .and.include("--allow-downtime");
     at("node update --availability drain --allow-downtime node2");
     await eventually("all wait", 120_000, () => live().every((task) => task.Error.includes("is on node2")));
-    await eventually("none is used", 120_000, () => list(cluster, "node1", "ps").length === 0);
+    await eventually("none is used", 120_000, () => at("ps --quiet --filter status=running") === "");
     expect(at("volume prune --all --force")).not.to.include("Deleted");
     expect(refusal("volume rm app_pg-image.1.data")).to.include("in use by service app_pg-image");
     at("node update --availability active node2");
