@@ -1,3 +1,4 @@
+import type { Socket } from "node:net";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { versionOf, withObject } from "#engine-api/http/objects.ts";
 import { readCluster } from "#engine-api/http/own-cluster.ts";
@@ -24,6 +25,10 @@ import { isStandalone } from "#proto/model/task.ts";
 import { apiFilters } from "#specs/filters.ts";
 
 const TASK_FILTERS = ["desired-state", "id", "label", "name", "node", "runtime", "service", "_up-to-date"];
+
+/** The ids of the latest services of each connection. `docker stack deploy` uses one connection, and marks its requests in no other way. */
+const createdOver = new WeakMap<Socket, string[]>();
+const MOST_DEPLOYED = 1_000;
 
 const networksById = async ({ control }: Api): Promise<ReadonlyMap<string, Network>> => {
   const { networks } = await control.listNetworks({ filters: [] });
@@ -114,8 +119,10 @@ export const serviceRoutes: readonly Route[] = [
       const cluster = await readCluster({ control });
       const spec = withTaskDefaults(keepingForms(serviceFromDocker(body), body), cluster.spec!);
       await requireExternalVolumes({ control }, body, spec);
-      const request = { spec, allowMissingImage: true, ...registryAuthOf(call, spec) };
+      const ids = createdOver.get(call.request.socket) ?? [];
+      const request = { spec, allowMissingImage: true, deployedWith: { ids }, ...registryAuthOf(call, spec) };
       const { service, warnings } = await control.createService(request);
+      createdOver.set(call.request.socket, [...ids, service!.id].slice(-MOST_DEPLOYED));
       const Warnings = [...serviceWarnings(fieldsOf(body)), ...warnings];
       return { status: 201, body: { ID: service!.id, ...(Warnings.length > 0 && { Warnings }) } };
     },

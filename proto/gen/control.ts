@@ -597,6 +597,13 @@ export interface CreateServiceRequest {
   noResolveImage?: boolean | undefined;
   registryAuth?: RegistryAuthList | undefined;
   allowMissingImage?: boolean | undefined;
+  deployedWith?: DeployedServices | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The services that the same deployment has created. A new service is none of them under another name. */
+export interface DeployedServices {
+  ids: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -7534,6 +7541,9 @@ export const CreateServiceRequest: MessageFns<CreateServiceRequest> = {
     if (message.allowMissingImage !== undefined) {
       writer.uint32(32).bool(message.allowMissingImage);
     }
+    if (message.deployedWith !== undefined) {
+      DeployedServices.encode(message.deployedWith, writer.uint32(42).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -7590,6 +7600,14 @@ export const CreateServiceRequest: MessageFns<CreateServiceRequest> = {
             message.allowMissingImage = reader.bool();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.deployedWith = DeployedServices.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7627,6 +7645,84 @@ export const CreateServiceRequest: MessageFns<CreateServiceRequest> = {
       ? RegistryAuthList.fromPartial(object.registryAuth)
       : undefined;
     message.allowMissingImage = object.allowMissingImage ?? undefined;
+    message.deployedWith = (object.deployedWith !== undefined && object.deployedWith !== null)
+      ? DeployedServices.fromPartial(object.deployedWith)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseDeployedServices(): DeployedServices {
+  return { ids: [] };
+}
+
+export const DeployedServices: MessageFns<DeployedServices> = {
+  encode(message: DeployedServices, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.ids) {
+      writer.uint32(10).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DeployedServices {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDeployedServices();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.ids.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<DeployedServices>): DeployedServices {
+    return DeployedServices.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<DeployedServices>): DeployedServices {
+    const message = createBaseDeployedServices();
+    message.ids = object.ids?.map((e) => e) || [];
     return message;
   },
 };

@@ -631,6 +631,8 @@ export interface DataPlace {
   source: string;
   target: string;
   hostPath: string;
+  subpath: string;
+  device: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1891,7 +1893,7 @@ export interface TaskStatus {
   files?:
     | FilesStatus
     | undefined;
-  /** of a replica: the paths of data that its image declares with VOLUME */
+  /** the paths of data that its image declares with VOLUME. Of a replica: also below its mounts */
   imageVolumes?: PathList | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -5973,7 +5975,7 @@ export const RemovedService: MessageFns<RemovedService> = {
 };
 
 function createBaseDataPlace(): DataPlace {
-  return { source: "", target: "", hostPath: "" };
+  return { source: "", target: "", hostPath: "", subpath: "", device: "" };
 }
 
 export const DataPlace: MessageFns<DataPlace> = {
@@ -5986,6 +5988,12 @@ export const DataPlace: MessageFns<DataPlace> = {
     }
     if (message.hostPath !== "") {
       writer.uint32(26).string(message.hostPath);
+    }
+    if (message.subpath !== "") {
+      writer.uint32(34).string(message.subpath);
+    }
+    if (message.device !== "") {
+      writer.uint32(42).string(message.device);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -6035,6 +6043,22 @@ export const DataPlace: MessageFns<DataPlace> = {
             message.hostPath = reader.string();
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.subpath = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.device = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6067,6 +6091,8 @@ export const DataPlace: MessageFns<DataPlace> = {
     message.source = object.source ?? "";
     message.target = object.target ?? "";
     message.hostPath = object.hostPath ?? "";
+    message.subpath = object.subpath ?? "";
+    message.device = object.device ?? "";
     return message;
   },
 };

@@ -114,19 +114,24 @@ export const MOST_IMAGE_VOLUMES = 64;
 export const isImageVolumePath = (path: string): boolean =>
   /^(\/[^/\0]+)+$/.test(path) && path.length <= 1_024 && !path.includes("{{") && !/\/\.\.?(\/|$)/.test(path);
 
-/** Those of the paths that an image declares with VOLUME at which this task needs a volume of its own. */
-export const imageVolumesFor = (task: Task, declared: readonly string[]): string[] => {
+/** Those of the paths that an image declares with VOLUME at which this task keeps data. */
+export const declaredDataPaths = (task: Task, declared: readonly string[]): string[] => {
   if (declared.length === 0 || task.serviceTraits?.isJob || isAutoRemoved(task)) return [];
-  const { mounts, configs } = task.spec!.container!;
-  const paths = declared.filter((path) => isImageVolumePath(path) && !isScratch(path));
-  return unmountedPaths(paths, [...mounts, ...configs]);
+  return declared.filter((path) => isImageVolumePath(path) && !isScratch(path));
 };
 
-/** The paths in this status that the managers have not given to the replica yet. */
-export const lackedImageVolumes = ({ serviceId, serviceTraits }: Task, status: TaskStatus | undefined): string[] =>
-  (serviceId === "" ? [] : (status?.imageVolumes?.paths ?? [])).filter(
-    (path) => !serviceTraits?.data?.imageVolumes.includes(path),
-  );
+/** Those of them at which it needs a volume of its own. */
+export const imageVolumesFor = (task: Task, declared: readonly string[]): string[] => {
+  const { mounts = [], configs = [] } = task.spec?.container ?? {};
+  return unmountedPaths(declaredDataPaths(task, declared), [...mounts, ...configs]);
+};
+
+/** The paths in this status at which the replica needs a volume that the managers have not given to it yet. */
+export const lackedImageVolumes = (task: Task, status: TaskStatus | undefined): string[] => {
+  if (task.serviceId === "" || status?.imageVolumes === undefined) return [];
+  const given = task.serviceTraits?.data?.imageVolumes ?? [];
+  return imageVolumesFor(task, status.imageVolumes.paths).filter((path) => !given.includes(path));
+};
 
 export const withPaths = (data: ReplicaData | undefined, paths: readonly string[]): ReplicaData => ({
   name: data?.name ?? "",

@@ -17,8 +17,10 @@ const dataOf = (name) => ({ labels: { "tswarm.data-of": name } });
 const dataName = (name) => dataNameOfService(c.service(name));
 
 /** As Docker's client does. */
-const create = (name, settings) =>
-  c.run((tx) => followSingleRename(tx, c.ctx, createService(tx, c.ctx, { spec: specOf(name, settings) })));
+const create = (name, settings, deployedWith = []) =>
+  c.run((tx) =>
+    followSingleRename(tx, c.ctx, createService(tx, c.ctx, { spec: specOf(name, settings) }), deployedWith),
+  );
 const deploy = (services, prune = true) =>
   c.run((tx) => {
     finish(deployStack(tx, c.ctx, { name: "s", networks: [], services, prune }));
@@ -67,23 +69,18 @@ describe("a service that takes the place of one with volumes without a name", ()
     expect(dataName("s_pg")).to.equal("s_pg");
   });
 
-  it("may be the twin of a service that Docker's client has just created", () => {
-    create("s_a", { args: ["cache"] });
-    giveData("s_a");
-    for (const name of ["s_other", "s_another"]) {
-      c.cluster.now += 3_000;
-      create(name, { args: [name] });
-    }
-    create("s_b", { args: ["cache"] });
-    expect(dataName("s_b")).to.equal("s_b");
+  it("is refused by Docker's client with other variables or another command too", () => {
+    for (const settings of [{ env: { A: "1" } }, { args: ["-v"] }])
+      expect(() => create("s_pg", settings)).to.throw(/s_pg would begin without.*--prune/);
   });
 
-  it("is no such twin after a pause of ten seconds", () => {
-    create("s_a", { args: ["cache"] });
-    giveData("s_a");
-    c.cluster.now += 10_000;
-    create("s_other", { args: ["other"] });
-    expect(() => create("s_b", { args: ["cache"] })).to.throw("add --prune");
+  it("may be the twin of a service of the same deployment, but of no earlier one, however young", () => {
+    removeAll();
+    const { id } = create("s_db");
+    giveData("s_db");
+    expect(() => create("s_b")).to.throw("add --prune");
+    create("s_b", {}, [id]);
+    expect(dataName("s_b")).to.equal("s_b");
   });
 
   it("gets back those of its earlier name without a label, also beside a twin", () => {

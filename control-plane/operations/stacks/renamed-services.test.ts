@@ -63,7 +63,7 @@ describe("a service of a stack that is created by itself", () => {
     const tx = state.begin();
     tx.put("service", { ...tx.get("service", "s_db"), data: { name: "", imageVolumes: ["/data"] } });
     tx.put("service", Service.fromPartial({ id: "new", spec }));
-    return volumesOfService(followSingleRename(tx, ctx, tx.get("service", "new")));
+    return volumesOfService(followSingleRename(tx, ctx, tx.get("service", "new"), []));
   };
 
   it("is refused if its twin writes to the same volume", () =>

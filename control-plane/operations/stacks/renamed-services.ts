@@ -3,10 +3,10 @@
 
 import { fieldError } from "#base/errors.ts";
 import { someOf } from "#base/text/some-of.ts";
-import { refuseCovering } from "#control-plane/operations/volumes/covered-data.ts";
+import { checkMounts } from "#control-plane/operations/volumes/data-checks.ts";
 import { carryData, dataOfRemoved, type Orphan, orphansOf } from "#control-plane/operations/volumes/data-names.ts";
+import { asFormer } from "#control-plane/operations/volumes/data-places.ts";
 import {
-  asFormer,
   fingerprintOf,
   programOf,
   removedWith,
@@ -30,8 +30,6 @@ import { isSharedVolume } from "#specs/same-node.ts";
 
 /** Docker's client creates the services of a deployment within this time after it has pruned the stack. */
 const SAME_DEPLOYMENT_MS = 60_000;
-/** It pauses for less than this between two new services. */
-const NEXT_SERVICE_MS = 5_000;
 
 /** Whether the service's label has decided which volumes it has: its own, or those of a removed service. */
 const hasChosen = (tx: ReadTx, next: Service): boolean => {
@@ -169,7 +167,7 @@ export const followRenames = (
     const rivals = carried.filter((other) => other.former === former || other.next === next);
     if (rivals.length === 1) {
       const heir = carry(tx, objectName(former), replicaDataOf(former), next);
-      if (!isRollback) refuseCovering(tx, asFormer(former), heir);
+      if (!isRollback) checkMounts(tx, asFormer(former), heir);
     }
     // Named volumes are found by their names.
     else if (dataOfService(former).some(isUnnamed))
@@ -179,26 +177,18 @@ export const followRenames = (
   for (const { id } of added) followRemoved(tx, tx.get("service", id)!, () => false);
 };
 
-/** Whether the stack has got new services without a pause since this one, so that they belong to one deployment. */
-const isJustDeployed = (tx: ReadTx, now: number, service: Service): boolean => {
-  const since = service.meta!.createdAt;
-  const times = tx.servicesOfStack(stackOf(service)).map(({ meta }) => meta?.createdAt || now);
-  const later = [...times.filter((time) => time >= since), now].sort((a, b) => a - b);
-  return later.every((time, i) => i === 0 || time - later[i - 1]! <= NEXT_SERVICE_MS);
-};
-
-/** Throws `conflict` if a service that stays would be the former name of the new one. */
-const refuseTwin = (tx: ReadTx, now: number, former: Service, next: Service): void => {
+/** Throws `conflict` if a service that stays may be the former name of the new one. */
+const refuseTwin = (tx: ReadTx, former: Service, next: Service, isInFile: boolean): void => {
   const mount = commonData(tx, former, next);
   if (mount === undefined || isSharedVolume(mount) || former.pendingDelete) return;
-  const isHarmless = isUnnamed(mount)
-    ? isJustDeployed(tx, now, former) || !mayBeRenamed(tx, next)
-    : !keepsRunning(former);
-  if (isHarmless) return;
+  // Different programs often share a volume by its name.
+  const isTwin = wantsDataOf(next.spec, objectName(former)) || programOf(former) === programOf(next);
+  const isHarmful = isUnnamed(mount) ? !isInFile && mayBeRenamed(tx, next) : isTwin && keepsRunning(former);
+  if (!isHarmful) return;
   const [outcome, otherwise] = isUnnamed(mount)
     ? [`${objectName(next)} would begin without its files in ${mount.target}`, toBeginEmpty(next)]
     : [`both would write to ${filesOf(mount)}`, "To run both, deploy the stack with tsctl"];
-  const reason = `${objectName(former)} is the same program, and ${outcome}`;
+  const reason = `${objectName(former)} has the same image, and ${outcome}`;
   throw fieldError("conflict", "name", reason, `If it was renamed, add --prune. ${otherwise}`);
 };
 
@@ -210,15 +200,19 @@ const hasLastedSince = (tx: ReadTx, stack: string, time: number): boolean =>
 
 /**
  * For a service of a stack that is created by itself, as Docker's client does after it has pruned the stack. Nobody knows the
- * rest of its file, so only a service with the same image, command and variables counts as its former name. Throws `conflict`.
+ * rest of its file, so it gets volumes only from a service with the same image, command and variables. Throws `conflict`.
+ * @param deployedWith the ids of the services that the same deployment has created
  */
-export const followSingleRename = (tx: Tx, { now }: WriteContext, next: Service): Service => {
+export const followSingleRename = (
+  tx: Tx,
+  { now }: WriteContext,
+  next: Service,
+  deployedWith: readonly string[],
+): Service => {
   const stack = stackOf(next);
   if (stack === "" || isJob(next.spec)) return next;
-  const isTwin = (other: Service): boolean =>
-    wantsDataOf(next.spec, objectName(other)) || programOf(other) === programOf(next);
   for (const other of tx.servicesOfStack(stack))
-    if (other.id !== next.id && !isJob(other.spec) && isTwin(other)) refuseTwin(tx, now, other, next);
+    if (other.id !== next.id && !isJob(other.spec)) refuseTwin(tx, other, next, deployedWith.includes(other.id));
   const isPrunedTwin = ({ fingerprint, at }: RemovedService): boolean =>
     now - at <= SAME_DEPLOYMENT_MS && fingerprint.equals(fingerprintOf(next)) && hasLastedSince(tx, stack, at);
   followRemoved(tx, next, isPrunedTwin);

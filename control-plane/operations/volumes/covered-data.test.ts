@@ -5,6 +5,7 @@ import { RecordVolumesRequest } from "#proto/gen/dispatcher.ts";
 import { ServiceMode } from "#proto/gen/types.ts";
 import { volumesOn } from "#proto/model/data.ts";
 import { SHIPPED_CHOSEN_LABEL, SHIPPED_LABEL } from "#proto/model/shipped-files.ts";
+import { withImageVolumes } from "./image-volumes.ts";
 import { recordVolumes } from "./record-volumes.ts";
 
 let c: ReturnType<typeof operatedCluster>;
@@ -66,9 +67,20 @@ describe("a change of the mount at the path of a replica's data", () => {
     update(named("old"), named("new", "/data/pg"))();
   });
 
+  it("is refused if a new volume hides a folder that another mount shows too", () => {
+    start(bind("/srv/app", "/app"), bind("/srv/app/db", "/app/db"));
+    expect(update(bind("/srv/app", "/app"), named("new", "/app/db"))).to.throw("new would begin without them");
+    start(named("old"));
+    expect(update(named("new"), { ...named("old", "/data/pg"), subpath: "pg" })).to.throw(
+      "new would begin without them",
+    );
+  });
+
   it("is accepted if the data stays in view, or if the spec says that it is not wanted", () => {
     for (const mounts of [
-      [named("old", "/elsewhere"), named("new")],
+      [{ ...named("old"), readOnly: true }],
+      [{ ...named("old"), sameOnAllNodes: true }],
+      [named("old"), named("old", "/too")],
       [named("old"), named("new", "/database")],
       [named("old"), named("", "/data/node_modules"), { ...bind("/etc/db.conf", "/data/db.conf"), readOnly: true }],
       [{ type: "tmpfs", target: "/data" }],
@@ -80,19 +92,72 @@ describe("a change of the mount at the path of a replica's data", () => {
     }
   });
 
+  it("is refused if the line is deleted, and the image has a VOLUME there", () => {
+    start(named("old"));
+    const [task] = c.running("db");
+    const status = { ...task.status, imageVolumes: { paths: ["/data"] } };
+    c.run((tx) => expect(withImageVolumes(tx, { ...task, status }).serviceTraits).to.eql(task.serviceTraits));
+    expect(update()).to.throw("tsctl volume clone --from n1 --node n1 old db.1.data");
+    record("db.1.data");
+    update()();
+  });
+
+  const device = (path, type = "ext4", source = "old") => ({ ...named(source), driverOpts: { type, device: path } });
+  const app = bind("/srv/app", "/app");
+  for (const [title, [former, next, text]] of Object.entries({
+    "the folder above": [[named("old", "/pg/data")], [named("old", "/pg")], "old:/pg/data"],
+    "another target": [[named("old")], [named("old", "/dta")], "old:/data"],
+    "another target of a bind mount": [[bind("/srv/db")], [bind("/srv/db", "/dta")], "/srv/db:/data"],
+    "a subpath": [[named("old")], [{ ...named("old"), subpath: "pg" }], "old:/data"],
+    "no subpath": [[{ ...named("old"), subpath: "pg" }], [named("old")], "old/pg:/data"],
+    "another device": [[device("/dev/sdb")], [device("/dev/sdc")], "/dev/sdb:/data"],
+    "a server": [[named("old")], [device(":/export", "nfs", "new")], "old:/data"],
+    "a server under the same name": [[named("old")], [device(":/export", "nfs")], "old:/data"],
+    "a shared folder": [[named("old")], [{ ...bind("/mnt/db"), sameOnAllNodes: true }], "old:/data"],
+    "another folder in a bind mount": [[app, bind("/srv/app/db")], [app, bind("/srv/app/db2")], "/srv/app/db:/data"],
+  })) {
+    const withLabel = (value) => () =>
+      c.update("db", { ...specOf(next), annotations: { name: "db", labels: { "tswarm.former-mounts": value } } });
+
+    it(`to ${title} is refused until a label names the former mount, and can be rolled back`, () => {
+      start(...former);
+      for (const change of [update(...next), withLabel(`x${text}`)])
+        expect(change).to.throw(`tswarm.former-mounts=${text}`);
+      withLabel(`other:/x,${text}`)();
+      c.settle();
+      c.rollBack("db");
+    });
+
+    it(`to ${title} is refused after the removal of the service too`, () => {
+      start(...former);
+      c.run((tx) => removeService(tx, c.ctx, { ref: "db" }));
+      c.settle();
+      expect(() => c.create("db", specOf(next))).to.throw(`tswarm.former-mounts=${text}`);
+    });
+  }
+
+  it("needs no label while the volume does not exist", () => {
+    c = operatedCluster(1);
+    c.create("db", specOf([named("old")]));
+    update(named("old", "/elsewhere"))();
+  });
+
   it("to a shipped folder asks for x-ship, because a volume that exists gets no first files", () => {
     start(named("old"));
     for (const mounts of [[shipped({})], [named("old"), shipped({}, "/data/theme")]])
       expect(update(...mounts)).to.throw(/^(?!.*volume create).*x-ship: copy/s);
   });
 
-  it("is accepted if the path keeps the same files of the host", () => {
+  it("is accepted if the path keeps the same files", () => {
     const [inner, outer] = [bind("/srv/app/uploads", "/app/uploads"), bind("/srv/app", "/app")];
     const device = { ...named("app", "/app"), driverOpts: { type: "none", o: "bind", device: "/srv/app" } };
     for (const [former, next] of [
       [inner, outer],
       [outer, inner],
       [outer, device],
+      [outer, { ...outer, sameOnAllNodes: true }],
+      [named("app", "/app"), device],
+      [named("app", "/app"), { ...named("app", "/app/pg"), subpath: "pg" }],
     ]) {
       start(former);
       update(next)();

@@ -4,21 +4,24 @@ import { fieldError, type TswarmError } from "#base/errors.ts";
 import { hasOneCopy } from "#control-plane/scheduler/volumes.ts";
 import { volumeKey, volumesBy } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import type { DataPlace, RemovedService, Service, ServiceSpec, VolumeRecord } from "#proto/gen/types.ts";
+import type { DataPlace, Service, VolumeRecord } from "#proto/gen/types.ts";
 import { type DataMount, dataOfService, isInside, isUnnamed, isWritable, withPaths } from "#proto/model/data.ts";
 import { nodeNameOr, objectName } from "#proto/model/object-names.ts";
 import { isGlobal } from "#proto/model/service.ts";
 import { SHIPPED_CHOSEN_LABEL, SHIPPED_LABEL } from "#proto/model/shipped-files.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
-import { mayBeVolume, withServiceName } from "./stack-volumes.ts";
-
-/** A service before the change. It may have had another name, or may have been removed. */
-export type Former = Pick<RemovedService, "name" | "isGlobal" | "places" | "imageVolumes">;
-
-export const fieldOf = ({ task }: ServiceSpec, { target }: DataMount): string => {
-  const index = task!.container!.mounts.findIndex((mount) => mount.target === target);
-  return index < 0 ? "task.container.mounts" : `task.container.mounts[${index}]`;
-};
+import {
+  asPlace,
+  copiesOf,
+  type Former,
+  fieldOf,
+  isInView,
+  placeAround,
+  placesOf,
+  showSameFiles,
+  successorOf,
+} from "./data-places.ts";
+import { withServiceName } from "./stack-volumes.ts";
 
 export const nodeOf = (tx: ReadTx, { nodeId }: VolumeRecord): string => nodeNameOr(tx.get("node", nodeId), nodeId);
 
@@ -28,28 +31,14 @@ export const removal = (tx: ReadTx, volume: VolumeRecord): string =>
 const slotIn = ({ owners }: VolumeRecord, { name }: Former): number | undefined =>
   owners.find(({ service }) => service === name)?.slot;
 
-/** The volumes of all replicas for a mount. Those of a global service have no owners, but one name. */
-const copiesOf = (tx: ReadTx, former: Former, { source }: DataPlace): VolumeRecord[] =>
-  former.isGlobal
-    ? volumesBy(tx, volumeKey.name(source))
-    : volumesBy(tx, volumeKey.owner(former.name)).filter(({ name }) => mayBeVolume(source, name));
-
-/** Whether both show the same folder of the host at the deeper one of their targets. */
-const isSameFolder = (a: DataPlace, b: DataPlace): boolean => {
-  const [outer, inner] = isInside(b.target, a.target) ? [a, b] : [b, a];
-  const plain = (path: string): string => path.replace(/\/+$/, "");
-  const path = plain(outer.hostPath) + plain(inner.target).slice(plain(outer.target).length);
-  return outer.hostPath !== "" && path === plain(inner.hostPath);
-};
-
 /** The places whose files a new mount hides, or whose volumes it replaces. */
-const coveredBy = (mount: DataMount, former: Former, next: readonly DataMount[]): DataPlace[] => {
+const coveredBy = (mount: DataMount, former: Former, next: readonly DataPlace[]): DataPlace[] => {
   const below = former.places.filter(({ target }) => isInside(target, mount.target));
   // A volume without a name inside another mount is meant to hide files, such as node_modules.
   if (below.length > 0 || isUnnamed(mount) || !isWritable(mount))
-    return below.filter(({ source }) => !next.some((each) => each.source === source));
-  const around = former.places.filter(({ target }) => isInside(mount.target, target));
-  return around.sort((a, b) => b.target.length - a.target.length).slice(0, 1);
+    return below.filter((place) => !isInView(place, next) && successorOf(place, former, next) === undefined);
+  const around = placeAround(mount.target, former.places);
+  return around ? [around] : [];
 };
 
 /** `left` has the files of `place`, where the service would mount `volume`. */
@@ -116,11 +105,11 @@ const SLOT = /\{\{\s*\.Task\.Slot\s*\}\}/g;
 
 /** Throws `conflict`. Another mode gives the volumes without a name other names, so it counts as a change of mounts. */
 export const refuseCovering = (tx: ReadTx, former: Former, service: Service): void => {
-  const next = dataOfService({ ...service, data: withPaths(service.data, former.imageVolumes) }).map((mount) =>
-    withServiceName(mount, objectName(service)),
-  );
-  for (const mount of next.filter(({ source }) => !former.places.some((place) => place.source === source)))
-    for (const place of coveredBy(mount, former, next).filter((each) => !isSameFolder(each, mount)))
+  const withImage = { ...service, data: withPaths(service.data, former.imageVolumes) };
+  const data = dataOfService(withImage).map((mount) => withServiceName(mount, objectName(service)));
+  const next = placesOf(withImage);
+  for (const mount of data.filter(({ source }) => !former.places.some((place) => place.source === source)))
+    for (const place of coveredBy(mount, former, next).filter((each) => !showSameFiles(each, asPlace(mount))))
       for (const left of copiesOf(tx, former, place)) {
         const slot = slotIn(left, former) ?? 1;
         const volume = mount.source.replace(SLOT, String(slot));

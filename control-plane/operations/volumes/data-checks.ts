@@ -10,8 +10,10 @@ import { objectName, stackOf } from "#proto/model/object-names.ts";
 import { SHIPPED_LABEL } from "#proto/model/shipped-files.ts";
 import { isLive, isRunning } from "#proto/model/task.ts";
 import { mostReplicas, sharingRemedy, undecidedData } from "#specs/replica-data.ts";
-import { fieldOf, nodeOf, refuseCovering, removal } from "./covered-data.ts";
-import { asFormer, removedWith } from "./removed-services.ts";
+import { nodeOf, refuseCovering, removal } from "./covered-data.ts";
+import { asFormer, type Former, fieldOf } from "./data-places.ts";
+import { refuseMoved } from "./moved-data.ts";
+import { removedWith } from "./removed-services.ts";
 import { mayBeVolume } from "./stack-volumes.ts";
 
 /** Replicas that have their copies already keep them, so only further replicas and new mounts must choose. */
@@ -56,15 +58,24 @@ const refuseOutdated = (tx: ReadTx, service: Service): void => {
   }
 };
 
+/** Throws `conflict` if the service would find other files where `former` has its data. */
+export const checkMounts = (tx: ReadTx, former: Former, service: Service): void => {
+  refuseMoved(tx, former, service);
+  refuseCovering(tx, former, service);
+};
+
 /** Throws `conflict`. @param before undefined for a new service */
 export const checkData = (tx: ReadTx, before: Service | undefined, service: Service): void => {
   refuseUndecided(tx, before, service);
   const former = before ? asFormer(before) : removedWith(tx, stackOf(service), dataNameOfService(service));
-  if (former !== undefined) refuseCovering(tx, former, service);
+  if (former !== undefined) checkMounts(tx, former, service);
   refuseOutdated(tx, service);
 };
 
-/** The part of `checkData` for a rollback. An update that does not get its tasks running can always be undone. */
+/**
+ * The part of `checkData` for a rollback, whose program has run with these targets. An update that does not get its tasks running
+ * can always be undone.
+ */
 export const checkRollbackData = (tx: ReadTx, before: Service, service: Service): void => {
   const state = before.updateStatus?.state;
   const runs = tx.tasksOfService(before.id).some((task) => isRunning(task) && task.specVersion === before.specVersion);

@@ -18,12 +18,14 @@ const isElsewhere = (tx: ReadTx, name: string, nodeId: string): boolean =>
 /** Gives the service the paths in the task's status. Returns the task with them, or stopped if its node has the wrong files. */
 export const withImageVolumes = (tx: Tx, task: Task): Task => {
   if (isStandalone(task)) return withImageMounts(task, task.status);
-  const paths = lackedImageVolumes(task, task.status);
-  const service = paths.length === 0 || hasEnded(task) ? undefined : tx.get("service", task.serviceId);
-  if (service === undefined) return task;
-  if (!paths.every((path) => service.data?.imageVolumes.includes(path)))
-    tx.put("service", { ...service, data: withPaths(service.data, paths) });
+  const reported = task.status?.imageVolumes?.paths;
+  const service = reported === undefined || hasEnded(task) ? undefined : tx.get("service", task.serviceId);
+  if (reported === undefined || service === undefined) return task;
+  if (!reported.every((path) => service.data?.imageVolumes.includes(path)))
+    tx.put("service", { ...service, data: withPaths(service.data, reported) });
 
+  const paths = lackedImageVolumes(task, task.status);
+  if (paths.length === 0) return task;
   const serviceTraits = task.serviceTraits ?? { isJob: isJob(service.spec), dependsOn: [] };
   const amended = withImagePaths({ ...task, serviceTraits }, paths);
   const isWaiting = isReplica(task) && observed(task) < TaskState.TASK_READY && task.status!.restarts === 0;

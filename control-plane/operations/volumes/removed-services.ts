@@ -4,13 +4,11 @@ import { sha256 } from "#base/node/sha256.ts";
 import { volumeKey, volumesBy } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { RemovedService, Service } from "#proto/gen/types.ts";
-import { dataNameOf, dataNameOfService, dataOfService, isWritable, withPaths } from "#proto/model/data.ts";
-import { objectName, stackOf } from "#proto/model/object-names.ts";
-import { isGlobal } from "#proto/model/service.ts";
+import { dataNameOf, dataNameOfService, withPaths } from "#proto/model/data.ts";
+import { stackOf } from "#proto/model/object-names.ts";
 import { withoutDigest } from "#proto/model/used-images.ts";
 import { splitName } from "#specs/image-filters.ts";
-import type { Former } from "./covered-data.ts";
-import { withServiceName } from "./stack-volumes.ts";
+import { asFormer } from "./data-places.ts";
 
 export const repositoryOf = ({ spec }: Service): string =>
   splitName(withoutDigest(spec!.task!.container!.image)).repository;
@@ -32,17 +30,6 @@ const removalId = (stack: string, dataName: string): string => `${stack}//${data
 /** The last service of the stack that had this data name, if it was removed. It may have a successor by now. */
 export const removedWith = (tx: ReadTx, stack: string, dataName: string): RemovedService | undefined =>
   tx.get("declaration", removalId(stack, dataName))?.removed;
-
-/** What the checks of a change need to know of the service before it. */
-export const asFormer = (service: Service): Former => ({
-  name: objectName(service),
-  isGlobal: isGlobal(service.spec),
-  imageVolumes: service.data?.imageVolumes ?? [],
-  places: dataOfService(service)
-    .filter(isWritable)
-    .map((mount) => withServiceName(mount, objectName(service)))
-    .map(({ source, target, hostPath }) => ({ source, target, hostPath })),
-});
 
 /** The other services of a stack with volumes without a name are recorded too, so that they don't count as new when they return. */
 export const recordRemoval = (tx: Tx, service: Service, at: number): void => {

@@ -46,6 +46,16 @@ describe("a replica whose image declares volumes", () => {
     expect([status().state, mounted]).to.eql([TaskState.TASK_RUNNING, ["former.1.data"]]);
   });
 
+  it("reports one that a mount covers, and does not wait for it", async () => {
+    const container = { image: "db:1", mounts: [{ type: "volume", source: "files", target: "/data" }] };
+    await (await agent()).assign({ data: {} }, { spec: { container } });
+    expect([status().state, status().imageVolumes?.paths, mounted]).to.eql([
+      TaskState.TASK_RUNNING,
+      ["/data"],
+      ["files"],
+    ]);
+  });
+
   it("can be stopped while it waits", async () => {
     const { assign } = await agent();
     await assign({ data: {} });

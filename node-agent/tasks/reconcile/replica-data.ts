@@ -6,7 +6,14 @@ import type { StatusContext } from "#node-agent/tasks/reconcile/statuses.ts";
 import { taskPaths } from "#node-agent/tasks/reconcile/task-files.ts";
 import { type Task, TaskState, type TaskStatus } from "#proto/gen/types.ts";
 import { withImageMounts } from "#proto/model/container-volumes.ts";
-import { dataOf, imageVolumesFor, lackedImageVolumes, MOST_IMAGE_VOLUMES, withImagePaths } from "#proto/model/data.ts";
+import {
+  dataOf,
+  declaredDataPaths,
+  imageVolumesFor,
+  lackedImageVolumes,
+  MOST_IMAGE_VOLUMES,
+  withImagePaths,
+} from "#proto/model/data.ts";
 import { isStandalone } from "#proto/model/task.ts";
 
 /** With the paths in the status, whatever the managers have said. */
@@ -24,9 +31,12 @@ export const withOwnPaths = (task: Task, status: TaskStatus): Task => {
 };
 
 const reportPaths = ({ imageOf, statuses }: StatusContext, entry: Entry): void => {
-  const paths = imageVolumesFor(entry.task, imageOf(entry.task)?.config.volumes ?? []);
+  const declared = declaredDataPaths(entry.task, imageOf(entry.task)?.config.volumes ?? []);
+  const needed = imageVolumesFor(entry.task, declared);
+  // A later spec of the service may lack the mount that covers a path now.
+  const paths = isStandalone(entry.task) ? needed : [...new Set([...needed, ...declared])];
   if (paths.length === 0 || entry.status.imageVolumes !== undefined) return;
-  if (paths.length > MOST_IMAGE_VOLUMES)
+  if (needed.length > MOST_IMAGE_VOLUMES)
     throw fieldError(
       "unsupported",
       "image",

@@ -97,7 +97,8 @@ export const serviceHandlers = (
         const stack = spec?.annotations?.labels[STACK_LABEL];
         const openings = watchOpenings(tx, { networks: [], services: [specName(spec)], stack });
         const withAuth = ops.withRegistryAuth(tx, ctx, spec, auths, loginStack(call, spec));
-        const created = followSingleRename(tx, ctx, ops.createService(tx, ctx, { spec: withAuth, answers }));
+        const service = ops.createService(tx, ctx, { spec: withAuth, answers });
+        const created = followSingleRename(tx, ctx, service, request.deployedWith?.ids ?? []);
         return { ...created, opened: warningsFor(call, "command", openings(created)) };
       };
       const alone = hasPortOnAddress(spec) || hasNewRoutes(spec);

@@ -78,4 +78,20 @@ describe("Docker's clients on one node", () => {
     }
     expect(docker("secret ls --format {{.Name}}")).to.equal("s_key");
   });
+
+  it("deploy services of one image with a VOLUME together, but rename none without --prune", async () => {
+    docker("create --name base localhost/busybox:1");
+    execFileSync("docker", ["commit", "-c", "VOLUME /data", "base", "localhost/kept:1"], { env });
+    const deploy = (...names) => {
+      const line = (name) =>
+        `  ${name}: { image: "localhost/kept:1", command: sleep infinity, environment: [A=${name}] }`;
+      write("stack.yaml", ["services:", ...names.map(line)].join("\n"));
+      docker("stack deploy -d -c stack.yaml v");
+    };
+    // The first ones have their volumes before the last one is created.
+    const others = Array.from({ length: 11 }, (_, n) => `s${n}`);
+    deploy("db", ...others);
+    await eventually("the volumes exist", 30_000, () => expect(docker("volume ls -q")).to.include("v_db.1.data"));
+    expect(() => deploy("pg", ...others)).to.throw("add --prune");
+  });
 });
