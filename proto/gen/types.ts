@@ -633,6 +633,8 @@ export interface DataPlace {
   hostPath: string;
   subpath: string;
   device: string;
+  /** its files are on a server, so no node has a record of them */
+  isShared: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5975,7 +5977,7 @@ export const RemovedService: MessageFns<RemovedService> = {
 };
 
 function createBaseDataPlace(): DataPlace {
-  return { source: "", target: "", hostPath: "", subpath: "", device: "" };
+  return { source: "", target: "", hostPath: "", subpath: "", device: "", isShared: false };
 }
 
 export const DataPlace: MessageFns<DataPlace> = {
@@ -5994,6 +5996,9 @@ export const DataPlace: MessageFns<DataPlace> = {
     }
     if (message.device !== "") {
       writer.uint32(42).string(message.device);
+    }
+    if (message.isShared !== false) {
+      writer.uint32(48).bool(message.isShared);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -6059,6 +6064,14 @@ export const DataPlace: MessageFns<DataPlace> = {
             message.device = reader.string();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.isShared = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6093,6 +6106,7 @@ export const DataPlace: MessageFns<DataPlace> = {
     message.hostPath = object.hostPath ?? "";
     message.subpath = object.subpath ?? "";
     message.device = object.device ?? "";
+    message.isShared = object.isShared ?? false;
     return message;
   },
 };

@@ -64,7 +64,7 @@ describe("a service that takes the place of one with volumes without a name", ()
     });
 
   it("is refused without --prune by Docker's client too", () => {
-    expect(() => create("s_pg")).to.throw(/s_pg would begin without.*--prune.*tswarm\.data-of=s_pg/);
+    expect(() => create("s_pg")).to.throw(/s_pg would begin without.*--prune.*data-of=s_db.*data-of=s_pg/);
     create("s_pg", dataOf("s_pg"));
     expect(dataName("s_pg")).to.equal("s_pg");
   });
@@ -121,6 +121,30 @@ describe("a service that takes the place of one with volumes without a name", ()
     for (const more of [{}, dataOf("s_db")])
       expect(rename(more, true)).to.throw("tsctl volume clone --from n1 --node n1 s_db.1.data s_files");
   });
+
+  for (const [mounts, refusal] of [
+    [[named("s_new", "/data")], "volume clone --from n1 --node n1 s_dat s_new"],
+    [[named("s_dat", "/var/lib/db")], "former-mounts=s_dat:/data"],
+    [[], "volume clone --from n1 --node n1 s_dat s_pg.1.data"],
+  ])
+    it(`is refused if it has the mounts ${JSON.stringify(mounts.map(({ target }) => target))} instead of a named volume`, () => {
+      const settings = { image: "localhost/web:1", args: ["sql"] };
+      c = operatedCluster(2);
+      deploy([specOf("s_sql", { ...settings, mounts: [named("s_dat", "/data")] }), specOf("s_web", WEB)]);
+      c.run((tx) => tx.put("service", { ...c.service("s_sql"), data: { name: "", imageVolumes: ["/data"] } }));
+      const volumes = [
+        { name: "s_dat", createdAt: 5, usedAt: 9, owners: [{ volume: "s_dat", service: "s_sql", slot: 1 }] },
+      ];
+      c.run((tx) => recordVolumes(tx, "n1", RecordVolumesRequest.fromPartial({ volumes })));
+      c.cluster.now += 1_000;
+      const renamed = (more) => [specOf("s_pg", { ...settings, mounts, ...more }), specOf("s_web", WEB)];
+      for (const prune of [true, false]) expect(() => deploy(renamed({}), prune)).to.throw(refusal);
+      expect(() => create("s_pg", { ...settings, mounts })).to.throw(refusal);
+      remove("s_sql");
+      c.settle();
+      expect(() => create("s_pg", { ...settings, mounts })).to.throw(refusal);
+      create("s_pg", { ...settings, mounts, ...dataOf("s_pg") });
+    });
 
   it("is told from another renamed one by the named volume of that", () => {
     const mounts = [named("s_files", "/data")];

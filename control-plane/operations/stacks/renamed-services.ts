@@ -3,12 +3,13 @@
 
 import { fieldError } from "#base/errors.ts";
 import { someOf } from "#base/text/some-of.ts";
-import { checkMounts } from "#control-plane/operations/volumes/data-checks.ts";
+import { coveringOf, refuseCovering } from "#control-plane/operations/volumes/covered-data.ts";
 import { carryData, dataOfRemoved, type Orphan, orphansOf } from "#control-plane/operations/volumes/data-names.ts";
-import { asFormer } from "#control-plane/operations/volumes/data-places.ts";
+import { asFormer, type Former } from "#control-plane/operations/volumes/data-places.ts";
 import {
   fingerprintOf,
   programOf,
+  removedFrom,
   removedWith,
   repositoryOf,
   volumesByDataName,
@@ -131,6 +132,16 @@ const followRemoved = (tx: Tx, next: Service, isFormerName: (removed: RemovedSer
   else carry(tx, former.name, dataOfRemoved(former), next);
 };
 
+/** For a new service with the image of services that have left. Throws `conflict` unless its mounts could follow those of one. */
+const refuseOtherMounts = (tx: ReadTx, formers: readonly Former[], next: Service): void => {
+  const withData = formers.filter(({ places }) => places.length > 0);
+  const issues = withData.map((former) => coveringOf(tx, former, next));
+  const [issue] = issues;
+  if (issue === undefined || issues.includes(undefined) || !mayBeRenamed(tx, next)) return;
+  const otherwise = `If it is another service than ${withData[0]!.name}, give it the deploy label ${DATA_OF_LABEL}=${objectName(next)}`;
+  throw fieldError("conflict", "services", issue.reason, `${issue.remedy}. ${otherwise}`);
+};
+
 /**
  * Gives each renamed service the volumes of its former name. Throws `conflict` if the former service stays, or if it is unclear.
  * @param before the state without the deployment
@@ -167,29 +178,45 @@ export const followRenames = (
     const rivals = carried.filter((other) => other.former === former || other.next === next);
     if (rivals.length === 1) {
       const heir = carry(tx, objectName(former), replicaDataOf(former), next);
-      if (!isRollback) checkMounts(tx, asFormer(former), heir);
+      if (!isRollback) refuseCovering(tx, asFormer(tx, former), heir);
     }
     // Named volumes are found by their names.
     else if (dataOfService(former).some(isUnnamed))
       refuseAmbiguous([...new Set(rivals.map((each) => each.former))], [...new Set(rivals.map((each) => each.next))]);
   }
   if (isRollback) return;
-  for (const { id } of added) followRemoved(tx, tx.get("service", id)!, () => false);
+  const isPaired = ({ id }: Service): boolean => renames.some(({ former, next }) => former.id === id || next.id === id);
+  for (const { id } of added) {
+    followRemoved(tx, tx.get("service", id)!, () => false);
+    const next = tx.get("service", id)!;
+    const similar = left.filter(
+      (former) => !isPaired(former) && !isPaired(next) && repositoryOf(former) === repositoryOf(next),
+    );
+    refuseOtherMounts(
+      tx,
+      similar.map((former) => asFormer(tx, former)),
+      next,
+    );
+  }
 };
 
 /** Throws `conflict` if a service that stays may be the former name of the new one. */
 const refuseTwin = (tx: ReadTx, former: Service, next: Service, isInFile: boolean): void => {
   const mount = commonData(tx, former, next);
-  if (mount === undefined || isSharedVolume(mount) || former.pendingDelete) return;
+  if (mount === undefined || isSharedVolume(mount)) return;
   // Different programs often share a volume by its name.
   const isTwin = wantsDataOf(next.spec, objectName(former)) || programOf(former) === programOf(next);
   const isHarmful = isUnnamed(mount) ? !isInFile && mayBeRenamed(tx, next) : isTwin && keepsRunning(former);
   if (!isHarmful) return;
-  const [outcome, otherwise] = isUnnamed(mount)
-    ? [`${objectName(next)} would begin without its files in ${mount.target}`, toBeginEmpty(next)]
-    : [`both would write to ${filesOf(mount)}`, "To run both, deploy the stack with tsctl"];
+  const label = `${DATA_OF_LABEL}=${objectName(former)}`;
+  const [outcome, remedy] = isUnnamed(mount)
+    ? [
+        `${objectName(next)} would begin without its files in ${mount.target}`,
+        `, and give it the deploy label ${label}. ${toBeginEmpty(next)}`,
+      ]
+    : [`both would write to ${filesOf(mount)}`, ". To run both, deploy the stack with tsctl"];
   const reason = `${objectName(former)} has the same image, and ${outcome}`;
-  throw fieldError("conflict", "name", reason, `If it was renamed, add --prune. ${otherwise}`);
+  throw fieldError("conflict", "name", reason, `If it was renamed, add --prune${remedy}`);
 };
 
 /** Whether a part of the stack is from before this time. Otherwise the whole stack was removed, and any service may return. */
@@ -211,10 +238,17 @@ export const followSingleRename = (
 ): Service => {
   const stack = stackOf(next);
   if (stack === "" || isJob(next.spec)) return next;
-  for (const other of tx.servicesOfStack(stack))
-    if (other.id !== next.id && !isJob(other.spec)) refuseTwin(tx, other, next, deployedWith.includes(other.id));
-  const isPrunedTwin = ({ fingerprint, at }: RemovedService): boolean =>
-    now - at <= SAME_DEPLOYMENT_MS && fingerprint.equals(fingerprintOf(next)) && hasLastedSince(tx, stack, at);
-  followRemoved(tx, next, isPrunedTwin);
-  return tx.get("service", next.id)!;
+  const others = tx
+    .servicesOfStack(stack)
+    .filter(({ id, spec, pendingDelete }) => id !== next.id && !isJob(spec) && !pendingDelete);
+  for (const other of others) refuseTwin(tx, other, next, deployedWith.includes(other.id));
+  const isPruned = ({ at }: RemovedService): boolean => now - at <= SAME_DEPLOYMENT_MS && hasLastedSince(tx, stack, at);
+  followRemoved(tx, next, (removed) => removed.fingerprint.equals(fingerprintOf(next)) && isPruned(removed));
+  const heir = tx.get("service", next.id)!;
+  const twins = others.filter((other) => !deployedWith.includes(other.id) && programOf(other) === programOf(next));
+  const pruned = removedFrom(tx, stack).filter(
+    (removed) => removed.repository === repositoryOf(next) && isPruned(removed),
+  );
+  refuseOtherMounts(tx, [...twins.map((twin) => asFormer(tx, twin)), ...pruned], heir);
+  return heir;
 };

@@ -81,6 +81,8 @@ describe("a change of the mount at the path of a replica's data", () => {
       [{ ...named("old"), readOnly: true }],
       [{ ...named("old"), sameOnAllNodes: true }],
       [named("old"), named("old", "/too")],
+      [{ ...named("old", "//data/."), subpath: "./" }],
+      [named("old"), bind("/run/app.sock", "/data/app.sock")],
       [named("old"), named("new", "/database")],
       [named("old"), named("", "/data/node_modules"), { ...bind("/etc/db.conf", "/data/db.conf"), readOnly: true }],
       [{ type: "tmpfs", target: "/data" }],
@@ -92,14 +94,40 @@ describe("a change of the mount at the path of a replica's data", () => {
     }
   });
 
-  it("is refused if the line is deleted, and the image has a VOLUME there", () => {
-    start(named("old"));
-    const [task] = c.running("db");
-    const status = { ...task.status, imageVolumes: { paths: ["/data"] } };
-    c.run((tx) => expect(withImageVolumes(tx, { ...task, status }).serviceTraits).to.eql(task.serviceTraits));
-    expect(update()).to.throw("tsctl volume clone --from n1 --node n1 old db.1.data");
-    record("db.1.data");
-    update()();
+  const nfs = (path, target = "/data") => ({ ...named("nfs", target), driverOpts: { type: "nfs", device: path } });
+  for (const [mount, path, remedy] of [
+    [named("old"), "/data", "tsctl volume clone --from n1 --node n1 old db.1.data"],
+    [named("old"), "/data/pg", "tsctl volume create --node n1 db.1.data.pg"],
+    [nfs(":/db"), "/data", "tswarm.former-mounts=:/db:/data"],
+  ])
+    it(`is refused if the line of ${mount.source} is deleted, and the image has a VOLUME at ${path}`, () => {
+      start(mount);
+      const [task] = c.running("db");
+      const status = { ...task.status, imageVolumes: { paths: [path] } };
+      c.run((tx) => expect(withImageVolumes(tx, { ...task, status }).serviceTraits).to.eql(task.serviceTraits));
+      expect(update()).to.throw(remedy);
+    });
+
+  it("keeps the replica on its node if its folder becomes a part of another volume", () => {
+    for (const [former, next, volume] of [
+      [[bind("/srv/db")], [bind("/srv/db"), bind("/srv", "/all")], "bind.srv"],
+      [[bind("/srv/db"), bind("/srv", "/all")], [bind("/srv/db")], "bind.srv.db"],
+    ]) {
+      start(...former);
+      c.run((tx) =>
+        tx.put("node", { ...tx.get("node", "n1"), id: "n2", meta: undefined, spec: { annotations: { name: "n2" } } }),
+      );
+      expect(update(...next)).to.throw(`tsctl volume create --node n1 ${volume}`);
+      record(volume);
+      update(...next)();
+    }
+  });
+
+  it("lets a server be corrected with which no task has started", () => {
+    c = operatedCluster(1);
+    c.create("db", { task: { container: { mounts: [nfs(":/typo")] }, placement: { constraints: ["node.id==none"] } } });
+    c.settle();
+    update(nfs(":/db"))();
   });
 
   const device = (path, type = "ext4", source = "old") => ({ ...named(source), driverOpts: { type, device: path } });
@@ -113,6 +141,12 @@ describe("a change of the mount at the path of a replica's data", () => {
     "another device": [[device("/dev/sdb")], [device("/dev/sdc")], "/dev/sdb:/data"],
     "a server": [[named("old")], [device(":/export", "nfs", "new")], "old:/data"],
     "a server under the same name": [[named("old")], [device(":/export", "nfs")], "old:/data"],
+    "another export": [[nfs(":/a")], [nfs(":/b")], ":/a:/data"],
+    "a volume in place of a server": [[nfs(":/a")], [named("new")], ":/a:/data"],
+    "a server in a subfolder": [[named("old")], [named("old"), nfs(":/a", "/data/pg")], "old:/data"],
+    "a volume of another path": [[named("old"), named("b", "/b")], [named("b"), named("b", "/b")], "old:/data"],
+    "a scratch folder": [[named("old")], [bind("/tmp/db")], "old:/data"],
+    "a bind mount in its own subfolder": [[app], [app, bind("/srv/app/db2", "/app/db")], "/srv/app:/app"],
     "a shared folder": [[named("old")], [{ ...bind("/mnt/db"), sameOnAllNodes: true }], "old:/data"],
     "another folder in a bind mount": [[app, bind("/srv/app/db")], [app, bind("/srv/app/db2")], "/srv/app/db:/data"],
   })) {
@@ -123,7 +157,7 @@ describe("a change of the mount at the path of a replica's data", () => {
       start(...former);
       for (const change of [update(...next), withLabel(`x${text}`)])
         expect(change).to.throw(`tswarm.former-mounts=${text}`);
-      withLabel(`other:/x,${text}`)();
+      withLabel(`other:/x, ${text}`)();
       c.settle();
       c.rollBack("db");
     });
@@ -193,10 +227,10 @@ describe("a change of the mount at the path of a replica's data", () => {
 
   it("does not return to earlier files, also in a rollback, until the user has chosen", () => {
     switchTo({});
-    for (const goBack of [update(named("old")), () => c.rollBack("db")])
-      expect(goBack).to.throw(/has used volume new after old.*volume rm --force --node n1 new/);
-    c.run((tx) => recordVolumes(tx, "n1", RecordVolumesRequest.fromPartial({ removed: ["new"] })));
-    c.rollBack("db");
+    expect(() => c.rollBack("db")).to.throw(/has used volume new after old.*an update or a deployment/);
+    expect(update(named("old"))).to.throw(/^(?!.*volume rm).*has used volume new after old.*former-mounts=new:\/data/);
+    const annotations = { name: "db", labels: { "tswarm.former-mounts": "new:/data" } };
+    c.update("db", { ...specOf([named("old")]), annotations });
   });
 
   it("is rolled back if it has failed", () => {

@@ -10,9 +10,8 @@ import { objectName, stackOf } from "#proto/model/object-names.ts";
 import { SHIPPED_LABEL } from "#proto/model/shipped-files.ts";
 import { isLive, isRunning } from "#proto/model/task.ts";
 import { mostReplicas, sharingRemedy, undecidedData } from "#specs/replica-data.ts";
-import { nodeOf, refuseCovering, removal } from "./covered-data.ts";
-import { asFormer, type Former, fieldOf } from "./data-places.ts";
-import { refuseMoved } from "./moved-data.ts";
+import { coveringOf, nodeOf, refuseCovering } from "./covered-data.ts";
+import { asFormer, fieldOf } from "./data-places.ts";
 import { removedWith } from "./removed-services.ts";
 import { mayBeVolume } from "./stack-volumes.ts";
 
@@ -28,6 +27,9 @@ const refuseUndecided = (tx: ReadTx, before: Service | undefined, service: Servi
   const reason = `the replicas of ${objectName(service)} write to ${what}, and nothing says whether they should share it`;
   throw fieldError("conflict", fieldOf(spec, mount), reason, sharingRemedy(mount));
 };
+
+const removal = (tx: ReadTx, volume: VolumeRecord): string =>
+  `tsctl volume rm --force --node ${nodeOf(tx, volume)} ${volume.name}`;
 
 /** Replicas that are stopped together may need this long to end. */
 const SAME_STOP_MS = 300_000;
@@ -58,27 +60,22 @@ const refuseOutdated = (tx: ReadTx, service: Service): void => {
   }
 };
 
-/** Throws `conflict` if the service would find other files where `former` has its data. */
-export const checkMounts = (tx: ReadTx, former: Former, service: Service): void => {
-  refuseMoved(tx, former, service);
-  refuseCovering(tx, former, service);
-};
-
 /** Throws `conflict`. @param before undefined for a new service */
 export const checkData = (tx: ReadTx, before: Service | undefined, service: Service): void => {
   refuseUndecided(tx, before, service);
-  const former = before ? asFormer(before) : removedWith(tx, stackOf(service), dataNameOfService(service));
-  if (former !== undefined) checkMounts(tx, former, service);
+  const former = before ? asFormer(tx, before) : removedWith(tx, stackOf(service), dataNameOfService(service));
+  if (former !== undefined) refuseCovering(tx, former, service);
   refuseOutdated(tx, service);
 };
 
-/**
- * The part of `checkData` for a rollback, whose program has run with these targets. An update that does not get its tasks running
- * can always be undone.
- */
+/** The part of `checkData` for a rollback. An update that does not get its tasks running can always be undone. */
 export const checkRollbackData = (tx: ReadTx, before: Service, service: Service): void => {
   const state = before.updateStatus?.state;
   const runs = tx.tasksOfService(before.id).some((task) => isRunning(task) && task.specVersion === before.specVersion);
   const hasFailed = state === UpdateState.UPDATE_PAUSED || (state === UpdateState.UPDATE_UPDATING && !runs);
-  if (!hasFailed) refuseCovering(tx, asFormer(before), service);
+  const issue = hasFailed ? undefined : coveringOf(tx, asFormer(tx, before), service, true);
+  // The usual remedies change the service, and a rollback would then undo that change instead.
+  const remedy =
+    "Make this change by an update or a deployment, which says how to keep the files or to go on without them";
+  if (issue !== undefined) throw fieldError("conflict", issue.field, issue.reason, remedy);
 };

@@ -2,8 +2,24 @@
 
 import { volumeKey, volumesBy } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import type { DataPlace, Mount, RemovedService, Service, ServiceSpec, VolumeRecord } from "#proto/gen/types.ts";
-import { type DataMount, dataOfService, isDataBind, isInMemory, isInside, isWritable } from "#proto/model/data.ts";
+import {
+  DataPlace,
+  type Mount,
+  type RemovedService,
+  type Service,
+  type ServiceSpec,
+  TaskState,
+  type VolumeRecord,
+} from "#proto/gen/types.ts";
+import {
+  boundPath,
+  type DataMount,
+  dataOfService,
+  isDataBind,
+  isInMemory,
+  isInside,
+  isUnnamed,
+} from "#proto/model/data.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { isGlobal } from "#proto/model/service.ts";
 import { mayBeVolume, withServiceName } from "./stack-volumes.ts";
@@ -11,49 +27,69 @@ import { mayBeVolume, withServiceName } from "./stack-volumes.ts";
 /** A service before the change. It may have had another name, or may have been removed. */
 export type Former = Pick<RemovedService, "name" | "isGlobal" | "places" | "imageVolumes">;
 
+const partsOf = (path: string): string[] => path.split("/").filter((part) => part !== "" && part !== ".");
+
+const plainPath = (path: string): string => `/${partsOf(path).join("/")}`;
+
 export const fieldOf = ({ task }: ServiceSpec, { target }: Pick<Mount, "target">): string => {
-  const index = task!.container!.mounts.findIndex((mount) => mount.target === target);
+  const index = task!.container!.mounts.findIndex((mount) => plainPath(mount.target) === plainPath(target));
   return index < 0 ? "task.container.mounts" : `task.container.mounts[${index}]`;
 };
 
-export const asPlace = ({ source, target, hostPath, subpath, driverOpts }: Omit<DataMount, "kind">): DataPlace => ({
-  source,
-  target,
-  hostPath,
-  subpath,
-  device: driverOpts.device ?? "",
-});
+/** What a mount shows. "local": data on a node. "shared": data on a server. "none": a tmpfs, which opts out of data. */
+export type Place = DataPlace & {
+  readonly holds: "local" | "shared" | "none" | "other";
+  readonly isUnnamed: boolean;
+} & Pick<Mount, "labels" | "readOnly">;
 
-/** The data of a service, with the bind mounts that are a part of another one's volume. */
-const mountsWithData = (service: Service): DataMount[] => {
-  const data = dataOfService(service);
-  const parts = service.spec!.task!.container!.mounts.filter(isDataBind).flatMap((mount) => {
-    const outer = data.find(({ kind, hostPath }) => kind === "bind" && isInside(mount.source, hostPath));
-    if (outer === undefined || data.some(({ target }) => target === mount.target)) return [];
-    return { ...mount, kind: outer.kind, source: outer.source, hostPath: mount.source };
-  });
-  return [...data, ...parts].map((mount) => withServiceName(mount, objectName(service)));
+const contentOf = (mount: Mount): Place["holds"] => {
+  if (mount.type === "tmpfs" || isInMemory(mount.driverOpts)) return "none";
+  return isDataBind(mount) || (mount.type === "volume" && mount.source !== "") ? "shared" : "other";
 };
 
-export const placesOf = (service: Service): DataPlace[] => mountsWithData(service).map(asPlace);
-
-/** The writable mounts whose files are on a server. */
-export const sharedPlacesOf = (service: Service): DataPlace[] => {
-  const local = placesOf(service);
-  const keepsFiles = (mount: Mount): boolean =>
-    isDataBind(mount) || (mount.type === "volume" && mount.source !== "" && !isInMemory(mount.driverOpts));
-  return service
-    .spec!.task!.container!.mounts.filter((mount) => keepsFiles(mount) && isWritable(mount))
-    .filter((mount) => !local.some(({ target }) => target === mount.target))
-    .map((mount) => asPlace({ ...mount, hostPath: mount.type === "bind" ? mount.source : "" }));
+/** @param volume the one that has the mount's files, if they are data on a node */
+const asPlace = (mount: Mount, volume: DataMount | undefined): Place => {
+  const hostPath = mount.type === "bind" ? mount.source : boundPath(mount.driverOpts);
+  const holds = volume ? "local" : contentOf(mount);
+  return {
+    source: (volume ?? mount).source,
+    target: plainPath(mount.target),
+    hostPath: hostPath && plainPath(hostPath),
+    subpath: partsOf(mount.subpath).join("/"),
+    device: mount.driverOpts.device ?? "",
+    isShared: holds === "shared",
+    holds,
+    isUnnamed: volume !== undefined && isUnnamed(volume),
+    labels: mount.labels,
+    readOnly: mount.readOnly,
+  };
 };
 
-export const asFormer = (service: Service): Former => ({
-  name: objectName(service),
-  isGlobal: isGlobal(service.spec),
-  imageVolumes: service.data?.imageVolumes ?? [],
-  places: mountsWithData(service).filter(isWritable).map(asPlace),
-});
+/** All mounts of a service, with those for the volumes of its image. */
+export const placesOf = (service: Service): Place[] => {
+  const data = dataOfService(service).map((mount) => withServiceName(mount, objectName(service)));
+  const volumeOf = (mount: Mount): DataMount | undefined =>
+    data.find(({ target }) => target === mount.target) ??
+    data.find(({ kind, hostPath }) => kind === "bind" && isDataBind(mount) && isInside(mount.source, hostPath));
+  const mounts = [...service.spec!.task!.container!.mounts, ...data.filter(({ kind }) => kind === "image")];
+  return mounts.map((mount) => asPlace(mount, volumeOf(mount)));
+};
+
+const keepsWrites = ({ holds, readOnly }: Place): boolean => !readOnly && (holds === "local" || holds === "shared");
+
+export const asFormer = (tx: ReadTx, service: Service): Former => {
+  const places = placesOf(service).filter(keepsWrites);
+  const tasks = places.some(({ isShared }) => isShared) ? tx.tasksOfService(service.id) : [];
+  // Nothing records a server's files. But one with which no task could start may be mistyped.
+  const hasFailed =
+    tasks.length > 0 && !tasks.some(({ status }) => status?.startedAt || status?.state === TaskState.TASK_RUNNING);
+  return {
+    name: objectName(service),
+    isGlobal: isGlobal(service.spec),
+    imageVolumes: service.data?.imageVolumes ?? [],
+    places: places.filter(({ isShared }) => !(isShared && hasFailed)).map((place) => DataPlace.fromPartial(place)),
+  };
+};
 
 /** The volumes of all replicas for a place. Those of a global service have no owners, but one name. */
 export const copiesOf = (tx: ReadTx, former: Former, { source }: DataPlace): VolumeRecord[] =>
@@ -61,15 +97,13 @@ export const copiesOf = (tx: ReadTx, former: Former, { source }: DataPlace): Vol
     ? volumesBy(tx, volumeKey.name(source))
     : volumesBy(tx, volumeKey.owner(former.name)).filter(({ name }) => mayBeVolume(source, name));
 
-const partsOf = (path: string): string[] => path.split("/").filter((part) => part !== "");
-
 /** Whether both show the same files at the deeper one of their targets. */
-export const showSameFiles = (place: DataPlace, next: DataPlace): boolean => {
+const showSameFiles = (place: DataPlace, next: DataPlace): boolean => {
   const [outer, inner] = isInside(next.target, place.target) ? [place, next] : [next, place];
   if (!isInside(inner.target, outer.target)) return false;
   const isOnHost = place.hostPath !== "" && next.hostPath !== "";
-  // A mount without options gets the device of its volume. Only the node can tell whether a first device has the files.
-  const isOtherDevice = place.device !== "" && next.device !== "" && place.device !== next.device;
+  // A mount without options gets the device of its volume. Whether a first local device has the files, only its node can tell.
+  const isOtherDevice = next.device !== "" && next.device !== place.device && (place.device !== "" || next.isShared);
   const isSameVolume = place.source === next.source && !isOtherDevice;
   const rootOf = ({ hostPath, subpath }: DataPlace): string[] => partsOf(`${isOnHost ? hostPath : ""}/${subpath}`);
   const below = partsOf(inner.target).slice(partsOf(outer.target).length);
@@ -78,15 +112,40 @@ export const showSameFiles = (place: DataPlace, next: DataPlace): boolean => {
 };
 
 /** The deepest of these places that contains the path. */
-export const placeAround = (path: string, places: readonly DataPlace[]): DataPlace | undefined =>
+const placeAround = <P extends DataPlace>(path: string, places: readonly P[]): P | undefined =>
   places.filter(({ target }) => isInside(path, target)).sort((a, b) => b.target.length - a.target.length)[0];
 
-/** Whether the path of a place keeps its files, or those of a subfolder if no mount contains it any more. */
-export const isInView = (place: DataPlace, next: readonly DataPlace[]): boolean => {
-  const around = placeAround(place.target, next);
-  return (around ? [around] : next).some((each) => showSameFiles(place, each));
+/**
+ * The replica has had data in `place`, and gets `next` instead.
+ * "replaced": by a volume that is new to the service. "renamed": the same folder of the host is now in such a volume.
+ */
+export type Change = {
+  readonly place: DataPlace;
+  readonly next: Place;
+  readonly kind: "replaced" | "renamed" | "other";
 };
 
-/** A new mount of the volume that `former` has had at this place. */
-export const successorOf = (place: DataPlace, former: Former, next: readonly DataPlace[]): DataPlace | undefined =>
-  next.find((each) => each.source === place.source && !isInView(each, former.places));
+/** Compares what a replica finds at the target of each mount before and after a change. */
+export function* changesOf(former: readonly DataPlace[], places: readonly Place[]): Iterable<Change> {
+  const isKept = (place: DataPlace, among: readonly DataPlace[]): boolean => {
+    const around = placeAround(place.target, among);
+    return around !== undefined && showSameFiles(place, around);
+  };
+  const isNewVolume = ({ holds, source }: Place): boolean =>
+    holds === "local" && !former.some((each) => each.source === source);
+  const added = places.filter((next) => !former.some((place) => showSameFiles(place, next)));
+  for (const place of former) {
+    const moved = isKept(place, places) ? undefined : added.find(({ source }) => source === place.source);
+    // A volume without a name in a mount that stays is meant to hide files, such as node_modules.
+    const hidesFiles = (next: Place): boolean => keepsWrites(next) && !(next.isUnnamed && isKept(place, places));
+    const inner = places.filter((next) => placeAround(next.target, former) === place && hidesFiles(next));
+    if (moved !== undefined) yield { place, next: moved, kind: "other" };
+    else
+      for (const next of new Set([placeAround(place.target, places) ?? [], inner].flat())) {
+        const isProvided = isNewVolume(next) && !place.isShared;
+        if (showSameFiles(place, next)) {
+          if (isProvided) yield { place, next, kind: "renamed" };
+        } else if (next.holds !== "none") yield { place, next, kind: isProvided ? "replaced" : "other" };
+      }
+  }
+}

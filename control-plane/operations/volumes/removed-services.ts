@@ -31,13 +31,16 @@ const removalId = (stack: string, dataName: string): string => `${stack}//${data
 export const removedWith = (tx: ReadTx, stack: string, dataName: string): RemovedService | undefined =>
   tx.get("declaration", removalId(stack, dataName))?.removed;
 
+export const removedFrom = (tx: ReadTx, stack: string): RemovedService[] =>
+  [...tx.all("declaration")].flatMap((declaration) => (declaration.stack === stack && declaration.removed) || []);
+
 /** The other services of a stack with volumes without a name are recorded too, so that they don't count as new when they return. */
 export const recordRemoval = (tx: Tx, service: Service, at: number): void => {
   const [stack, dataName] = [stackOf(service), dataNameOfService(service)];
   const id = removalId(stack, dataName);
   const before = tx.get("declaration", id);
   // A service that has never run does not know the volumes of its image.
-  const former = asFormer({ ...service, data: withPaths(service.data, before?.removed?.imageVolumes ?? []) });
+  const former = asFormer(tx, { ...service, data: withPaths(service.data, before?.removed?.imageVolumes ?? []) });
   const isNeeded = former.places.length > 0 || (stack !== "" && volumesByDataName(tx, stack).size > 0);
   if (!isNeeded && before === undefined) return;
   const removed = { ...former, dataName, repository: repositoryOf(service), fingerprint: fingerprintOf(service), at };
