@@ -1,11 +1,11 @@
 // Whether a replica is missing from its service, and for how long it is worth waiting for. budget.ts counts the answers.
 
 import { type Service, type Task, TaskState } from "#proto/gen/types.ts";
-import { isInProgress, isJob } from "#proto/model/service.ts";
+import { isInProgress, isJob, shownStatusOf } from "#proto/model/service.ts";
 import { changedAt, createdAt, isAssigned, isStoppedForBackup, observed } from "#proto/model/task.ts";
 import { type ClassifiedSlot, findsNoNode } from "./classify.ts";
 import type { View } from "./pass.ts";
-import { updateConfigOf, updateStateOf } from "./rollout/status.ts";
+import { updateConfigOf } from "./rollout/status.ts";
 import { isCanarySlot, isFinal } from "./slot.ts";
 
 /** A replica is broken when it has not served for this time, plus the start period of its health check. */
@@ -75,7 +75,8 @@ const dueSince = ({ tx, ctx }: Moment, task: Task): number => {
 
 /** A task is on probation if its slot has just failed, or if it has the version that an update is trying. */
 const probationOf = ({ service, ctx }: Moment, slot: ClassifiedSlot): Absence | undefined => {
-  const updatedSince = isInProgress(updateStateOf(service)) ? service.updateStatus!.startedAt : Infinity;
+  const status = shownStatusOf(service);
+  const updatedSince = status !== undefined && isInProgress(status.state) ? status.startedAt : Infinity;
   const isSuspect = (task: Task): boolean =>
     task.downSince !== undefined || (createdAt(task) >= updatedSince && slot.current.includes(task));
   if (!slot.serving.every(isSuspect)) return undefined;

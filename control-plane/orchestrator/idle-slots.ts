@@ -8,15 +8,16 @@
 import { sameData } from "#base/same-data.ts";
 import type { Tx } from "#control-plane/state/types.ts";
 import { type Service, type Task, TaskState } from "#proto/gen/types.ts";
-import { isGlobal, isJob } from "#proto/model/service.ts";
+import { isGlobal, isJob, isUnfinished } from "#proto/model/service.ts";
 import { isWanted } from "#proto/model/task.ts";
 import { type ClassifiedSlot, serves } from "./classify.ts";
 import type { Planned } from "./orchestrate-service.ts";
-import type { IdleKind, OmittedSlots, Pass } from "./pass.ts";
+import type { IdleKind, OmittedSlots, View } from "./pass.ts";
+import { isPastTrial } from "./rollout/advance.ts";
 import { isTied } from "./rollout/batch.ts";
-import { isRotating } from "./rollout/interim-rotation.ts";
+import { rotationView } from "./rollout/rotation.ts";
 import { isUpdating, updateConfigOf } from "./rollout/status.ts";
-import { isPastTrial } from "./rollout/update.ts";
+import { isProceeding } from "./rollout/update.ts";
 import { hasToAdopt, isOccupied, isOutdated, slotsOf } from "./slot.ts";
 
 /** All that decisions about a slot depend on, except for its tasks, their nodes and the time. */
@@ -25,21 +26,21 @@ const settingsOf = (tx: Tx, service: Service): unknown => ({
   version: service.specVersion,
   data: service.data,
   update: isUpdating(service) ? { ...service.updateStatus, message: "", progressAt: 0 } : undefined,
-  rotation: service.interimRotation,
+  rotation: service.rotation && { ...service.rotation.status, message: "", progressAt: 0 },
+  isProceeding: isProceeding(service),
   updateConfig: updateConfigOf(service),
   history: tx.cluster()?.spec?.taskHistory,
   ingress: tx.ingressNetwork()?.id,
 });
 
 /** Undefined if the slot is not idle. `isUpToDate`: no update is in progress or due. */
-const kindOf = (pass: Pass, slot: ClassifiedSlot, isUpToDate: boolean): IdleKind | undefined => {
+const kindOf = (pass: View, slot: ClassifiedSlot, isUpToDate: boolean): IdleKind | undefined => {
   const task = slot.working[0] ?? slot.starting[0];
   if (task?.desiredState !== TaskState.TASK_RUNNING || slot.tasks.length - slot.ended.length > 1) return undefined;
   if (task.isCanary || task.downSince !== undefined) return undefined;
-  if (!isOutdated(slot) && hasToAdopt(pass.service, task)) return undefined;
+  if (!isOutdated(slot) && hasToAdopt(pass, task)) return undefined;
   if (slot.tasks.some(({ id }) => pass.imageWaits?.has(id))) return undefined;
-  // The kinds don't tell which slots an interim rotation has reached.
-  if (isRotating(pass.service) || (isTied(task) && isOutdated(slot))) return undefined;
+  if (isTied(task) && isOutdated(slot)) return undefined;
   if (serves(slot) && isPastTrial(pass, slot)) return isOutdated(slot) ? "outdated" : "current";
   return isUpToDate && slot.tasks.length === 1 && task.moveTo === "" ? "new" : undefined;
 };
@@ -100,8 +101,12 @@ export class ServiceSlots implements OmittedSlots {
     for (const { slot } of tx.writtenTasksOf(service.id)) busy.add(slot);
     const slots = [...pass.slots().values()];
     const isUpToDate = !isUpdating(service) && !tx.isWritten("service", service.id) && !slots.some(isOutdated);
-    for (const slot of slots) {
-      const kind = busy.has(slot.number) ? undefined : kindOf(pass, slot, isUpToDate);
+    const isRotating = isUnfinished(service.rotation?.status) && !isProceeding(service);
+    // The kinds can tell the progress of only one rollout.
+    if (isRotating && !isUpToDate) return;
+    const view = isRotating ? rotationView(pass, service) : pass;
+    for (const slot of view.slots().values()) {
+      const kind = busy.has(slot.number) ? undefined : kindOf(view, slot, isUpToDate && !isRotating);
       if (kind === undefined) continue;
       this.counts[kind]++;
       for (const { id } of slot.starting) this.starting.add(id);

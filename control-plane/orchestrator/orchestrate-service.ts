@@ -19,13 +19,13 @@ import { orphanTasks, reapHistory, reapRemoved } from "./reap.ts";
 import { REASONS } from "./reasons/reasons.ts";
 import { reclaim } from "./reasons/reclaim.ts";
 import { restart } from "./reasons/restart.ts";
-import { rotation } from "./reasons/rotation.ts";
+import { rotation, signalRotated } from "./reasons/rotation.ts";
 import { scale } from "./reasons/scale.ts";
 import { update } from "./reasons/update.ts";
 import type { Wish } from "./reasons/wish.ts";
 import { endCanary, runCanary } from "./rollout/canary.ts";
 import { awaitDependencies } from "./rollout/dependencies.ts";
-import { advanceRotation } from "./rollout/interim-rotation.ts";
+import { advanceRotation } from "./rollout/rotation.ts";
 import { updateAcceptsWhileStarting } from "./rollout/starting-dependencies.ts";
 import { advanceUpdate } from "./rollout/update.ts";
 import { slotOf } from "./slot.ts";
@@ -69,7 +69,7 @@ const makePlannedChanges = (pass: Pass): ReadonlySet<number> => {
   const evictions = others.filter(isWish).filter(({ tasks, startsFirst }) => tasks.length > 0 && !startsFirst);
   const evicted = new Set(evictions.map(({ slot }) => slot));
   const updates = [...update(pass, advanceUpdate(pass, evicted), evicted)];
-  const all = [...others, ...updates, ...rotation(advanceRotation(pass, evicted))];
+  const all = [...others, ...signalRotated(pass), ...updates, ...rotation(pass, advanceRotation(pass, evicted))];
   const bySlot = Map.groupBy(all, (said) => (isWish(said) ? said.slot.number : said.task.slot));
   for (const slot of pass.slots().values())
     if (hasLeftovers(slot) && !bySlot.has(slot.number)) bySlot.set(slot.number, []);

@@ -36,6 +36,8 @@ export type View = {
   /** By the id of the running task that should be replaced. */
   readonly imageWaits?: ReadonlyMap<string, ImageWait>;
   readonly omitted: OmittedSlots;
+  /** The status and the outdated tasks are those of a rotation, see rollout/rotation.ts. */
+  readonly isRotation?: true;
   /** The service's tasks in all other slots, including writes of this run. */
   tasks(): readonly Task[];
   /** The same tasks, grouped by slot. */

@@ -2,6 +2,7 @@
 
 import { sameData } from "#base/same-data.ts";
 import { avoids } from "#control-plane/scheduler/anti-affinity.ts";
+import { withRotatedSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import {
   type FileReference,
@@ -58,6 +59,12 @@ export const slotsOf = (service: ServiceInState, tasks: readonly Task[]): Map<nu
 /** A user has asked for another attempt. The failed task only stays for its log. */
 export const RETRIED: TaskReason = { code: "retry", text: "the stack was deployed again" };
 
+/** A rotation changes no revision, so updates compare a task as if it had the present values. */
+export const asRotated = ({ tx, service }: ServiceInState, task: Task): Task => {
+  const spec = task.spec && withRotatedSecrets(tx, service, task.spec);
+  return spec === task.spec ? task : { ...task, spec };
+};
+
 /**
  * Checks whether a task matches the service's current spec. Usually the versions are equal. After a rollback the
  * service has a new version, but tasks that were never updated already have the wanted spec, so the specs are compared
@@ -67,8 +74,9 @@ export const isCurrent = ({ tx, service }: ServiceInState, task: Task): boolean 
   if (task.stopReason?.code === RETRIED.code) return false;
   if (service.runs !== undefined) return task.specVersion >= service.runs.specVersion;
   if (task.specVersion === service.specVersion) return true;
+  const rotated = asRotated({ tx, service }, task);
   return (
-    (sameSpec(task.spec, service.spec?.task) || canAdopt({ tx, service }, task)) &&
+    (sameSpec(rotated.spec, service.spec?.task) || canAdopt({ tx, service }, rotated)) &&
     hasWantedPorts(service, task, tx.ingressNetwork()?.id)
   );
 };
@@ -109,8 +117,17 @@ export const withNewFiles = (spec: TaskSpec, wanted: TaskSpec): TaskSpec => {
 };
 
 /** A task that keeps running after a change of its service gets the new constraints and versions of files. */
-export const hasToAdopt = (service: Service, task: Task): boolean =>
-  isLive(task) && task.specVersion !== service.specVersion && !sameSpec(task.spec, service.spec?.task);
+export const hasToAdopt = (target: ServiceInState, task: Task): boolean =>
+  isLive(task) &&
+  task.specVersion !== target.service.specVersion &&
+  !sameSpec(asRotated(target, task).spec, target.service.spec?.task);
+
+/** The service's spec for such a task. It keeps the secrets that only a restart can replace. */
+export const adoptedSpec = ({ spec }: Service, task: Task): TaskSpec => {
+  const wanted = withoutLiveSettings(spec!.task)!;
+  const { secrets } = withNewFiles(task.spec!, wanted).container!;
+  return { ...wanted, container: { ...wanted.container!, secrets } };
+};
 
 /** The task's spec, with the wanted `userns` if that only names what the task has by default. */
 const withUsernsMode = ({ spec, userNamespace }: Task, wanted: TaskSpec): TaskSpec => {

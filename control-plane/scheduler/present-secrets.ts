@@ -5,7 +5,7 @@ import { isSameName } from "#base/text/same-name.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { FileReference, Service, ServiceSpec, TaskSpec } from "#proto/gen/types.ts";
 import { stableSpecOf, withSecretIds } from "#proto/model/revision.ts";
-import { isJob } from "#proto/model/service.ts";
+import { isJob, isUnfinished } from "#proto/model/service.ts";
 
 type Files = Pick<ReadTx, "get" | "fileByName">;
 
@@ -52,9 +52,27 @@ export const withOwnSecrets = (tx: Files, service: Service, spec: ServiceSpec): 
 export const formerSecretsOf = (tx: Files, spec: TaskSpec | undefined): string[] =>
   spec?.container?.secrets.flatMap((secret) => (isFormer(tx, secret) ? secret.name : [])) ?? [];
 
-/** One of them whose present value has come with a deployment, and belongs to its release. */
-export const redeployedSecretOf = (tx: Files, spec: TaskSpec | undefined): string | undefined =>
-  formerSecretsOf(tx, spec).find((name) => tx.fileByName("secret", name)?.former !== undefined);
+/** A value that a deployment has replaced is left to the update, unless a rotation is restarting the replicas. */
+const isRotated = (tx: Files, service: Service, secret: FileReference): boolean => {
+  const present = isFormer(tx, secret) ? tx.fileByName("secret", secret.name) : undefined;
+  if (present === undefined || service.spec!.task!.container!.secrets.some(({ id }) => id === secret.id)) return false;
+  return present.former === undefined || isUnfinished(service.rotation?.status);
+};
+
+/** The name of a secret of which a task of the service has a rotated version. */
+export const rotatedSecretOf = (tx: Files, service: Service, spec: TaskSpec | undefined): string | undefined =>
+  spec?.container?.secrets.find((secret) => isRotated(tx, service, secret))?.name;
+
+/** The spec of a task after the rotations of its secrets. The same object if there are none. */
+export const withRotatedSecrets = (tx: Files, service: Service, spec: TaskSpec): TaskSpec => {
+  if (rotatedSecretOf(tx, service, spec) === undefined) return spec;
+  const idOf = ({ name }: FileReference): string =>
+    ownVersionOf(tx, service, name) ?? tx.fileByName("secret", name)!.id;
+  const secrets = spec.container!.secrets.map((each) =>
+    isRotated(tx, service, each) ? { ...each, id: idOf(each) } : each,
+  );
+  return { ...spec, container: { ...spec.container!, secrets } };
+};
 
 /** The name of a secret that `spec` uses, that was removed, and that `current` does not use any more. */
 export const removedSecretOf = (tx: Files, spec?: TaskSpec, current?: TaskSpec): string | undefined =>

@@ -411,34 +411,10 @@ describe("a task without a node", () => {
 
 describe("the kinds of findings", () => {
   it("advise no rollback of a rotation", () => {
-    const paused = service({ isUpdating: true, update: { ...update, endedAt: 1, isPaused: true, isRotation: true } });
-    expect(findingsOf(clusterWith(paused)).map(({ command }) => command)).to.eql(["tsctl secret rotate SECRET FILE"]);
-  });
-
-  for (const [what, rotated, status, secret] of [
-    ["the secret that was rotated", true, { stable: { secretIds: ["key-2", "password-1"] } }, "password"],
-    ["the secret with which a canary has failed", false, { suspectSecret: "key" }, "key"],
-    ["no secret if several were rotated", true, { stable: { secretIds: ["key-1", "password-1"] } }, "SECRET"],
-    ["no secret if none is recorded", true, {}, "SECRET"],
-  ] as const)
-    it(`name ${what}`, () => {
-      const secrets = ["key", "password"].map((name) => ({ name, id: `${name}-2` }));
-      const updateStatus = { state: UpdateState.UPDATE_PAUSED, startedAt: 1, completedAt: 1, ...status };
-      const paused = Service.fromPartial({
-        specVersion: 2,
-        spec: { task: { container: { secrets } } },
-        rotated,
-        updateStatus,
-      });
-      const [finding] = findingsOf(clusterWith(service({ isUpdating: true, update: updateRecord(paused) })));
-      expect(finding.command).to.equal(`tsctl secret rotate ${secret} FILE`);
-    });
-
-  it("suspect the secret if a migration fails in a rotation", () => {
-    const rotation = { ...update, endedAt: 1, isPaused: true, isRotation: true };
-    const [finding] = findingsOf(clusterWith(service({ runsOnce: true, isUpdating: true, update: rotation })));
-    expect(finding.command).to.equal("tsctl secret rotate SECRET FILE");
-    expect(finding.text).to.match(/restarted replicas.*service update --force/);
+    const status = { state: UpdateState.UPDATE_PAUSED, startedAt: 1, completedAt: 1 };
+    const update = updateRecord(Service.fromPartial({ rotation: { status, secret: "key" } }));
+    const paused = service({ isUpdating: true, update, pausedRotation: { secret: "key", error: "failed", since: 1 } });
+    expect(findingsOf(clusterWith(paused)).map(({ command }) => command)).to.eql(["tsctl secret rotate key FILE"]);
   });
 
   it("advise no forced update that would skip a migration, or run nothing", () => {

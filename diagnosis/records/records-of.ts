@@ -34,10 +34,18 @@ import { writtenByService } from "#proto/model/data.ts";
 import { faultEffects, faultTarget, isAtEnd } from "#proto/model/fault.ts";
 import { componentErrors, diskWarningText, isReady, nodeAvailability, nodeRole, nodeState } from "#proto/model/node.ts";
 import { nodeName, objectName, specName, stackOf } from "#proto/model/object-names.ts";
-import { suspectSecretOf } from "#proto/model/revision.ts";
 import { routeUrl } from "#proto/model/route.ts";
 import { secretVersionsOf } from "#proto/model/secret-versions.ts";
-import { isBetweenRuns, isJob, isPaused, isRollback, modeName, replicaCounts } from "#proto/model/service.ts";
+import {
+  isBetweenRuns,
+  isJob,
+  isPaused,
+  isRollback,
+  modeName,
+  replicaCounts,
+  shownStatusOf,
+  showsRotation,
+} from "#proto/model/service.ts";
 import { hasEnded, isAssigned, isRunning, isStandalone, isUnhealthy, observed, statusTime } from "#proto/model/task.ts";
 import { PROGRAM_ENDED, withoutTaskPrefix } from "#proto/model/task-error.ts";
 import { shownReason } from "#proto/model/task-reasons.ts";
@@ -124,19 +132,16 @@ const policyText = ({ parallelism, order, failureAction }: UpdateConfig): string
   ].join(", ");
 
 export const updateRecord = (service: Service) => {
-  const { spec, previousSpec, updateStatus, rotated } = service;
+  const { spec, previousSpec } = service;
+  const [updateStatus, rotated] = [shownStatusOf(service), showsRotation(service)];
   if (!updateStatus?.startedAt) return null;
   const { state, startedAt, completedAt, message } = updateStatus;
   const config = isRollback(state) ? spec?.rollback : spec?.update;
-  const secret = suspectSecretOf(service);
   return {
     /** Whether it restores the settings from before an update. */
     isRollback: isRollback(state),
-    /** Set if it changes only versions of secrets, which a rollback does not undo. */
-    ...(rotated && { isRotation: true }),
-    ...(updateStatus.suspectSecret && { hasSuspectSecret: true }),
-    /** The name of the rotated or suspect secret, if there is only one. */
-    ...(secret && { secret }),
+    /** Set if it is the rotation of a secret, which a rollback does not undo. */
+    ...(rotated && { isRotation: true, secret: service.rotation!.secret }),
     /** The image before the update. Empty for rollbacks. */
     from: isRollback(state) ? "" : ((rotated ? spec : previousSpec)?.task?.container?.image ?? ""),
     to: spec?.task?.container?.image ?? "",
@@ -237,14 +242,16 @@ export const serviceRecord = (service: Service, view: ServiceView) => ({
   ...(separatesWriters(service) && { separatesWriters: true }),
   /** Its update is held back, and its stable revision needs this secret. */
   ...(view.rollout?.removedSecret && { removedSecret: view.rollout.removedSecret }),
-  /** Set if its replicas get no rotated secret while its update waits. `since` is in ms. */
-  ...(service.interimRotation?.failure && {
-    pausedRotation: {
-      error: service.interimRotation.failure,
-      since: service.interimRotation.startedAt,
-      secret: service.interimRotation.secret,
-    },
-  }),
+  /** Set if the rotation of a secret is paused. `since` is in ms. */
+  ...(service.rotation &&
+    isPaused(service.rotation.status!.state) && {
+      pausedRotation: {
+        error: service.rotation.status!.message,
+        since: service.rotation.status!.completedAt,
+        secret: service.rotation.secret,
+        ...(service.rotation.status!.resumeMessage !== undefined && { resumes: true }),
+      },
+    }),
   /** Why its update can't be rolled back now, and what helps. */
   ...(view.rollbackRefusal && { rollbackRefusal: view.rollbackRefusal }),
   /** Set if the node with these volumes was removed. `at` is in ms. */

@@ -20,7 +20,7 @@ import { withTaskDefaults } from "#engine-api/translate/swarm.ts";
 import { taskToDocker } from "#engine-api/translate/tasks.ts";
 import type { Network, RegistryAuthList, Service, ServiceSpec, Task } from "#proto/gen/types.ts";
 import { registryOf } from "#proto/model/image.ts";
-import { updateState } from "#proto/model/service.ts";
+import { shownStatusOf, updateState } from "#proto/model/service.ts";
 import { isStandalone } from "#proto/model/task.ts";
 import { apiFilters } from "#specs/filters.ts";
 
@@ -55,8 +55,9 @@ const findService = (api: Api, ref: string): Promise<Service> =>
  * The managers keep the status if no task is replaced, as in scaling, so it is left out here once the service has changed again.
  */
 const withoutFormerUpdate = (service: Service): Service => {
-  const isFormer = updateState(service) === "completed" && service.meta!.updatedAt > service.updateStatus!.completedAt;
-  return isFormer ? { ...service, updateStatus: undefined } : service;
+  const isFormer =
+    updateState(service) === "completed" && service.meta!.updatedAt > shownStatusOf(service)!.completedAt;
+  return isFormer ? { ...service, updateStatus: undefined, rotation: undefined } : service;
 };
 
 /** The credentials for the registry of the service's image, if the client sends any. */

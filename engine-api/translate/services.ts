@@ -21,7 +21,7 @@ import {
   type UpdateConfig,
 } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
-import { isJob, replicaCounts, updateState } from "#proto/model/service.ts";
+import { isJob, replicaCounts, shownStatusOf, updateState } from "#proto/model/service.ts";
 import { isDefaultNetwork } from "#specs/container/links.ts";
 import { ingressPorts, MODES, PROTOCOLS } from "#specs/network/ports.ts";
 import { FAILURE_ACTIONS } from "#specs/policies.ts";
@@ -165,7 +165,7 @@ const vipsToDocker = (service: Service, networks: ReadonlyMap<string, Network>):
 const updateStatusToDocker = (service: Service): object | undefined => {
   const state = updateState(service);
   if (state === undefined) return undefined;
-  const { startedAt, completedAt, message } = service.updateStatus!;
+  const { startedAt, completedAt, message } = shownStatusOf(service)!;
   const end = completedAt !== 0 && { CompletedAt: timeText(completedAt) };
   return { State: state, StartedAt: timeText(startedAt), ...end, Message: message };
 };

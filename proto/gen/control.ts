@@ -693,10 +693,6 @@ export interface ServiceRollout {
   isCanary?:
     | boolean
     | undefined;
-  /** as in UpdateStatus */
-  suspectSecret?:
-    | string
-    | undefined;
   /** the update is held back, and the stable revision needs this secret */
   removedSecret?:
     | string
@@ -709,13 +705,9 @@ export interface ServiceRollout {
   stopping?:
     | number
     | undefined;
-  /** the update waits for a migration, and the replicas are getting a rotated secret meanwhile. False: they have it */
-  isRotating?:
-    | boolean
-    | undefined;
-  /** why that is paused */
-  rotationFailure?:
-    | string
+  /** that of its secrets alone, while an update is unfinished or waits. Only in FollowService */
+  rotation?:
+    | ServiceRollout
     | undefined;
   /** it waits for other services, as `reasons` says */
   isWaiting?:
@@ -8546,9 +8538,6 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
     if (message.isCanary !== undefined) {
       writer.uint32(240).bool(message.isCanary);
     }
-    if (message.suspectSecret !== undefined) {
-      writer.uint32(250).string(message.suspectSecret);
-    }
     if (message.removedSecret !== undefined) {
       writer.uint32(258).string(message.removedSecret);
     }
@@ -8558,11 +8547,8 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
     if (message.stopping !== undefined) {
       writer.uint32(272).uint64(message.stopping);
     }
-    if (message.isRotating !== undefined) {
-      writer.uint32(280).bool(message.isRotating);
-    }
-    if (message.rotationFailure !== undefined) {
-      writer.uint32(290).string(message.rotationFailure);
+    if (message.rotation !== undefined) {
+      ServiceRollout.encode(message.rotation, writer.uint32(402).fork()).join();
     }
     if (message.isWaiting !== undefined) {
       writer.uint32(296).bool(message.isWaiting);
@@ -8709,14 +8695,6 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
             message.isCanary = reader.bool();
             continue;
           }
-          case 31: {
-            if (tag !== 250) {
-              break;
-            }
-
-            message.suspectSecret = reader.string();
-            continue;
-          }
           case 32: {
             if (tag !== 258) {
               break;
@@ -8741,20 +8719,12 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
             message.stopping = longToNumber(reader.uint64());
             continue;
           }
-          case 35: {
-            if (tag !== 280) {
+          case 50: {
+            if (tag !== 402) {
               break;
             }
 
-            message.isRotating = reader.bool();
-            continue;
-          }
-          case 36: {
-            if (tag !== 290) {
-              break;
-            }
-
-            message.rotationFailure = reader.string();
+            message.rotation = ServiceRollout.decode(reader, reader.uint32());
             continue;
           }
           case 37: {
@@ -8824,12 +8794,12 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
     message.restarts = object.restarts ?? 0;
     message.progress = object.progress ?? undefined;
     message.isCanary = object.isCanary ?? undefined;
-    message.suspectSecret = object.suspectSecret ?? undefined;
     message.removedSecret = object.removedSecret ?? undefined;
     message.outdated = object.outdated ?? undefined;
     message.stopping = object.stopping ?? undefined;
-    message.isRotating = object.isRotating ?? undefined;
-    message.rotationFailure = object.rotationFailure ?? undefined;
+    message.rotation = (object.rotation !== undefined && object.rotation !== null)
+      ? ServiceRollout.fromPartial(object.rotation)
+      : undefined;
     message.isWaiting = object.isWaiting ?? undefined;
     message.awaitsRemoval = object.awaitsRemoval ?? undefined;
     message.acceptedWait = object.acceptedWait ?? undefined;

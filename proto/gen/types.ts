@@ -1446,10 +1446,6 @@ export interface UpdateStatus {
   canary?:
     | CanaryStatus
     | undefined;
-  /** while it is paused: its canary has failed with a version of this secret that replicas lack */
-  suspectSecret?:
-    | string
-    | undefined;
   /**
    * Present if it was paused only because a replacement had no node or address: the message with which it continues by itself.
    * It stays while the update continues.
@@ -1457,7 +1453,7 @@ export interface UpdateStatus {
   resumeMessage?:
     | string
     | undefined;
-  /** while an update is in progress or paused */
+  /** what the service was like when the update began. Rollbacks have none */
   stable?:
     | StableRevision
     | undefined;
@@ -1539,7 +1535,7 @@ export interface Revision {
 export interface StableRevision {
   /** equal to that of the service if the update only replaces tasks that had missed this revision */
   specVersion: number;
-  /** with `rotated`: its versions of the secrets, in the order of the spec */
+  /** only control-plane/state/migrations/012-rollouts.ts reads it */
   secretIds: string[];
   /** its tasks have done their work, and must not run again */
   isMigration: boolean;
@@ -1633,10 +1629,6 @@ export interface Service {
   acceptsWhileStarting?:
     | boolean
     | undefined;
-  /** Its last update has changed only versions of secrets. `previous_spec` is then an earlier release, which does not undo it. */
-  rotated?:
-    | boolean
-    | undefined;
   /** the new volumes are not saved until the next update that replaces or stops its tasks */
   lostData?:
     | LostData
@@ -1646,30 +1638,32 @@ export interface Service {
   autoscaleStatus?:
     | AutoscaleStatus
     | undefined;
-  /** the rollback of a stack has given a migration this spec_version, which must not run */
+  /** a rollback has given a migration this spec_version, which must not run */
   skippedVersion?: number | undefined;
-  unpromoted?:
-    | Unpromoted
-    | undefined;
-  /** Migrations: `previous_spec` has completed, or `spec` had completed before a rollback brought it back. */
-  previousCompleted?: boolean | undefined;
-  completedBefore?:
-    | boolean
-    | undefined;
-  /** `spec` is a new release whose migrations have not completed yet */
-  awaitsMigration?: boolean | undefined;
+  unpromoted?: Unpromoted | undefined;
   undone?: UndoneMigration | undefined;
   formerNodes?: FormerNodes | undefined;
-  awaitedCopies?: AwaitedCopies | undefined;
-  awaitedUpdates?: AwaitedUpdates | undefined;
-  abandonedMigrations?: AbandonedMigrations | undefined;
-  interimRotation?:
-    | InterimRotation
+  awaitedCopies?:
+    | AwaitedCopies
     | undefined;
-  /** migrations: `spec` had not completed before its secrets were rotated */
+  /** present until its dependencies have let `spec` pass */
+  awaited?: AwaitedChanges | undefined;
+  data?:
+    | ReplicaData
+    | undefined;
+  /** the last one */
+  rotation?:
+    | Rotation
+    | undefined;
+  /** Only control-plane/state/migrations/012-rollouts.ts reads these. */
+  rotated?: boolean | undefined;
+  previousCompleted?: boolean | undefined;
+  completedBefore?: boolean | undefined;
+  awaitsMigration?: boolean | undefined;
+  awaitedUpdates?: AwaitedUpdates | undefined;
+  interimRotation?: InterimRotation | undefined;
   rotatedBeforeCompletion?: boolean | undefined;
   triedSecrets?: TriedSecrets | undefined;
-  data?: ReplicaData | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1682,43 +1676,49 @@ export interface ReplicaData {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** The rotated versions of secrets with a signal that a migration tries before running containers get them. */
-export interface TriedSecrets {
-  ids: string[];
-  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
-}
-
-/** While an update waits for a migration, the replicas get rotated secrets with the versions that they have. */
-export interface InterimRotation {
-  /** ms */
-  startedAt: number;
-  /** why it is paused */
-  failure: string;
-  /** the name of the secret that was rotated last */
+/** Gives the replicas the present values of their secrets, with the revisions that they have. */
+export interface Rotation {
+  status:
+    | UpdateStatus
+    | undefined;
+  /** the name of the one that was rotated last */
   secret: string;
-  /** they were down before, so their failures say nothing about the value */
+  /** they were down beside a candidate, so their failures say nothing about the value */
   downSlots: number[];
-  /** it begins again if a node returns with a former value */
-  isOver: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** The migrations that were given up while an update waited for them. The cause of each is "rollback", "scale" or "removal". */
-export interface AbandonedMigrations {
+/** The changes of dependencies for which a new version has waited, by the names of these services. */
+export interface AwaitedChanges {
+  /** those that were given up: by a "rollback", a "scale" to 0 or a "removal" */
   causes: { [key: string]: string };
+  pending: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-export interface AbandonedMigrations_CausesEntry {
+export interface AwaitedChanges_CausesEntry {
   key: string;
   value: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** The names of the services whose updates a new version of a migration waits for. */
+/** Former shapes of the two messages above. */
+export interface TriedSecrets {
+  ids: string[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface InterimRotation {
+  startedAt: number;
+  failure: string;
+  secret: string;
+  downSlots: number[];
+  isOver: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 export interface AwaitedUpdates {
   services: string[];
-  /** those of them that need another update before the migration runs */
   rolledBack: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -1906,6 +1906,8 @@ export interface FilesStatus {
   specVersion: number;
   /** why that has failed */
   error: string;
+  /** the versions of the secrets among them, which a rotation changes within a spec_version */
+  secretIds: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -13840,9 +13842,6 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
     if (message.canary !== undefined) {
       CanaryStatus.encode(message.canary, writer.uint32(50).fork()).join();
     }
-    if (message.suspectSecret !== undefined) {
-      writer.uint32(58).string(message.suspectSecret);
-    }
     if (message.resumeMessage !== undefined) {
       writer.uint32(66).string(message.resumeMessage);
     }
@@ -13927,14 +13926,6 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
             message.canary = CanaryStatus.decode(reader, reader.uint32());
             continue;
           }
-          case 7: {
-            if (tag !== 58) {
-              break;
-            }
-
-            message.suspectSecret = reader.string();
-            continue;
-          }
           case 8: {
             if (tag !== 66) {
               break;
@@ -14004,7 +13995,6 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
     message.canary = (object.canary !== undefined && object.canary !== null)
       ? CanaryStatus.fromPartial(object.canary)
       : undefined;
-    message.suspectSecret = object.suspectSecret ?? undefined;
     message.resumeMessage = object.resumeMessage ?? undefined;
     message.stable = (object.stable !== undefined && object.stable !== null)
       ? StableRevision.fromPartial(object.stable)
@@ -15170,9 +15160,6 @@ export const Service: MessageFns<Service> = {
     if (message.acceptsWhileStarting !== undefined) {
       writer.uint32(120).bool(message.acceptsWhileStarting);
     }
-    if (message.rotated !== undefined) {
-      writer.uint32(240).bool(message.rotated);
-    }
     if (message.lostData !== undefined) {
       LostData.encode(message.lostData, writer.uint32(250).fork()).join();
     }
@@ -15188,15 +15175,6 @@ export const Service: MessageFns<Service> = {
     if (message.unpromoted !== undefined) {
       Unpromoted.encode(message.unpromoted, writer.uint32(282).fork()).join();
     }
-    if (message.previousCompleted !== undefined) {
-      writer.uint32(288).bool(message.previousCompleted);
-    }
-    if (message.completedBefore !== undefined) {
-      writer.uint32(296).bool(message.completedBefore);
-    }
-    if (message.awaitsMigration !== undefined) {
-      writer.uint32(304).bool(message.awaitsMigration);
-    }
     if (message.undone !== undefined) {
       UndoneMigration.encode(message.undone, writer.uint32(362).fork()).join();
     }
@@ -15206,11 +15184,29 @@ export const Service: MessageFns<Service> = {
     if (message.awaitedCopies !== undefined) {
       AwaitedCopies.encode(message.awaitedCopies, writer.uint32(562).fork()).join();
     }
+    if (message.awaited !== undefined) {
+      AwaitedChanges.encode(message.awaited, writer.uint32(578).fork()).join();
+    }
+    if (message.data !== undefined) {
+      ReplicaData.encode(message.data, writer.uint32(610).fork()).join();
+    }
+    if (message.rotation !== undefined) {
+      Rotation.encode(message.rotation, writer.uint32(618).fork()).join();
+    }
+    if (message.rotated !== undefined) {
+      writer.uint32(240).bool(message.rotated);
+    }
+    if (message.previousCompleted !== undefined) {
+      writer.uint32(288).bool(message.previousCompleted);
+    }
+    if (message.completedBefore !== undefined) {
+      writer.uint32(296).bool(message.completedBefore);
+    }
+    if (message.awaitsMigration !== undefined) {
+      writer.uint32(304).bool(message.awaitsMigration);
+    }
     if (message.awaitedUpdates !== undefined) {
       AwaitedUpdates.encode(message.awaitedUpdates, writer.uint32(570).fork()).join();
-    }
-    if (message.abandonedMigrations !== undefined) {
-      AbandonedMigrations.encode(message.abandonedMigrations, writer.uint32(578).fork()).join();
     }
     if (message.interimRotation !== undefined) {
       InterimRotation.encode(message.interimRotation, writer.uint32(586).fork()).join();
@@ -15220,9 +15216,6 @@ export const Service: MessageFns<Service> = {
     }
     if (message.triedSecrets !== undefined) {
       TriedSecrets.encode(message.triedSecrets, writer.uint32(602).fork()).join();
-    }
-    if (message.data !== undefined) {
-      ReplicaData.encode(message.data, writer.uint32(610).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -15368,14 +15361,6 @@ export const Service: MessageFns<Service> = {
             message.acceptsWhileStarting = reader.bool();
             continue;
           }
-          case 30: {
-            if (tag !== 240) {
-              break;
-            }
-
-            message.rotated = reader.bool();
-            continue;
-          }
           case 31: {
             if (tag !== 250) {
               break;
@@ -15416,30 +15401,6 @@ export const Service: MessageFns<Service> = {
             message.unpromoted = Unpromoted.decode(reader, reader.uint32());
             continue;
           }
-          case 36: {
-            if (tag !== 288) {
-              break;
-            }
-
-            message.previousCompleted = reader.bool();
-            continue;
-          }
-          case 37: {
-            if (tag !== 296) {
-              break;
-            }
-
-            message.completedBefore = reader.bool();
-            continue;
-          }
-          case 38: {
-            if (tag !== 304) {
-              break;
-            }
-
-            message.awaitsMigration = reader.bool();
-            continue;
-          }
           case 45: {
             if (tag !== 362) {
               break;
@@ -15464,20 +15425,68 @@ export const Service: MessageFns<Service> = {
             message.awaitedCopies = AwaitedCopies.decode(reader, reader.uint32());
             continue;
           }
+          case 72: {
+            if (tag !== 578) {
+              break;
+            }
+
+            message.awaited = AwaitedChanges.decode(reader, reader.uint32());
+            continue;
+          }
+          case 76: {
+            if (tag !== 610) {
+              break;
+            }
+
+            message.data = ReplicaData.decode(reader, reader.uint32());
+            continue;
+          }
+          case 77: {
+            if (tag !== 618) {
+              break;
+            }
+
+            message.rotation = Rotation.decode(reader, reader.uint32());
+            continue;
+          }
+          case 30: {
+            if (tag !== 240) {
+              break;
+            }
+
+            message.rotated = reader.bool();
+            continue;
+          }
+          case 36: {
+            if (tag !== 288) {
+              break;
+            }
+
+            message.previousCompleted = reader.bool();
+            continue;
+          }
+          case 37: {
+            if (tag !== 296) {
+              break;
+            }
+
+            message.completedBefore = reader.bool();
+            continue;
+          }
+          case 38: {
+            if (tag !== 304) {
+              break;
+            }
+
+            message.awaitsMigration = reader.bool();
+            continue;
+          }
           case 71: {
             if (tag !== 570) {
               break;
             }
 
             message.awaitedUpdates = AwaitedUpdates.decode(reader, reader.uint32());
-            continue;
-          }
-          case 72: {
-            if (tag !== 578) {
-              break;
-            }
-
-            message.abandonedMigrations = AbandonedMigrations.decode(reader, reader.uint32());
             continue;
           }
           case 73: {
@@ -15502,14 +15511,6 @@ export const Service: MessageFns<Service> = {
             }
 
             message.triedSecrets = TriedSecrets.decode(reader, reader.uint32());
-            continue;
-          }
-          case 76: {
-            if (tag !== 610) {
-              break;
-            }
-
-            message.data = ReplicaData.decode(reader, reader.uint32());
             continue;
           }
         }
@@ -15562,7 +15563,6 @@ export const Service: MessageFns<Service> = {
     message.portsByAddress = object.portsByAddress ?? undefined;
     message.imagePlatforms = object.imagePlatforms?.map((e) => PlatformList.fromPartial(e)) || [];
     message.acceptsWhileStarting = object.acceptsWhileStarting ?? undefined;
-    message.rotated = object.rotated ?? undefined;
     message.lostData = (object.lostData !== undefined && object.lostData !== null)
       ? LostData.fromPartial(object.lostData)
       : undefined;
@@ -15574,9 +15574,6 @@ export const Service: MessageFns<Service> = {
     message.unpromoted = (object.unpromoted !== undefined && object.unpromoted !== null)
       ? Unpromoted.fromPartial(object.unpromoted)
       : undefined;
-    message.previousCompleted = object.previousCompleted ?? undefined;
-    message.completedBefore = object.completedBefore ?? undefined;
-    message.awaitsMigration = object.awaitsMigration ?? undefined;
     message.undone = (object.undone !== undefined && object.undone !== null)
       ? UndoneMigration.fromPartial(object.undone)
       : undefined;
@@ -15586,11 +15583,21 @@ export const Service: MessageFns<Service> = {
     message.awaitedCopies = (object.awaitedCopies !== undefined && object.awaitedCopies !== null)
       ? AwaitedCopies.fromPartial(object.awaitedCopies)
       : undefined;
+    message.awaited = (object.awaited !== undefined && object.awaited !== null)
+      ? AwaitedChanges.fromPartial(object.awaited)
+      : undefined;
+    message.data = (object.data !== undefined && object.data !== null)
+      ? ReplicaData.fromPartial(object.data)
+      : undefined;
+    message.rotation = (object.rotation !== undefined && object.rotation !== null)
+      ? Rotation.fromPartial(object.rotation)
+      : undefined;
+    message.rotated = object.rotated ?? undefined;
+    message.previousCompleted = object.previousCompleted ?? undefined;
+    message.completedBefore = object.completedBefore ?? undefined;
+    message.awaitsMigration = object.awaitsMigration ?? undefined;
     message.awaitedUpdates = (object.awaitedUpdates !== undefined && object.awaitedUpdates !== null)
       ? AwaitedUpdates.fromPartial(object.awaitedUpdates)
-      : undefined;
-    message.abandonedMigrations = (object.abandonedMigrations !== undefined && object.abandonedMigrations !== null)
-      ? AbandonedMigrations.fromPartial(object.abandonedMigrations)
       : undefined;
     message.interimRotation = (object.interimRotation !== undefined && object.interimRotation !== null)
       ? InterimRotation.fromPartial(object.interimRotation)
@@ -15598,9 +15605,6 @@ export const Service: MessageFns<Service> = {
     message.rotatedBeforeCompletion = object.rotatedBeforeCompletion ?? undefined;
     message.triedSecrets = (object.triedSecrets !== undefined && object.triedSecrets !== null)
       ? TriedSecrets.fromPartial(object.triedSecrets)
-      : undefined;
-    message.data = (object.data !== undefined && object.data !== null)
-      ? ReplicaData.fromPartial(object.data)
       : undefined;
     return message;
   },
@@ -15689,6 +15693,306 @@ export const ReplicaData: MessageFns<ReplicaData> = {
     const message = createBaseReplicaData();
     message.name = object.name ?? "";
     message.imageVolumes = object.imageVolumes?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseRotation(): Rotation {
+  return { status: undefined, secret: "", downSlots: [] };
+}
+
+export const Rotation: MessageFns<Rotation> = {
+  encode(message: Rotation, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.status !== undefined) {
+      UpdateStatus.encode(message.status, writer.uint32(10).fork()).join();
+    }
+    if (message.secret !== "") {
+      writer.uint32(18).string(message.secret);
+    }
+    if (message.downSlots.length !== 0) {
+      writer.uint32(26).fork();
+      for (const v of message.downSlots) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Rotation {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRotation();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.status = UpdateStatus.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.secret = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag === 24) {
+              message.downSlots.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 26) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.downSlots.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Rotation>): Rotation {
+    return Rotation.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Rotation>): Rotation {
+    const message = createBaseRotation();
+    message.status = (object.status !== undefined && object.status !== null)
+      ? UpdateStatus.fromPartial(object.status)
+      : undefined;
+    message.secret = object.secret ?? "";
+    message.downSlots = object.downSlots?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseAwaitedChanges(): AwaitedChanges {
+  return { causes: {}, pending: [] };
+}
+
+export const AwaitedChanges: MessageFns<AwaitedChanges> = {
+  encode(message: AwaitedChanges, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    globalThis.Object.entries(message.causes).forEach(([key, value]: [string, string]) => {
+      AwaitedChanges_CausesEntry.encode({ key: key as any, value }, writer.uint32(10).fork()).join();
+    });
+    for (const v of message.pending) {
+      writer.uint32(18).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AwaitedChanges {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAwaitedChanges();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            const entry1 = AwaitedChanges_CausesEntry.decode(reader, reader.uint32());
+            if (entry1.value !== undefined) {
+              message.causes[entry1.key] = entry1.value;
+            }
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.pending.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<AwaitedChanges>): AwaitedChanges {
+    return AwaitedChanges.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<AwaitedChanges>): AwaitedChanges {
+    const message = createBaseAwaitedChanges();
+    message.causes = (globalThis.Object.entries(object.causes ?? {}) as [string, string][]).reduce(
+      (acc: { [key: string]: string }, [key, value]: [string, string]) => {
+        if (value !== undefined) {
+          acc[key] = globalThis.String(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    message.pending = object.pending?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseAwaitedChanges_CausesEntry(): AwaitedChanges_CausesEntry {
+  return { key: "", value: "" };
+}
+
+export const AwaitedChanges_CausesEntry: MessageFns<AwaitedChanges_CausesEntry> = {
+  encode(message: AwaitedChanges_CausesEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== "") {
+      writer.uint32(10).string(message.key);
+    }
+    if (message.value !== "") {
+      writer.uint32(18).string(message.value);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AwaitedChanges_CausesEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAwaitedChanges_CausesEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<AwaitedChanges_CausesEntry>): AwaitedChanges_CausesEntry {
+    return AwaitedChanges_CausesEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<AwaitedChanges_CausesEntry>): AwaitedChanges_CausesEntry {
+    const message = createBaseAwaitedChanges_CausesEntry();
+    message.key = object.key ?? "";
+    message.value = object.value ?? "";
     return message;
   },
 };
@@ -15901,179 +16205,6 @@ export const InterimRotation: MessageFns<InterimRotation> = {
     message.secret = object.secret ?? "";
     message.downSlots = object.downSlots?.map((e) => e) || [];
     message.isOver = object.isOver ?? false;
-    return message;
-  },
-};
-
-function createBaseAbandonedMigrations(): AbandonedMigrations {
-  return { causes: {} };
-}
-
-export const AbandonedMigrations: MessageFns<AbandonedMigrations> = {
-  encode(message: AbandonedMigrations, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    globalThis.Object.entries(message.causes).forEach(([key, value]: [string, string]) => {
-      AbandonedMigrations_CausesEntry.encode({ key: key as any, value }, writer.uint32(10).fork()).join();
-    });
-    if (message._unknownFields !== undefined) {
-      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
-        const tag = parseInt(key, 10);
-        for (const value of values) {
-          writer.uint32(tag).raw(value);
-        }
-      }
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): AbandonedMigrations {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseAbandonedMigrations();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 1: {
-            if (tag !== 10) {
-              break;
-            }
-
-            const entry1 = AbandonedMigrations_CausesEntry.decode(reader, reader.uint32());
-            if (entry1.value !== undefined) {
-              message.causes[entry1.key] = entry1.value;
-            }
-            continue;
-          }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        const buf = reader.skip(tag & 7);
-
-        if (message._unknownFields === undefined) {
-          message._unknownFields = {};
-        }
-
-        const list = message._unknownFields[tag];
-
-        if (list === undefined) {
-          message._unknownFields[tag] = [buf];
-        } else {
-          list.push(buf);
-        }
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  create(base?: DeepPartial<AbandonedMigrations>): AbandonedMigrations {
-    return AbandonedMigrations.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<AbandonedMigrations>): AbandonedMigrations {
-    const message = createBaseAbandonedMigrations();
-    message.causes = (globalThis.Object.entries(object.causes ?? {}) as [string, string][]).reduce(
-      (acc: { [key: string]: string }, [key, value]: [string, string]) => {
-        if (value !== undefined) {
-          acc[key] = globalThis.String(value);
-        }
-        return acc;
-      },
-      {},
-    );
-    return message;
-  },
-};
-
-function createBaseAbandonedMigrations_CausesEntry(): AbandonedMigrations_CausesEntry {
-  return { key: "", value: "" };
-}
-
-export const AbandonedMigrations_CausesEntry: MessageFns<AbandonedMigrations_CausesEntry> = {
-  encode(message: AbandonedMigrations_CausesEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.key !== "") {
-      writer.uint32(10).string(message.key);
-    }
-    if (message.value !== "") {
-      writer.uint32(18).string(message.value);
-    }
-    if (message._unknownFields !== undefined) {
-      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
-        const tag = parseInt(key, 10);
-        for (const value of values) {
-          writer.uint32(tag).raw(value);
-        }
-      }
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): AbandonedMigrations_CausesEntry {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseAbandonedMigrations_CausesEntry();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 1: {
-            if (tag !== 10) {
-              break;
-            }
-
-            message.key = reader.string();
-            continue;
-          }
-          case 2: {
-            if (tag !== 18) {
-              break;
-            }
-
-            message.value = reader.string();
-            continue;
-          }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        const buf = reader.skip(tag & 7);
-
-        if (message._unknownFields === undefined) {
-          message._unknownFields = {};
-        }
-
-        const list = message._unknownFields[tag];
-
-        if (list === undefined) {
-          message._unknownFields[tag] = [buf];
-        } else {
-          list.push(buf);
-        }
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  create(base?: DeepPartial<AbandonedMigrations_CausesEntry>): AbandonedMigrations_CausesEntry {
-    return AbandonedMigrations_CausesEntry.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<AbandonedMigrations_CausesEntry>): AbandonedMigrations_CausesEntry {
-    const message = createBaseAbandonedMigrations_CausesEntry();
-    message.key = object.key ?? "";
-    message.value = object.value ?? "";
     return message;
   },
 };
@@ -17814,7 +17945,7 @@ export const TaskStatus: MessageFns<TaskStatus> = {
 };
 
 function createBaseFilesStatus(): FilesStatus {
-  return { specVersion: 0, error: "" };
+  return { specVersion: 0, error: "", secretIds: [] };
 }
 
 export const FilesStatus: MessageFns<FilesStatus> = {
@@ -17824,6 +17955,9 @@ export const FilesStatus: MessageFns<FilesStatus> = {
     }
     if (message.error !== "") {
       writer.uint32(18).string(message.error);
+    }
+    for (const v of message.secretIds) {
+      writer.uint32(26).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -17865,6 +17999,14 @@ export const FilesStatus: MessageFns<FilesStatus> = {
             message.error = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.secretIds.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -17896,6 +18038,7 @@ export const FilesStatus: MessageFns<FilesStatus> = {
     const message = createBaseFilesStatus();
     message.specVersion = object.specVersion ?? 0;
     message.error = object.error ?? "";
+    message.secretIds = object.secretIds?.map((e) => e) || [];
     return message;
   },
 };

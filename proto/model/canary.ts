@@ -7,9 +7,9 @@ import { hasCandidate } from "./revision.ts";
 export const hasCanary = (service: Service | undefined): boolean =>
   service?.updateStatus?.canary?.promotedAt === 0 && service.spec?.canary !== undefined && !service.pendingDelete;
 
-/** The update should begin with a canary, which has not happened yet. Rotations and rollbacks of stacks have none. */
+/** The update should begin with a canary, which has not happened yet. Rollbacks of stacks have none. */
 export const isCanaryDue = (service: Service): boolean => {
-  if (service.spec?.canary === undefined || service.rotated || !hasCandidate(service)) return false;
+  if (service.spec?.canary === undefined || !hasCandidate(service)) return false;
   const { state, canary, restoresRelease, resumeMessage } = service.updateStatus!;
   // An obstacle pauses an update only after its canary.
   return state === UpdateState.UPDATE_UPDATING && !canary && !restoresRelease && resumeMessage === undefined;

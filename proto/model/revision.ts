@@ -23,33 +23,17 @@ export const isUpdateSuspended = ({ spec, updateStatus }: Service): boolean =>
   updateStatus?.suspended === true && isScaledToZero(spec!);
 
 /** The spec with other versions of its secrets. A secret keeps its version if `idOf` returns none. */
-export const withSecretIds = (
-  spec: ServiceSpec,
-  idOf: (name: string, index: number) => string | undefined,
-): ServiceSpec => {
+export const withSecretIds = (spec: ServiceSpec, idOf: (name: string) => string | undefined): ServiceSpec => {
   const container = spec.task?.container;
   if (!container?.secrets.length) return spec;
-  const secrets = container.secrets.map((secret, i) => ({ ...secret, id: idOf(secret.name, i) ?? secret.id }));
+  const secrets = container.secrets.map((secret) => ({ ...secret, id: idOf(secret.name) ?? secret.id }));
   return { ...spec, task: { ...spec.task!, container: { ...container, secrets } } };
 };
 
 /** The spec of the stable revision. Undefined if it was dropped, because it needs rights that the service has lost. */
-export const stableSpecOf = (service: Service): ServiceSpec | undefined => {
-  const stable = stableRevisionOf(service);
-  if (stable === undefined) return service.spec;
-  return service.rotated ? withSecretIds(service.spec!, (_, i) => stable.secretIds[i]) : service.previousSpec;
-};
+export const stableSpecOf = (service: Service): ServiceSpec | undefined =>
+  hasCandidate(service) ? service.previousSpec : service.spec;
 
-/** The name of the secret to blame if the unfinished update fails. Undefined if there is none, or if several were rotated. */
-export const suspectSecretOf = (service: Service): string | undefined => {
-  if (service.updateStatus?.suspectSecret) return service.updateStatus.suspectSecret;
-  const stable = stableRevisionOf(service);
-  if (!service.rotated || stable === undefined) return undefined;
-  const secrets = service.spec?.task?.container?.secrets ?? [];
-  const [name, ...others] = new Set(secrets.filter(({ id }) => !stable.secretIds.includes(id)).map(({ name }) => name));
-  return others.length === 0 ? name : undefined;
-};
-
-/** The present, the previous and the stable spec: all that tasks of the service may still get. */
-export const specsOf = (service: Service): ServiceSpec[] =>
-  [...new Set([service.spec, service.previousSpec, stableSpecOf(service)])].filter((spec) => spec !== undefined);
+/** All specs that tasks of the service may still get. */
+export const specsOf = ({ spec, previousSpec }: Service): ServiceSpec[] =>
+  [spec, previousSpec].filter((each) => each !== undefined);

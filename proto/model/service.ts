@@ -7,6 +7,7 @@ import {
   ServiceMode,
   type ServiceSpec,
   UpdateState,
+  type UpdateStatus,
 } from "#proto/gen/types.ts";
 import { wordFor } from "./enum-word.ts";
 
@@ -53,9 +54,22 @@ const UPDATE_STATES = {
   rollback_completed: UpdateState.UPDATE_ROLLBACK_COMPLETED,
 } as const;
 
+export const isUnfinished = (status: UpdateStatus | undefined): boolean =>
+  status !== undefined && (isInProgress(status.state) || isPaused(status.state));
+
+/** The status that users see: that of an unfinished update, or else that of the last rollout, which may be a rotation. */
+export const shownStatusOf = ({ updateStatus, rotation }: Service): UpdateStatus | undefined => {
+  if (rotation === undefined || isUnfinished(updateStatus)) return updateStatus;
+  const isLast = isUnfinished(rotation.status) || rotation.status!.startedAt >= (updateStatus?.startedAt ?? 0);
+  return isLast ? rotation.status : updateStatus;
+};
+
+export const showsRotation = (service: Service): boolean =>
+  service.rotation !== undefined && shownStatusOf(service) === service.rotation.status;
+
 /** Undefined if the service was never updated. */
-export const updateState = ({ updateStatus }: Service): keyof typeof UPDATE_STATES | undefined =>
-  wordFor(UPDATE_STATES, updateStatus?.state);
+export const updateState = (service: Service): keyof typeof UPDATE_STATES | undefined =>
+  wordFor(UPDATE_STATES, shownStatusOf(service)?.state);
 
 export const isRollback = (state: UpdateState): boolean => state >= UpdateState.UPDATE_ROLLBACK_STARTED;
 

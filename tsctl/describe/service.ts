@@ -5,7 +5,7 @@ import { count } from "#diagnosis/records/text.ts";
 import { RolloutPhase, type ServiceView } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
-import { isInProgress, isJob, isPaused, replicaCounts } from "#proto/model/service.ts";
+import { isInProgress, isJob, isPaused, replicaCounts, shownStatusOf } from "#proto/model/service.ts";
 import { isUnhealthy, isWanted, observed, statusTime } from "#proto/model/task.ts";
 import { withoutTaskPrefix } from "#proto/model/task-error.ts";
 import { type Condition, type Description, isAnyWrong } from "#tsctl/describe/description.ts";
@@ -73,7 +73,7 @@ const healthy = (tasks: readonly Task[]): Condition[] => {
 const updated = ({ service }: ServiceView, now: number, isOngoing: boolean): Condition[] => {
   const text = service && describeUpdate(service, now);
   if (service === undefined || text === undefined) return [];
-  const { state, startedAt, completedAt } = service.updateStatus!;
+  const { state, startedAt, completedAt } = shownStatusOf(service)!;
   const isOver = !isInProgress(state) && !isPaused(state);
   return [{ name: "updated", holds: isOver, isOngoing, since: completedAt || startedAt, text }];
 };

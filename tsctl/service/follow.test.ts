@@ -155,9 +155,11 @@ describe("waiting for services", () => {
 
     for (const phase of [ROLLOUT_BLOCKED, ROLLOUT_WORKING]) {
       it(`ends when they have a rotated secret, in phase ${phase}`, async () => {
-        const web = [true, true, true, false].map((isRotating) => ({ phase, isRotating }));
-        const said = await follow({ web, migrate: [{ phase: ROLLOUT_PAUSED }] }, { awaitsRotation: true });
-        expect(said).to.match(/^failed.*web has the new secret, but its update waits for migrate/s);
+        const web = [ROLLOUT_WORKING, ROLLOUT_WORKING, RolloutPhase.ROLLOUT_ARRIVED].map((own) => ({
+          phase,
+          rotation: ServiceRollout.fromPartial({ phase: own }),
+        }));
+        expect(await follow({ web }, { awaitsRotation: true })).to.equal("stable");
       });
     }
 

@@ -6,7 +6,7 @@ import { acrossLeaders, retried, streamEnded } from "#client/retry.ts";
 import { RolloutPhase, type ServiceRollout } from "#proto/gen/control.ts";
 import type { Service } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
-import { isPaused } from "#proto/model/service.ts";
+import { shownStatusOf, showsRotation } from "#proto/model/service.ts";
 import { withoutTaskPrefix } from "#proto/model/task-error.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { escapeLine, warn, writeLine } from "#tsctl/output/control-characters.ts";
@@ -26,6 +26,7 @@ import {
 import { type Asked, overtakenIn, wasStoppedEarly } from "#tsctl/service/overtaken.ts";
 import { excusedOf } from "#tsctl/service/unplaced.ts";
 import { untilStopped } from "#tsctl/service/until-stopped.ts";
+import { pausedText } from "#tsctl/service/update-status.ts";
 import { startWaiting, type TimeoutOption } from "#tsctl/waiting.ts";
 
 export type FollowOptions = TimeoutOption & {
@@ -45,15 +46,15 @@ type Excuses = {
   readonly acceptsEarlierPause?: boolean;
   /** They also do while an update waits for a service that has failed. */
   readonly acceptsFailedWait?: boolean;
-  /** A blocked update is over only when its replicas have got the rotated secrets. */
+  /** Only the rotation of secrets counts, and not an update that is held back beside it. */
   readonly awaitsRotation?: boolean;
 };
 
 /** A rollout that is not over before the timeout counts as failed. "overtaken": another change has replaced the command's own. */
 export type FollowOutcome = "stable" | "failed" | "overtaken" | "interrupted";
 
-const pausedVersionOf = ({ updateStatus, specVersion }: Service): number | undefined =>
-  updateStatus && isPaused(updateStatus.state) ? specVersion : undefined;
+const pausedVersionOf = (service: Service): number | undefined =>
+  pausedText(service) === undefined ? undefined : service.specVersion;
 
 const excused = ({ rollout, asked, unplaced }: Followed): number =>
   rollout ? excusedOf(rollout, asked.service, unplaced) : 0;
@@ -87,7 +88,8 @@ const followOne = async (cli: Cli, service: Followed, changed: () => void, signa
     throw streamEnded("the rollout");
   });
   for await (const sent of rollouts) {
-    const rollout = service.awaitsStops ? untilStopped(sent) : sent;
+    const own = (service.awaitsRotation && sent.rotation) || sent;
+    const rollout = service.awaitsStops ? untilStopped(own) : own;
     count.abort();
     count = new AbortController();
     service.rollout = rollout;
@@ -96,7 +98,7 @@ const followOne = async (cli: Cli, service: Followed, changed: () => void, signa
   }
   if (!isFinal) return;
   await compareWithAsked(cli, service);
-  service.resumes = await resumesByItself(cli, service);
+  await explainPause(cli, service);
   service.over = true;
   changed();
 };
@@ -104,9 +106,12 @@ const followOne = async (cli: Cli, service: Followed, changed: () => void, signa
 const readService = async (cli: Cli, id: string): Promise<Service | undefined> =>
   (await retried(cli, async () => undefinedIfMissing((await cli.control()).getService({ ref: id }))))?.service;
 
-const resumesByItself = async (cli: Cli, { id, rollout }: Followed): Promise<boolean> =>
-  rollout?.phase === RolloutPhase.ROLLOUT_PAUSED &&
-  (await readService(cli, id))?.updateStatus?.resumeMessage !== undefined;
+const explainPause = async (cli: Cli, service: Followed): Promise<void> => {
+  const now = service.rollout?.phase === RolloutPhase.ROLLOUT_PAUSED ? await readService(cli, service.id) : undefined;
+  const rotation = now && (service.awaitsRotation || showsRotation(now)) ? now.rotation : undefined;
+  service.resumes = (rotation?.status ?? (now && shownStatusOf(now)))?.resumeMessage !== undefined;
+  service.rotatedSecret = rotation?.secret;
+};
 
 const compareWithAsked = async (cli: Cli, service: Followed): Promise<void> => {
   const { asked, id } = service;

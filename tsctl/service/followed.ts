@@ -26,6 +26,8 @@ export type Followed = {
   rollbackMessage?: string;
   /** Its rollout is paused, but continues by itself when the obstacle is gone. */
   resumes?: boolean;
+  /** The name of the secret, if what is paused is its rotation. */
+  rotatedSecret?: string | undefined;
   /** The remaining monitor time in ms, during which the new tasks must not fail. */
   leftMs: number;
   over: boolean;
@@ -44,12 +46,8 @@ export const acceptedWaitWarnings = ({ name, rollout }: Followed): string[] => {
     : [`service ${name} keeps its former version, because its update waits for ${rollout.acceptedWait}`];
 };
 
-/** The replicas of a blocked update can still get secrets. */
-export const isWorking = (service: Followed, { phase, isRotating, rotationFailure }: ServiceRollout): boolean => {
-  if (isScaledBesideCanary(service) || (service.awaitsRotation && rotationFailure !== undefined)) return false;
-  if (phase === RolloutPhase.ROLLOUT_BLOCKED) return service.awaitsRotation && isRotating === true;
-  return phase === RolloutPhase.ROLLOUT_WORKING;
-};
+export const isWorking = (service: Followed, { phase }: ServiceRollout): boolean =>
+  phase === RolloutPhase.ROLLOUT_WORKING && !isScaledBesideCanary(service);
 
 /** An automatic rollback has ended the rollout, and it did not just restore what the command has asked for. */
 export const isUndone = ({ rollout, asked, specVersion }: Followed): boolean => {
@@ -57,35 +55,23 @@ export const isUndone = ({ rollout, asked, specVersion }: Followed): boolean => 
   return asked.changes.length > 0 || specVersion !== asked.service.specVersion;
 };
 
-const ROTATE_AGAIN = "If the new secret is wrong, rotate it again";
-
 /** What to do about a paused rollout. */
-const adviceAfterPause = ({ name, rollout, asked, resumes, isMigration }: Followed): string => {
+const adviceAfterPause = ({ name, rollout, asked, resumes, isMigration, rotatedSecret }: Followed): string => {
   const byItself = resumes ? "It continues by itself when that obstacle is gone" : undefined;
+  if (rotatedSecret)
+    return byItself ?? `If the new secret is wrong, rotate it again: tsctl secret rotate ${rotatedSecret} FILE`;
   if (rollout?.rollingBack) return byItself ?? `To continue it: tsctl service update ${name}`;
-  // A rollback would run the previous version of a migration.
-  if (asked.service.spec?.task?.restart?.condition === RestartCondition.RESTART_NONE) {
-    const runAgain = `To run it again: tsctl service update --force ${name}`;
+  if (asked.service.spec?.task?.restart?.condition === RestartCondition.RESTART_NONE)
     return (
       byItself ??
-      (asked.service.rotated
-        ? `${runAgain}. ${ROTATE_AGAIN}`
-        : `If the job itself is wrong, deploy a corrected version. ${runAgain}`)
+      `If the job itself is wrong, deploy a corrected version. To run it again: tsctl service update --force ${name}`
     );
-  }
   const stack = isMigration ? stackOf(asked.service) : "";
   // The dependents of a migration that is rolled back alone keep waiting for it.
   const rollBack = stack === "" ? `tsctl service rollback ${name}` : `tsctl stack rollback ${stack}`;
-  if (rollout?.suspectSecret) return `${ROTATE_AGAIN}. If the release is wrong: ${rollBack}`;
-  if (asked.service.rotated) return byItself ?? ROTATE_AGAIN;
   const revert = `To revert it: ${rollBack}`;
   return byItself ? `${byItself}. ${revert}` : revert;
 };
-
-const rotatedWhileWaiting = ({ name, rollout, awaitsRotation }: Followed): string | undefined =>
-  awaitsRotation && rollout?.isRotating === false
-    ? `service ${name} has the new secret, but its update ${rollout.reasons[0]?.error}`
-    : undefined;
 
 const blockedText = (name: string, { running, updated, reasons }: ServiceRollout): string =>
   running > updated
@@ -99,8 +85,7 @@ export const failureOf = (service: Followed): string | undefined => {
     return `the change of service ${name} was replaced or taken back by another one, in ${overtaken.join(", ")}. See: tsctl service inspect --pretty ${name}`;
   const why = rollout?.message ? `: ${rollout.message}` : "";
   const see = `See: tsctl service ps ${name}`;
-  if (service.awaitsRotation && rollout?.rotationFailure)
-    return `the rotation is paused in service ${name}: ${rollout.rotationFailure}. ${see}. Remove the cause, and rotate the secret again`;
+  const rollbackOrUpdate = rollout?.rollingBack ? "rollback" : "update";
   switch (rollout?.phase) {
     case RolloutPhase.ROLLOUT_FAILED:
       if (rollout.running === rollout.desired && rollout.updated < rollout.running)
@@ -109,11 +94,11 @@ export const failureOf = (service: Followed): string | undefined => {
         return `service ${name} has failed tasks that are not restarted, and its update waits for ${rollout.acceptedWait}. ${see}`;
       return `service ${name} has failed tasks that are not restarted. ${see}. To run them again: tsctl service update --force ${name}`;
     case RolloutPhase.ROLLOUT_PAUSED:
-      return `the ${rollout.rollingBack ? "rollback" : "update"} of service ${name} is paused${why}. ${see}. ${adviceAfterPause(service)}`;
+      return `the ${service.rotatedSecret ? "rotation" : rollbackOrUpdate} of service ${name} is paused${why}. ${see}. ${adviceAfterPause(service)}`;
     case RolloutPhase.ROLLOUT_ROLLED_BACK:
       return isUndone(service) ? `the update of service ${name} was rolled back${why}. ${see}` : undefined;
     case RolloutPhase.ROLLOUT_BLOCKED:
-      return rotatedWhileWaiting(service) ?? blockedText(name, rollout);
+      return blockedText(name, rollout);
     case RolloutPhase.ROLLOUT_REMOVED:
       return `service ${name} was removed`;
     default:
@@ -126,9 +111,7 @@ export const areStranded = (followed: readonly Followed[]): boolean => {
   const { over = [], open = [] } = Object.groupBy(followed, (service) => (service.over ? "over" : "open"));
   const paused = over.filter(({ rollout, resumes }) => rollout?.phase === RolloutPhase.ROLLOUT_PAUSED && !resumes);
   const names = new Set(paused.map(({ name }) => name));
-  const waiting = open.filter(
-    ({ rollout, awaitsRotation }) => rollout?.isWaiting && !(awaitsRotation && rollout.isRotating),
-  );
+  const waiting = open.filter(({ rollout }) => rollout?.isWaiting);
   const awaitsPaused = ({ asked }: Followed): boolean =>
     asked.service.spec!.dependsOn.some(({ service, completed }) => completed && names.has(service));
   return waiting.length === open.length && waiting.some(awaitsPaused);
@@ -136,8 +119,7 @@ export const areStranded = (followed: readonly Followed[]): boolean => {
 
 /** The error for a service that was not waited for any longer. Those in `crashing` keep failing. */
 export const givenUpOn = (service: Followed, crashing: readonly Followed[], isEarly: boolean): string | undefined => {
-  const rotated = rotatedWhileWaiting(service);
-  if (rotated !== undefined || !isEarly) return rotated;
+  if (!isEarly) return undefined;
   const { name, rollout } = service;
   if (rollout?.isWaiting && !crashing.includes(service))
     return `service ${name} is not stable yet: it ${rollout.reasons[0]?.error}`;

@@ -47,8 +47,8 @@ describe("a change that others follow", () => {
 
   it("as a deployment of a secret is overtaken by its former version, but not by a later one", () => {
     const using = (version, id) => service(version, { secrets: [{ id, name: "key", target: "key" }] });
-    const updateStatus = { state: UpdateState.UPDATE_UPDATING, stable: { specVersion: 1, secretIds: ["a"] } };
-    const whole = askedWhole({ ...using(2, "b"), rotated: true, updateStatus });
+    const updateStatus = { state: UpdateState.UPDATE_UPDATING, stable: { specVersion: 1 } };
+    const whole = askedWhole({ ...using(2, "b"), previousSpec: using(1, "a").spec, updateStatus });
     expect(["a", "b", "c"].map((id) => overtakenIn(whole, using(3, id)))).to.deep.equal([["secrets"], [], []]);
   });
 

@@ -33,7 +33,7 @@ export const askedBy = ({ changes, specVersion }: StackAction, read: Service): A
   service: { ...read, specVersion: specVersion ?? read.specVersion },
   changes,
   isWhole: true,
-  wasMissed: specVersion !== undefined && specVersion !== read.specVersion && !read.rotated,
+  wasMissed: specVersion !== undefined && specVersion !== read.specVersion,
 });
 
 /** A later change replaces what an earlier one has set, or brings back what it has removed. */

@@ -1,5 +1,5 @@
 import { type Service, ServiceSpec } from "#proto/gen/types.ts";
-import { isGlobal, isPaused } from "#proto/model/service.ts";
+import { isGlobal } from "#proto/model/service.ts";
 import { readFlags } from "#specs/flags/amounts.ts";
 import { splitPair } from "#specs/quantities.ts";
 import type { Verb } from "#tsctl/cli.ts";
@@ -8,6 +8,7 @@ import { changeService, type ServiceChange } from "#tsctl/service/change.ts";
 import { type FollowOptions, followChanged } from "#tsctl/service/follow.ts";
 import { followOptions } from "#tsctl/service/options.ts";
 import { type Asked, changesBetween } from "#tsctl/service/overtaken.ts";
+import { pausedText } from "#tsctl/service/update-status.ts";
 import { timeoutOption } from "#tsctl/waiting.ts";
 
 /** Parses "web=3" items. Throws `invalid` naming every wrong one. */
@@ -24,10 +25,10 @@ export const parseScales = (written: readonly string[]): [string, number][] =>
   );
 
 /** An update without a change would continue a paused one. */
-const scaled = ({ spec, updateStatus }: Service, replicas: number): ServiceChange =>
-  updateStatus && isPaused(updateStatus.state) && spec!.replicas === replicas && !isGlobal(spec)
+const scaled = (service: Service, replicas: number): ServiceChange =>
+  pausedText(service) !== undefined && service.spec!.replicas === replicas && !isGlobal(service.spec)
     ? "none"
-    : { spec: { ...ServiceSpec.fromPartial(spec ?? {}), replicas } };
+    : { spec: { ...ServiceSpec.fromPartial(service.spec ?? {}), replicas } };
 
 export const serviceScale: Verb = (noun, cli) =>
   followOptions(timeoutOption(noun.command("scale")))

@@ -1,7 +1,7 @@
 import { type Service, UpdateState } from "#proto/gen/types.ts";
 import { hasCanary } from "#proto/model/canary.ts";
 import { specName } from "#proto/model/object-names.ts";
-import { isPaused, isRollback } from "#proto/model/service.ts";
+import { isPaused, isRollback, shownStatusOf } from "#proto/model/service.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";
 import { ago } from "#tsctl/output/human.ts";
@@ -18,7 +18,8 @@ const STATE_TEXTS: Readonly<Partial<Record<UpdateState, string>>> = {
 };
 
 /** Such as "paused 3 minutes ago: 1 of 4 tasks failed". Undefined if the service was never updated. */
-export const describeUpdate = ({ updateStatus }: Service, now: number): string | undefined => {
+export const describeUpdate = (service: Service, now: number): string | undefined => {
+  const updateStatus = shownStatusOf(service);
   const state = STATE_TEXTS[updateStatus?.state ?? UpdateState.UPDATE_STATE_UNSPECIFIED];
   if (updateStatus === undefined || state === undefined) return undefined;
   const { startedAt, completedAt, message } = updateStatus;
@@ -26,7 +27,8 @@ export const describeUpdate = ({ updateStatus }: Service, now: number): string |
 };
 
 /** "update paused", "rollback paused", or undefined if neither is. */
-export const pausedText = ({ updateStatus }: Service): string | undefined => {
+export const pausedText = (service: Service): string | undefined => {
+  const updateStatus = shownStatusOf(service);
   if (updateStatus === undefined || !isPaused(updateStatus.state)) return undefined;
   return isRollback(updateStatus.state) ? "rollback paused" : "update paused";
 };

@@ -7,6 +7,7 @@ import type { Service } from "#proto/gen/types.ts";
 import { objectName, STACK_LABEL } from "#proto/model/object-names.ts";
 import { stableRevisionOf, stableSpecOf } from "#proto/model/revision.ts";
 import { secretVersionsOf } from "#proto/model/secret-versions.ts";
+import { isUnfinished } from "#proto/model/service.ts";
 import { splitSecrets } from "#proto/model/split-secrets.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
@@ -15,7 +16,7 @@ const warningAbout = ({ id, name, action }: StackAction, services: readonly Serv
   const { former, present } = Object.groupBy(services, (service) => {
     const secret = stableSpecOf(service)?.task?.container?.secrets.find((used) => isSameName(used.name, name));
     // A migration runs with the value of its present spec, and an unfinished rotation leaves replicas with both values.
-    const isRotating = service.interimRotation?.isOver === false;
+    const isRotating = isUnfinished(service.rotation?.status);
     if (secret === undefined || isRotating || stableRevisionOf(service)?.isMigration) return "none";
     return secret.id === id ? "present" : "former";
   });

@@ -4,15 +4,15 @@ import { createOutbox } from "#base/flow-control/outbox.ts";
 import { needsPatience } from "#control-plane/orchestrator/needs-patience.ts";
 import { versionOfNew } from "#control-plane/orchestrator/reasons/scale.ts";
 import { awaitedBy, isFailedMigration } from "#control-plane/orchestrator/rollout/dependencies.ts";
-import { rolloutOf } from "#control-plane/orchestrator/rollout/progress.ts";
-import { updateStateOf } from "#control-plane/orchestrator/rollout/status.ts";
+import { rolloutOf, rotationRolloutOf } from "#control-plane/orchestrator/rollout/progress.ts";
+import { isUpdating } from "#control-plane/orchestrator/rollout/status.ts";
 import type { ReadTx, State } from "#control-plane/state/types.ts";
 import { type FollowServiceRequest, RolloutPhase, ServiceRollout } from "#proto/gen/control.ts";
 import { type Service, type Task, TaskState } from "#proto/gen/types.ts";
 import { isGone, isLost, isSilent } from "#proto/model/node.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { isScaledToZero } from "#proto/model/revision.ts";
-import { isGlobal, isPaused } from "#proto/model/service.ts";
+import { isGlobal, isPaused, shownStatusOf } from "#proto/model/service.ts";
 import { isLeaving } from "#proto/model/task.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
@@ -29,7 +29,8 @@ const rolloutFor = (
   now: number,
 ): ServiceRollout => {
   const tasks = tx.tasksOfService(service.id);
-  const paused = isPaused(updateStateOf(service));
+  const status = shownStatusOf(service);
+  const paused = status !== undefined && isPaused(status.state);
   const isAccepted = !paused || acceptedPause === service.specVersion;
   const failed = service.blocked ? undefined : awaitedBy(tx, service).find((each) => isFailedMigration(tx, each));
   const getsReplicas = (): boolean =>
@@ -70,7 +71,9 @@ export async function* followService(
     const awaitsRemoval = stopping.some(isAwaited) || undefined;
     const isEarly = rollout.phase === RolloutPhase.ROLLOUT_ARRIVED && awaitsRemoval;
     const phase = isEarly ? RolloutPhase.ROLLOUT_WORKING : rollout.phase;
-    return { ...rollout, phase, stopping: stopping.length, awaitsRemoval };
+    const isBeside = service.rotation !== undefined && (isUpdating(service) || service.waitsFor !== "");
+    const rotation = isBeside ? rotationRolloutOf({ tx: state, service }, tasks, now()) : undefined;
+    return { ...rollout, rotation, phase, stopping: stopping.length, awaitsRemoval };
   };
   const stop = state.watch(({ events, restored }) => {
     const concerned = events.some(

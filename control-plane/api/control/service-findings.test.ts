@@ -60,50 +60,25 @@ describe("services and their findings", () => {
       };
       const runsAfter = (fate, change) => {
         c.cluster.fate = () => fate;
-        const known = c.tasks("m").map(({ id }) => id);
+        const known = [...c.state.all("task")].map(({ id }) => id);
         change();
         c.settle();
         return c.tasks("m").filter(({ id }) => !known.includes(id)).length;
       };
-      beforeEach(() => {
-        const spec = SharedFileSpec.fromPartial({ annotations: { name: "key" }, secret: true, data: Buffer.from("a") });
-        c.run((tx) => ops.createFile(tx, c.ctx, { spec }));
-        c.cluster.fate = () => "complete";
-        c.create("m", version("1"));
-        c.settle();
-      });
+      const deploy = (value) => {
+        const files = [
+          SharedFileSpec.fromPartial({ annotations: { name: "key" }, secret: true, data: Buffer.from(value) }),
+        ];
+        const stack = { name: "s", networks: [], services: [c.specOf("m", version("1"))], files, prune: false };
+        c.run((tx) => finish(ops.deployStack(tx, c.ctx, stack)));
+      };
+      beforeEach(() => runsAfter("complete", () => deploy("a")));
 
       for (const fate of ["complete", "fail"])
-        it(`show a new run if a rotation that lets it ${fate} is taken back`, () => {
-          runsAfter(fate, () => c.rotate("key", "b"));
-          expect([runsAfter("complete", () => c.rotate("key", "a")), codes()]).to.eql([1, []]);
+        it(`show a new run if a deployed secret that lets it ${fate} is taken back`, () => {
+          runsAfter(fate, () => deploy("b"));
+          expect([runsAfter("complete", () => deploy("a")), codes()]).to.eql([1, []]);
         });
-
-      it("show a new run if only another service has failed with the rotation", () => {
-        c.cluster.fate = () => "run";
-        c.create("web", { task: { container: version("1").task.container } });
-        c.settle();
-        const rotate = (value, fateOfWeb) => {
-          c.cluster.fate = ({ serviceName }) => (serviceName === "m" ? "complete" : fateOfWeb);
-          c.rotate("key", value);
-        };
-        runsAfter("complete", () => rotate("b", "fail"));
-        expect(runsAfter("complete", () => rotate("a", "run"))).to.equal(1);
-      });
-
-      it("still keep a wrong secret from its dependents after a failed version was rolled back", () => {
-        c.cluster.fate = () => "run";
-        const dependsOn = [{ service: "m", completed: true }];
-        c.create("web", { dependsOn, task: { container: version("1").task.container } });
-        c.settle();
-        const [{ id }] = c.running("web");
-        c.cluster.fate = (task) => (task.id === id ? "run" : "fail");
-        for (const change of [() => c.update("m", version("2")), () => c.rollBack("m"), () => c.rotate("key", "b")]) {
-          change();
-          c.settle();
-        }
-        expect(c.running("web").map((task) => task.id)).to.eql([id]);
-      });
 
       it("no longer have the failure that was rolled back", () => {
         runsAfter("fail", () => c.update("m", version("2")));

@@ -9,7 +9,7 @@ import {
   routeOpenings,
   serviceOpenings,
 } from "#control-plane/orchestrator/rollout/openings.ts";
-import { isIrreversible, rollbackTarget } from "#control-plane/orchestrator/rollout/stable-revision.ts";
+import { rollbackTarget } from "#control-plane/orchestrator/rollout/stable-revision.ts";
 import { updateStateOf } from "#control-plane/orchestrator/rollout/status.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { FailureAction, type Service, type ServiceSpec, UpdateState } from "#proto/gen/types.ts";
@@ -82,7 +82,7 @@ export const watchOpenings = (tx: ReadTx, watched: Watched): ((created?: Service
 const openingsOfFailure = (tx: ReadTx, service: Service): Opening[] => {
   const isAsked = service.spec!.update?.failureAction === FailureAction.FAILURE_ROLLBACK;
   const rollsBack = isAsked || isCanaryDue(service) || hasCanary(service);
-  if (!rollsBack || updateStateOf(service) !== UpdateState.UPDATE_UPDATING || isIrreversible(tx, service)) return [];
+  if (!rollsBack || updateStateOf(service) !== UpdateState.UPDATE_UPDATING) return [];
   const target = rollbackTarget(tx, service);
   if (target === undefined) return [];
   const [before, after] = [protectionOf(tx, service.spec!), protectionOf(tx, target)];

@@ -2,14 +2,12 @@
 
 import { sha256 } from "#base/node/sha256.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
-import { nameKey } from "#base/text/same-name.ts";
-import { hasRunningTask, isMigration } from "#control-plane/operations/services/migrations.ts";
+import { hasRunningTask, isMigration } from "#control-plane/orchestrator/rollout/migrations.ts";
 import { onPresentNetworks } from "#control-plane/orchestrator/rollout/present-networks.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Release, type ReleasedService, Revision, type Service, type ServiceSpec } from "#proto/gen/types.ts";
-import { objectName, specName, stackOf } from "#proto/model/object-names.ts";
+import { specName, stackOf } from "#proto/model/object-names.ts";
 import { stableSpecOf } from "#proto/model/revision.ts";
-import { mayBeMigration } from "#proto/model/service.ts";
 
 export type Content = Pick<Release, "services" | "networks" | "configs"> & { readonly revisions: readonly Revision[] };
 
@@ -38,13 +36,8 @@ const revisionOf = (tx: ReadTx, service: Service, spec: ServiceSpec): Revision =
 
 /** The ids of those services of a stack that are migrations. @param latest the stack's latest release */
 export const migrationsOf = (tx: ReadTx, services: readonly Service[], latest: Release | undefined): Set<string> => {
-  const dependencies = services.flatMap(({ spec }) => spec!.dependsOn);
-  const awaited = new Set(dependencies.flatMap(({ service, completed }) => (completed ? nameKey(service) : [])));
   const known = new Set(latest?.services.flatMap((one) => (one.isMigration ? one.serviceId : [])));
-  const isOne = (service: Service): boolean =>
-    isMigration(tx, service, known.has(service.id)) ||
-    (mayBeMigration(service.spec!) && awaited.has(nameKey(objectName(service))));
-  return new Set(services.filter(isOne).map(({ id }) => id));
+  return new Set(services.filter((service) => isMigration(tx, service, known.has(service.id))).map(({ id }) => id));
 };
 
 /**

@@ -3,7 +3,6 @@
 import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { someOf } from "#base/text/some-of.ts";
-import { pausedRotationWarnings } from "#control-plane/operations/services/rollback.ts";
 import {
   removedSecretOfService,
   withOwnSecrets,
@@ -164,7 +163,6 @@ export const deploymentOfRelease = (
       : [`release ${release.number} has not succeeded. Its status is: ${release.status}`]),
     ...migrationWarnings(tx, since, migrationIds, pending),
     ...secretWarnings(tx, release, services),
-    ...members.flatMap(pausedRotationWarnings),
     ...manualChangeWarnings(tx, history[0]!, release),
     ...later.map(
       (name) =>

@@ -5,11 +5,11 @@ import { rolloutOf } from "#control-plane/orchestrator/rollout/progress.ts";
 import { updateStateOf } from "#control-plane/orchestrator/rollout/status.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { RolloutPhase } from "#proto/gen/control.ts";
-import type { Release, ReleasedService, Service, ServiceSpec } from "#proto/gen/types.ts";
+import { type Release, type ReleasedService, type Service, type ServiceSpec, UpdateState } from "#proto/gen/types.ts";
 import type { ReleaseStatus } from "#proto/model/release.ts";
 import { hasCandidate, stableRevisionOf, stableSpecOf } from "#proto/model/revision.ts";
 import { secretVersionsOf } from "#proto/model/secret-versions.ts";
-import { isInProgress, isRollback } from "#proto/model/service.ts";
+import { isInProgress, isRollback, showsRotation } from "#proto/model/service.ts";
 import { splitSecrets } from "#proto/model/split-secrets.ts";
 import { withoutSecretVersions } from "#specs/spec-changes.ts";
 import { portableSpec } from "./content.ts";
@@ -44,7 +44,7 @@ export const changedSince = (tx: ReadTx, { services }: Release): Service[] =>
     return isSame ? [] : service;
   });
 
-/** Whether its rollout has completed before the present one began, perhaps only after a rotation. */
+/** Whether its rollout has completed before the present one began. */
 const hasBecomeStable = (tx: ReadTx, released: ReleasedService, service: Service): boolean => {
   const version = stableRevisionOf(service)?.specVersion ?? 0;
   // The first version of a service is stable without a rollout.
@@ -62,6 +62,7 @@ const resultOfService = (tx: ReadTx, released: ReleasedService, now: number): Re
     if (hasBecomeStable(tx, released, service)) return { status: "succeeded" };
     if (!hasSameTasks(tx, released, service.spec!)) return { status: "superseded" };
   }
+  if (showsRotation(service) && updateStateOf(service) === UpdateState.UPDATE_COMPLETED) return { status: "succeeded" };
   if (isInProgress(updateStateOf(service)) && !service.blocked) return { status: "deploying" };
   const { phase, stableInMs, restarts } = rolloutOf({ tx, service }, tx.tasksOfService(service.id), now);
   if (FAILED_PHASES.includes(phase) || hasCandidate(service) || restarts >= CRASH_LOOP) return { status: "failed" };

@@ -93,20 +93,16 @@ describe("secrets and configs", () => {
   });
 
   it("are rotated together with the services that use them, and deleted when no service needs them", () => {
-    const old = create(secret("key"));
+    create(secret("key"));
     run((tx) => ops.createService(tx, ctx, { spec: service() }));
     const version = web().specVersion;
     const { file, services } = run((tx) =>
       finish(ops.rotateFile(tx, ctx, { kind: "secret", ref: "key", data: Buffer.from("2") })),
     );
-    expect([used(), services, web().specVersion]).to.deep.equal([file.id, ["web"], version + 1]);
+    expect([used(), services, web().specVersion]).to.deep.equal([file.id, ["web"], version]);
     const again = run((tx) => finish(ops.rotateFile(tx, ctx, { kind: "secret", ref: "key", data: Buffer.from("2") })));
     expect([again.file.id, again.services]).to.deep.equal([file.id, []]);
     expect(state.fileByName("secret", "key")!.id).to.equal(file.id);
-    // A rollback would need the previous version.
-    run(deleteRetiredFiles);
-    expect(files()).to.have.members([old.id, file.id]);
-    run((tx) => tx.put("service", { ...web(), previousSpec: undefined, updateStatus: undefined }));
     run(deleteRetiredFiles);
     expect(files()).to.deep.equal([file.id]);
   });

@@ -1,5 +1,5 @@
 // Secrets and configs. Their data never changes: a new version is a new object with the same name, and services refer to
-// a version by its id. So a changed file is rolled out like any other change of a service.
+// a version by its id. So a file that a deployment changes is rolled out like any other change.
 
 import { fieldError, throwIfInvalid } from "#base/errors.ts";
 import { sha256 } from "#base/node/sha256.ts";
@@ -28,6 +28,7 @@ import { coded, noSuch } from "#proto/model/reasons.ts";
 import { recreateSecretCommand } from "#proto/model/recreate-secret.ts";
 import { specsOf, stableSpecOf } from "#proto/model/revision.ts";
 import { secretIdsOf } from "#proto/model/route.ts";
+import { isJob, isUnfinished } from "#proto/model/service.ts";
 import { isLive } from "#proto/model/task.ts";
 import { Issues } from "#specs/issues.ts";
 import { checkName } from "#specs/names.ts";
@@ -194,11 +195,16 @@ export const retireFile = (tx: Tx, file: SharedFile): void => {
   tx.put("file", { ...file, retired: true, spec: { ...file.spec!, annotations } });
 };
 
-/** A former version with this content that the stable revision of a service still has. */
+/** A former version with this content that a replica or a stable revision still has. */
 const equalVersion = (tx: ReadTx, file: SharedFile, spec: SharedFileSpec): SharedFile | undefined => {
-  const ids = new Set(
-    usersOf(tx, file).flatMap((service) => referencesTo(stableSpecOf(service), file).map(({ id }) => id)),
-  );
+  const specsInUse = (service: Service): (ServiceSpec | undefined)[] => {
+    const tasks = isUnfinished(service.rotation?.status) ? tx.tasksOfService(service.id).filter(isLive) : [];
+    return [stableSpecOf(service), ...tasks.map(({ spec: task }) => ({ ...service.spec!, task }))];
+  };
+  const references = usersOf(tx, file)
+    .flatMap(specsInUse)
+    .flatMap((each) => referencesTo(each, file));
+  const ids = new Set(references.map(({ id }) => id));
   const nameless = { ...spec, annotations: { ...spec.annotations!, name: "" } };
   return [...ids].map((id) => tx.get("file", id)).find((version) => sameData(version?.spec, nameless));
 };
@@ -253,7 +259,10 @@ export const deleteRetiredFiles = (tx: Tx): void => {
   const unused = retired.filter(({ id }) => !used.has(id));
   if (unused.length === 0) return;
   const mayLag = (service: Service): boolean =>
-    isUpdating(service) || withPresentSecrets(tx, service.spec?.task) !== service.spec?.task;
+    isUpdating(service) ||
+    isUnfinished(service.rotation?.status) ||
+    isJob(service.spec) ||
+    withPresentSecrets(tx, service.spec?.task) !== service.spec?.task;
   const tasks = [...tx.all("service")].filter(mayLag).flatMap(({ id }) => tx.tasksOfService(id));
   const has = (task: Task, id: string): boolean => {
     const { secrets = [], configs = [] } = task.spec?.container ?? {};

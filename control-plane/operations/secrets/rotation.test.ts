@@ -4,12 +4,14 @@ import * as ops from "#control-plane/operations/index.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
 import {
   FailureAction,
+  NodeAvailability,
   RestartCondition,
   ServiceMode,
   SharedFileSpec,
   TaskState,
   UpdateState,
 } from "#proto/gen/types.ts";
+import { shownStatusOf } from "#proto/model/service.ts";
 import { deleteRetiredFiles } from "./files.ts";
 import { secretWarnings } from "./secret-warnings.ts";
 
@@ -30,7 +32,7 @@ describe("a secret that was rotated or removed", () => {
       .sort();
   const crash = (task) =>
     c.run((tx) => tx.put("task", { ...task, status: { ...task.status, state: TaskState.TASK_FAILED } }));
-  const state = () => c.service("web").updateStatus.state;
+  const state = () => shownStatusOf(c.service("web")).state;
 
   beforeEach(() => {
     c = operatedCluster(2);
@@ -40,6 +42,7 @@ describe("a secret that was rotated or removed", () => {
   it("does not return with a rollback, and the next rotation reaches the service", () => {
     c.create("web", release("1"));
     c.settle();
+    c.update("web", release("2"));
     c.rotate("key", "two");
     c.settle();
     c.rollBack("web");
@@ -48,31 +51,6 @@ describe("a secret that was rotated or removed", () => {
     expect(c.rotate("key", "three").services).to.deep.equal(["web"]);
     c.settle();
     expect(seen()).to.deep.equal(["1 three"]);
-  });
-
-  it("warns if a migration that was rolled back can't keep a wrong value from its dependents", () => {
-    const restart = { condition: RestartCondition.RESTART_NONE };
-    const migration = (version) => ({ task: { ...release(version).task, restart } });
-    const settled = <T>(result: T): T => {
-      c.settle();
-      return result;
-    };
-    c.cluster.fate = (task) => {
-      if (secretOf(task) === "wrong") return "fail";
-      return task.serviceName === "web" ? "run" : "complete";
-    };
-    c.create("migrate", migration("1"));
-    settled(c.create("web", release("1", ["key"], { dependsOn: [{ service: "migrate", completed: true }] })));
-    expect(settled(c.rotate("key", "two")).warnings).to.eql([]);
-    settled(c.update("migrate", migration("2")));
-    settled(c.rollBack("migrate"));
-    expect(settled(c.rotate("key", "wrong")).warnings.join()).to.match(
-      /migrate was rolled back.* web.*secret rotate key FILE/,
-    );
-    settled(c.rotate("key", "two"));
-    expect(seen()).to.eql(["1 two"]);
-    expect(settled(c.rotate("key", "wrong")).warnings).to.eql([]);
-    expect(seen()).to.eql(["1 two"]);
   });
 
   it("leaves the former release as the goal of a rollback", () => {
@@ -117,40 +95,41 @@ describe("a secret that was rotated or removed", () => {
   });
 
   it("reaches no migration while its database can't get it", () => {
-    const db = (...constraints) => ({ task: { ...release("1").task, placement: { constraints } } });
-    const { task } = release("1");
-    c.cluster.fate = ({ serviceName }) => (serviceName === "migrate" ? "complete" : "run");
-    c.create("db", db());
-    c.create("migrate", {
-      task: { ...task, restart: { condition: RestartCondition.RESTART_NONE } },
+    const migration = (version) => ({
+      task: { ...release(version).task, restart: { condition: RestartCondition.RESTART_NONE } },
       dependsOn: [{ service: "db" }],
     });
+    const availability = (value) => {
+      for (const id of ["n1", "n2"])
+        c.changeNode(id, (node) => ({ ...node, spec: { ...node.spec, availability: value } }));
+      c.settle();
+    };
+    c.cluster.fate = ({ serviceName }) => (serviceName === "migrate" ? "complete" : "run");
+    c.create("db", release("1"));
+    c.create("migrate", migration("1"));
     c.settle();
-    c.update("db", db("node.hostname==none"));
+    availability(NodeAvailability.PAUSE);
     c.rotate("key", "two");
+    c.update("migrate", migration("2"));
     c.settle();
-    expect([c.tasks("migrate").map(secretOf), c.service("migrate").blocked]).to.deep.equal([["one"], true]);
-    c.update("db", db());
-    c.settle();
-    expect(c.tasks("migrate").map(secretOf)).to.have.members(["one", "two"]);
+    expect([seen("db"), c.tasks("migrate").length, c.service("migrate").waitsFor]).to.eql([["1 one"], 1, "db to run"]);
+    availability(NodeAvailability.ACTIVE);
+    expect([seen("db"), c.tasks("migrate").map(secretOf).at(-1)]).to.eql([["1 two"], "two"]);
   });
 
-  it("reaches no restarted task of a paused update", () => {
+  it("reaches the replicas beside a paused update, which stays paused", () => {
     c.create("web", release("1", ["key"], { replicas: 2 }));
     c.settle();
     c.update("web", release("bad", ["key"], { replicas: 2 }));
     c.settle();
     c.rotate("key", "two");
     c.settle();
-    expect(seen()).to.deep.equal(["1 one"]);
-    crash(c.running("web")[0]);
-    c.settle();
-    expect(
-      c
-        .tasks("web")
-        .filter((task) => task.status.state <= TaskState.TASK_RUNNING)
-        .map(secretOf),
-    ).to.deep.equal(["two", "two"]);
+    expect([seen(), state(), c.live("web").map(secretOf)]).to.eql([
+      ["1 two"],
+      UpdateState.UPDATE_PAUSED,
+      ["two", "two"],
+    ]);
+    expect(c.service("web").rotation.status.state).to.equal(UpdateState.UPDATE_COMPLETED);
   });
 
   it("reaches no task that was still pulling its image, although the update waits", () => {
@@ -252,7 +231,7 @@ describe("a secret that was rotated or removed", () => {
         finish(ops.rollBackStack(tx, c.ctx, { networks: [], services: { [id]: specVersion } })),
       );
       c.settle();
-      expect(warnings.join()).to.include("only its secrets have changed");
+      expect(warnings.join()).to.include("keeps the present value of secret s_key");
       expect(seen()).to.deep.equal(["2 two"]);
     });
 

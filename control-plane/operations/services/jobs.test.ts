@@ -14,7 +14,7 @@ const spec = (version: string): ServiceSpec =>
   });
 
 describe("updates and rollbacks of jobs", () => {
-  it("are over when the tasks have succeeded again", () => {
+  it("are over when the tasks of an update have succeeded, and at once for a rollback", () => {
     const cluster = createFakeCluster(1, 2);
     const job = () => cluster.state.serviceByName("job")!;
     const phase = (): RolloutPhase =>
@@ -39,8 +39,9 @@ describe("updates and rollbacks of jobs", () => {
         const rollback = wanted === undefined;
         ops.updateService(tx, cluster.ctx, { id, version: meta!.version, spec: wanted, rollback });
       });
-      runs();
+      if (wanted !== undefined) runs();
     }
-    expect(cluster.tasks(job().id)).to.have.length(6);
+    cluster.settle();
+    expect([phase(), cluster.tasks(job().id).length]).to.eql([RolloutPhase.ROLLOUT_ARRIVED, 4]);
   });
 });

@@ -186,28 +186,11 @@ describe("the stable revision of a service", () => {
     expect([deploy("bad", "a"), deploy("bad too", "a"), scale(2)]).to.eql(["", "", "1 a"]);
   });
 
-  it("waits for its job, but comes back although that fails on the newer schema", () => {
-    const web = { dependsOn: [{ service: "migrate", completed: true }] };
-    const migrate = { serviceMode: ServiceMode.REPLICATED_JOB, task: { restart: { maxAttempts: 1 } } };
-    const { fate } = c.cluster;
-    const migrations = (end) => {
-      c.cluster.fate = (task) => (task.serviceName === "web" ? fate(task) : end);
-    };
-    migrations("complete");
-    for (const version of ["1", "bad"]) deploy(version, "a", web, { migrate });
-    migrations("hang");
-    c.run((tx) => tx.delete("task", c.tasks("migrate").find(({ specVersion }) => specVersion === 1).id));
-    undo("web", "migrate");
-    expect([seen(), c.service("web").waitsFor]).to.eql(["", "migrate to complete"]);
-    migrations("fail");
-    expect([seen(), state()]).to.eql(["1 a", "rollback_completed"]);
-  });
-
   for (const [kind, migrate] of Object.entries({
     job: { serviceMode: ServiceMode.REPLICATED_JOB, task: { restart: { maxAttempts: 1 } } },
     "one-off service": { task: { restart: { condition: RestartCondition.RESTART_NONE } } },
   }))
-    describe(`after a rollback has repeated its ${kind}`, () => {
+    describe(`after a rollback of its ${kind}`, () => {
       const web = { dependsOn: [{ service: "migrate", completed: true }] };
       const migrations = (end) => {
         c.cluster.fate = (task) => (task.serviceName !== "web" ? end : /bad/.test(textOf(task)) ? "fail" : "run");
@@ -226,15 +209,20 @@ describe("the stable revision of a service", () => {
         return seen();
       };
 
-      it("takes a rotation that is the first to run that again", () => {
-        migrations("complete");
-        for (const version of ["1", "bad"]) deploy(version, "a", web, { migrate });
-        migrations("fail");
-        undo("web", "migrate");
-        seen();
-        c.rotate("key", "b");
-        expect(seen()).to.equal("1 b");
-      });
+      for (const [title, rollBack] of Object.entries({
+        "by hand": () => ["web", "migrate"].forEach(c.rollBack),
+        "with its deployment": () => undo("web", "migrate"),
+      }))
+        it(`comes back ${title}, and neither that nor a rotation runs the migration`, () => {
+          migrations("complete");
+          for (const version of ["1", "bad"]) deploy(version, "a", web, { migrate });
+          forgetFirstRun();
+          const runs = c.tasks("migrate").map(({ id }) => id);
+          rollBack();
+          expect(seen()).to.equal("1 a");
+          expect(c.rotate("key", "b").warnings.join()).to.include("tsctl service update --force migrate");
+          expect([seen(), c.tasks("migrate").map(({ id }) => id)]).to.eql(["1 b", runs]);
+        });
 
       it("starts from 0 if a rotation came before the rollback", () => {
         rolledBack("complete", "fail", () => [c.rotate("key", "b"), seen()]);
@@ -249,12 +237,12 @@ describe("the stable revision of a service", () => {
         c.cluster.fate = ({ serviceName }) => ({ migrate: "fail", report: "complete" })[serviceName] ?? "run";
         deploy("2", "a", web, { migrate, report, added: web });
         forgetFirstRun();
-        expect(undo("web", "migrate", "report").join()).to.include("service added stays");
+        expect(undo("web", "migrate", "report").join()).to.include("does not run migration migrate");
         c.settle(180_000);
         expect([seen(), seen("added"), c.service("report").waitsFor]).to.eql(["1 a", "", ""]);
       });
 
-      it("starts from 0 and takes rotations although that fails", () => {
+      it("starts from 0 and takes rotations", () => {
         expect([rolledBack("complete", "fail"), scale(0), scale(1)]).to.eql(["1 a", "", "1 a"]);
         for (const value of ["b", "c"]) {
           c.rotate("key", value);
@@ -265,13 +253,6 @@ describe("the stable revision of a service", () => {
 
       it("does not start if that has never completed", () => {
         expect([rolledBack("fail", "fail"), scale(0), scale(1)]).to.eql(["", "", ""]);
-      });
-
-      it("takes no secret with which that fails for the first time", () => {
-        rolledBack("complete", "complete");
-        migrations("fail");
-        c.rotate("key", "b");
-        expect(seen()).to.equal("1 a");
       });
     });
 
@@ -312,10 +293,8 @@ describe("the stable revision of a service", () => {
       deploy("1", "a", {}, others);
       deploy("2", "a", {}, others);
       deploy("2", "typo", {}, others);
-      expect(undo("web", "db", "job").join()).to.match(/^service db was not rolled back/);
-      expect([seen(), seen("db"), seen("job")]).to.eql(["2 a", "2 typo", "2 a"]);
-      c.rollBack("db");
-      expect(seen("db")).to.equal("1 typo");
+      expect(undo("web", "db", "job").join()).to.match(/^the rollback of db keeps the present value/);
+      expect([seen(), seen("db"), secretOf(c.service("job").spec.task)]).to.eql(["2 a", "2 typo", "a"]);
     });
 
     it("keeps its replicas when a canary fails", () => {
@@ -347,26 +326,38 @@ describe("the stable revision of a service", () => {
       });
   });
 
-  describe("after a canary has failed with a rotated secret", () => {
-    beforeEach(() => {
-      deploy("1", "a", CANARY);
-      deploy("2", "a", CANARY);
-      c.rotate("key", "typo");
-      expect([seen(), state()]).to.eql(["1 a", "paused"]);
-    });
+  it("loses one replica to a wrong value during a canary, and keeps the others when the rotation is taken back", () => {
+    const settings = { ...CANARY, replicas: 3 };
+    for (const version of ["1", "2"]) deploy(version, "a", settings);
+    c.rotate("key", "typo");
+    expect(seen()).to.equal("1 a, 1 a");
+    const before = ids();
+    c.rotate("key", "a");
+    expect(seen()).to.equal("1 a, 1 a, 1 a");
+    expect(ids()).to.include.members(before);
+  });
 
-    it("comes back without new tasks when the rotation is taken back", () => {
-      const before = c.tasks("web").map(({ id }) => id);
-      c.rotate("key", "a");
-      expect([seen(), state()]).to.eql(["1 a", "rollback_completed"]);
-      expect(before).to.include.members(c.tasks("web").map(({ id }) => id));
-    });
+  it("is a server again after a release of it has exited with 0", () => {
+    const settings = { task: { restart: { condition: RestartCondition.RESTART_ON_FAILURE } } };
+    c.cluster.fate = (task) => (textOf(task) === "2 a" ? "complete" : "run");
+    for (const version of ["1", "2"]) deploy(version, "a", settings);
+    c.rollBack("web");
+    expect(seen()).to.equal("1 a");
+  });
 
-    it("comes back with that secret only if a user asks for it", () => {
-      expect(undo("web").join()).to.include("new version of secret key");
-      c.cluster.fate = () => "run";
-      c.rollBack("web");
-      expect(seen()).to.equal("1 typo");
-    });
+  it("runs no earlier migration if that is rolled back automatically", () => {
+    const settings = { ...ROLLS_BACK, task: { restart: { condition: RestartCondition.RESTART_NONE } } };
+    c.cluster.fate = (task) => (textOf(task) === "1 a" ? "complete" : "fail");
+    deploy("1", "a", settings);
+    const [first] = c.tasks("web");
+    deploy("2", "a", settings);
+    expect(
+      c
+        .tasks("web")
+        .filter((task) => task.id !== first.id)
+        .map(textOf),
+    ).to.eql(["2 a"]);
+    const { phase } = rolloutOf({ tx: c.state, service: c.service("web") }, c.tasks("web"), c.ctx.now);
+    expect(phase).to.equal(RolloutPhase.ROLLOUT_ROLLED_BACK);
   });
 });

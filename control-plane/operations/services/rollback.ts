@@ -3,13 +3,15 @@
 import type { CodedText } from "#base/coded-text.ts";
 import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
-import { isIrreversible, rollbackTarget } from "#control-plane/orchestrator/rollout/stable-revision.ts";
+import { hasRunningTask, isMigration } from "#control-plane/orchestrator/rollout/migrations.ts";
+import { beginRotation } from "#control-plane/orchestrator/rollout/rotation.ts";
+import { rollbackTarget } from "#control-plane/orchestrator/rollout/stable-revision.ts";
 import { updateStateOf } from "#control-plane/orchestrator/rollout/status.ts";
 import { isUnpromoted } from "#control-plane/orchestrator/rollout/unpromoted.ts";
 import { removedSecretOfService } from "#control-plane/scheduler/present-secrets.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { CanaryStatus } from "#proto/gen/traffic.ts";
-import { type Service, type ServiceSpec, UpdateState, UpdateStatus } from "#proto/gen/types.ts";
+import { type Rotation, type Service, type ServiceSpec, UpdateState, UpdateStatus } from "#proto/gen/types.ts";
 import { hasCanary, isCanaryDue } from "#proto/model/canary.ts";
 import { objectName, stackOf } from "#proto/model/object-names.ts";
 import { coded } from "#proto/model/reasons.ts";
@@ -20,41 +22,24 @@ import {
   isScaledToZero,
   isUpdateSuspended,
   stableRevisionOf,
-  stableSpecOf,
 } from "#proto/model/revision.ts";
-import { isPaused as isPausedState } from "#proto/model/service.ts";
+import { isPaused as isPausedState, isUnfinished, showsRotation } from "#proto/model/service.ts";
 import { withPolicyOf } from "#specs/policy/labels.ts";
-import { withoutSecretVersions } from "#specs/spec-changes.ts";
-import { hasRunningTask, isMigration } from "./migrations.ts";
-
-/** The current spec is a release that was not rolled out completely. */
-export const isUnproven = (service: Service): boolean => hasCandidate(service) && !service.rotated;
-
-export const isRotation = ({ spec }: Service, next: ServiceSpec): boolean =>
-  !sameData(next, spec) && sameData(withoutSecretVersions(next), withoutSecretVersions(spec!));
-
-/** `Service.rotated` after the service was changed to `next`. `changed` as in `formerSpec`. */
-export const isRotatedAfter = (service: Service, next: ServiceSpec, changed: boolean): boolean => {
-  if (isRotation(service, next)) return !isUnproven(service);
-  const goesOn = sameData(next, service.spec) || (!changed && hasUnfinishedUpdate(service));
-  return goesOn && service.rotated === true;
-};
 
 export const isPaused = (service: Service): boolean => isPausedState(updateStateOf(service));
 
 /**
  * The spec that a rollback restores after the service was changed to `next`: the last one that was rolled out
  * completely. While an update is in progress or paused, the current spec was not. So neither resuming the update nor
- * another attempt replaces the version that worked. The rotation of a secret is no release.
+ * another attempt replaces the version that worked.
  * @param changed whether the change requires new tasks
  */
 export const formerSpec = (service: Service, next: ServiceSpec, changed: boolean): ServiceSpec | undefined => {
   const { spec, previousSpec } = service;
   if (sameData(next, spec)) return previousSpec;
   // If the version that worked is not allowed any more, a candidate does not take its place.
-  if (previousSpec === undefined) return isUnproven(service) ? undefined : (stableSpecOf(service) ?? spec);
-  if (isRotation(service, next)) return previousSpec;
-  if (!isUnproven(service)) return stableSpecOf(service) ?? spec;
+  if (previousSpec === undefined) return hasCandidate(service) ? undefined : spec;
+  if (!hasCandidate(service)) return spec;
   // A policy that is changed by itself is no part of the update, whose failure must not restore revoked access.
   const isPolicyChange = !changed && !sameData(next.task?.policy, spec?.task?.policy);
   const former = isPolicyChange ? withPolicyOf(previousSpec, next) : previousSpec;
@@ -96,15 +81,16 @@ export const specToRestore = (tx: ReadTx, service: Service): ServiceSpec => {
   return restored;
 };
 
-const keptSecretWarnings = (tx: ReadTx, service: Service): string[] => {
-  const again = "To return to the former value: tsctl secret rotate SECRET FILE";
-  const suspect = service.updateStatus?.suspectSecret;
-  if (suspect)
-    return [`all replicas get the new version of secret ${suspect}, with which the canary has failed. ${again}`];
-  if (!isIrreversible(tx, service)) return [];
-  const isSameRelease = sameData(rollbackTarget(tx, service), service.spec);
-  const effect = isSameRelease ? "changes nothing" : "reverts the release before that";
-  return [`the last update has changed only secrets. The rollback ${effect}, and keeps the new secret. ${again}`];
+/** A user may hope to undo a change of a secret. */
+export const keptSecretWarnings = (tx: ReadTx, service: Service): string[] => {
+  const kept = rollbackTarget(tx, service)?.task?.container?.secrets ?? [];
+  const former = service.previousSpec?.task?.container?.secrets ?? [];
+  const deployed = kept.filter(({ id }) => !former.some((secret) => secret.id === id)).map(({ name }) => name);
+  const isRotated = showsRotation(service) || isUnfinished(service.rotation?.status);
+  return [...new Set([...deployed, ...(isRotated ? [service.rotation!.secret] : [])])].map(
+    (name) =>
+      `the rollback of ${objectName(service)} keeps the present value of secret ${name}. To return to the former one: tsctl secret rotate ${name} FILE`,
+  );
 };
 
 const scaleWarnings = (tx: ReadTx, service: Service): string[] => {
@@ -116,18 +102,9 @@ const scaleWarnings = (tx: ReadTx, service: Service): string[] => {
   ];
 };
 
-export const pausedRotationWarnings = (service: Service): string[] => {
-  const { secret, failure } = service.interimRotation ?? {};
-  if (!failure) return [];
-  return [
-    `the rollback gives the new value of secret ${secret} to the other replicas of ${objectName(service)}, although its rotation is paused. If the value is wrong: tsctl secret rotate ${secret} FILE`,
-  ];
-};
-
 /** What a user may not expect of a rollback of this service. */
 export const rollbackWarnings = (tx: ReadTx, service: Service): string[] => [
   ...keptSecretWarnings(tx, service),
-  ...pausedRotationWarnings(service),
   ...scaleWarnings(tx, service),
 ];
 
@@ -145,16 +122,15 @@ type UpdateOptions = {
 };
 
 /** The status of an update that begins, or begins again. Its candidate takes the place of an earlier one. */
-const beginUpdate = (tx: ReadTx, service: Service, next: ServiceSpec, options: UpdateOptions): UpdateStatus => {
+const beginUpdate = (tx: ReadTx, service: Service, options: UpdateOptions): UpdateStatus => {
   const { changed, now } = options;
-  const secrets = isRotation(service, next) ? service.spec!.task!.container!.secrets : [];
   const stable = stableRevisionOf(service) ?? {
     specVersion: service.specVersion,
-    secretIds: secrets.map(({ id }) => id),
+    secretIds: [],
     isMigration: isMigration(tx, service),
     wasRunning: hasRunningTask(tx, service.id),
   };
-  const isSameRelease = !options.isDeployment && (!changed || isRotation(service, next));
+  const isSameRelease = !options.isDeployment && !changed;
   const restoresRelease = options.restoresRelease || (isSameRelease && service.updateStatus?.restoresRelease);
   return { ...begin(UpdateState.UPDATE_UPDATING, now), stable, ...(restoresRelease && { restoresRelease }) };
 };
@@ -176,10 +152,10 @@ export const statusAfter = (
   const { changed, now, isDeployment, restoresRelease } = options;
   const { spec, updateStatus } = service;
   const state = updateStateOf(service);
-  const begun = (): UpdateStatus => beginUpdate(tx, service, next, options);
+  const begun = (): UpdateStatus => beginUpdate(tx, service, options);
   // An update without replicas completes at once. That must not approve a candidate from before the service was stopped.
   const isUndecided = hasCandidate(service) && !restoresRelease;
-  const isSameVersion = !changed || isRotation(service, next);
+  const isSameVersion = !changed;
   const hasFailed = isPaused(service) && updateStatus!.resumeMessage === undefined;
   const stops = isScaledToZero(next) && (hasFailed || !isScaledToZero(spec!));
   if (isUndecided && stops && hasFailed && isSameVersion) return updateStatus;
@@ -191,8 +167,6 @@ export const statusAfter = (
       canary: canaryAfterStop(service, isSameVersion),
       suspended: isScaledToZero(next) || undefined,
     };
-  if (changed && updateStatus?.canary?.promotedAt && isRotation(service, next))
-    return { ...begun(), canary: updateStatus.canary };
   if (changed || (restoresRelease && hasCandidate(service))) return begun();
   // By changing the service, the user has accepted the automatic rollback: clear its status.
   if (state === UpdateState.UPDATE_ROLLBACK_COMPLETED) return undefined;
@@ -201,4 +175,18 @@ export const statusAfter = (
   const hasOtherVersion = !isScaledToZero(spec!) || stableRevisionOf(service)?.isMigration === false;
   if (next.replicas !== spec!.replicas && !isDeployment && hasOtherVersion) return updateStatus;
   return state === UpdateState.UPDATE_PAUSED ? begun() : begin(UpdateState.UPDATE_ROLLBACK_STARTED, now);
+};
+
+/** Repeating a command continues a paused rotation too. Scaling does not, and new tasks get the present secrets anyway. */
+export const rotationAfter = (
+  tx: ReadTx,
+  service: Service,
+  next: ServiceSpec,
+  options: UpdateOptions,
+): Rotation | undefined => {
+  const { rotation, spec } = service;
+  const isRepeated =
+    !options.changed && !options.restoresRelease && (options.isDeployment || next.replicas === spec!.replicas);
+  const resumes = rotation !== undefined && isPausedState(rotation.status!.state) && isRepeated;
+  return resumes ? beginRotation(tx, service, rotation.secret, options.now) : rotation;
 };

@@ -16,7 +16,6 @@ import { resolveCertificates } from "#control-plane/operations/routes/certificat
 import { checkRoutable, refuseRouteConflicts, routeWarnings } from "#control-plane/operations/routes/checks.ts";
 import { resolveUsers } from "#control-plane/operations/routes/users.ts";
 import { resolveReferences } from "#control-plane/operations/secrets/files.ts";
-import { recordForDependents } from "#control-plane/operations/services/migrations.ts";
 import { checkData, checkRollbackData } from "#control-plane/operations/volumes/data-checks.ts";
 import { dataOfNewService } from "#control-plane/operations/volumes/data-names.ts";
 import { recordRemoval } from "#control-plane/operations/volumes/removed-services.ts";
@@ -24,16 +23,8 @@ import { keepDeclarations } from "#control-plane/operations/volumes/stack-volume
 import { volumeWarnings } from "#control-plane/operations/volumes/volume-warnings.ts";
 import { rescheduled } from "#control-plane/orchestrator/jobs/job-runs.ts";
 import { discountEarlierRuns } from "#control-plane/orchestrator/jobs/retry-failed.ts";
-import {
-  abandonMigration,
-  endsHold,
-  resumeMigration,
-} from "#control-plane/orchestrator/rollout/abandoned-migrations.ts";
-import {
-  completionsAfterRollback,
-  completionsAfterUpdate,
-  dependsOnMigration,
-} from "#control-plane/orchestrator/rollout/completed-before.ts";
+import { awaitedAfter, nothingAwaited } from "#control-plane/orchestrator/rollout/awaited-changes.ts";
+import { afterRollback } from "#control-plane/orchestrator/rollout/migrations.ts";
 import { withSharedCertificates } from "#control-plane/orchestrator/rollout/route-conflicts.ts";
 import { isStartFirst } from "#control-plane/orchestrator/rollout/status.ts";
 import { slotsOf } from "#control-plane/orchestrator/slot.ts";
@@ -59,7 +50,7 @@ import {
 } from "#proto/gen/types.ts";
 import { nodeNameOr, specName } from "#proto/model/object-names.ts";
 import { coded, nameTaken } from "#proto/model/reasons.ts";
-import { isJob, mayBeMigration } from "#proto/model/service.ts";
+import { isJob } from "#proto/model/service.ts";
 import { observed } from "#proto/model/task.ts";
 import { withPlainName } from "#proto/model/used-images.ts";
 import { checkSysctlsOnDrivers } from "#specs/container/container.ts";
@@ -69,10 +60,9 @@ import { liveSettings, withoutLiveSettings } from "#specs/policy/live-settings.t
 import { checkServiceSpec } from "#specs/service.ts";
 import { avoidWarnings } from "./avoid-warnings.ts";
 import { openPortWarnings, withHostBinding } from "./host-binding.ts";
-import { continuingRotation } from "./interim-rotation.ts";
 import { refusePrivileged } from "./privileged.ts";
 import { updateWarnings } from "./replacement-warnings.ts";
-import { begin, formerSpec, isRotatedAfter, isRotation, specToRestore, statusAfter } from "./rollback.ts";
+import { begin, formerSpec, rotationAfter, specToRestore, statusAfter } from "./rollback.ts";
 import { silenceWarnings } from "./silence-warnings.ts";
 import { canaryWarnings, refuseUnsharedTraffic, withinAutoscale } from "./traffic.ts";
 
@@ -379,11 +369,10 @@ export const createService = (tx: Tx, ctx: WriteContext, input: ServiceInput): S
   checkPins(tx, spec, "");
   const vips = allocateVips(tx, spec, [], input.lastAddresses);
   const allocated = allocateServicePorts(tx, spec, [], id);
-  const awaitsMigration = dependsOnMigration(spec);
   const created = Service.fromPartial({
     id,
     spec,
-    awaitsMigration,
+    awaited: nothingAwaited(spec),
     imagePlatforms,
     specVersion: 1,
     data: dataOfNewService(tx, spec),
@@ -392,7 +381,6 @@ export const createService = (tx: Tx, ctx: WriteContext, input: ServiceInput): S
   });
   if (!input.restored) checkData(tx, undefined, created);
   checkServiceEnforceable(tx, created);
-  if (mayBeMigration(spec)) resumeMigration(tx, created);
   return store(tx, "service", rescheduled(undefined, created, ctx.now));
 };
 
@@ -439,24 +427,25 @@ export const updateService = (
   if (input.together === undefined) refuseRouteConflicts(tx, { id: service.id, spec });
   checkPins(tx, spec, service.id);
   const changed = needsNewTasks(tx, service, spec);
+  const options = {
+    changed,
+    now: ctx.now,
+    isDeployment: input.isDeployment,
+    restoresRelease: input.restored !== undefined,
+  };
   const status = (): UpdateStatus | undefined => {
     // All tasks of a job run again at once. No updater reports the progress.
     if (isJob(spec)) return undefined;
     if (input.rollback) return begin(UpdateState.UPDATE_ROLLBACK_STARTED, ctx.now);
-    const restoresRelease = input.restored !== undefined;
-    return statusAfter(tx, service, spec, { changed, now: ctx.now, isDeployment: input.isDeployment, restoresRelease });
+    return statusAfter(tx, service, spec, options);
   };
-  const isOtherRelease = input.isDeployment || input.rollback || (changed && !isRotation(service, spec));
   const updated: Service = {
     ...service,
     spec,
     imagePlatforms,
     previousSpec: input.rollback ? undefined : formerSpec(service, spec, changed),
-    rotated: (!input.rollback && isRotatedAfter(service, spec, changed)) || undefined,
+    rotation: input.rollback ? service.rotation : rotationAfter(tx, service, spec, options),
     lostData: changed || (spec.replicas === 0 && service.spec?.replicas !== 0) ? undefined : service.lostData,
-    awaitedUpdates: isOtherRelease ? undefined : service.awaitedUpdates,
-    abandonedMigrations:
-      input.isDeployment || input.rollback || endsHold(service, spec) ? undefined : service.abandonedMigrations,
     specVersion: service.specVersion + (changed ? 1 : 0),
     vips: allocateVips(tx, spec, service.vips, input.lastAddresses),
     ...allocateServicePorts(tx, spec, service.ports, service.id),
@@ -473,13 +462,10 @@ export const updateService = (
     updated,
     !((input.rollback || input.restored) && changed) && !sameData(enforced(updated), enforced(service)),
   );
-  if (changed && !input.rollback && !input.restored && isRotation(service, spec)) discountEarlierRuns(tx, updated);
-  recordForDependents(tx, service, updated, { ...input, isOtherRelease });
-  const completions = input.rollback
-    ? completionsAfterRollback(tx, service)
-    : completionsAfterUpdate(tx, service, updated, isRotation(service, spec));
-  const released = changed && isOtherRelease && !input.rollback ? continuingRotation(tx, service, updated) : updated;
-  return store(tx, "service", rescheduled(service, { ...released, ...completions }, ctx.now));
+  if (changed && !input.rollback && !input.restored) discountEarlierRuns(tx, updated);
+  const awaited = awaitedAfter(service, updated, input.isDeployment === true);
+  const written = input.rollback ? afterRollback(tx, service, updated) : { ...updated, awaited };
+  return store(tx, "service", rescheduled(service, written, ctx.now));
 };
 
 /**
@@ -490,6 +476,5 @@ export const removeService = (tx: Tx, ctx: WriteContext, input: { readonly ref: 
   if (service.pendingDelete) return service;
   keepDeclarations(tx, service);
   recordRemoval(tx, service, ctx.now);
-  if (mayBeMigration(service.spec!)) abandonMigration(tx, service, "removal");
   return store(tx, "service", { ...service, pendingDelete: true });
 };

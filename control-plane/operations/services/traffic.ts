@@ -4,6 +4,7 @@ import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { resolveService } from "#control-plane/operations/references.ts";
 import { setCanary } from "#control-plane/orchestrator/rollout/canary.ts";
+import { hasRunningTask } from "#control-plane/orchestrator/rollout/migrations.ts";
 import { isOnMesh } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { PromoteServiceRequest } from "#proto/gen/control.ts";
@@ -12,7 +13,6 @@ import { withAutoscaledCount } from "#proto/model/autoscale.ts";
 import { hasCanary, isCanaryDue } from "#proto/model/canary.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { routeKey } from "#proto/model/route.ts";
-import { hasRunningTask } from "./migrations.ts";
 
 /** Lets the update go on to the replicas. It may be repeated while they are updated. Throws `conflict`. */
 export const promoteService = (tx: Tx, { now }: WriteContext, { id, specVersion }: PromoteServiceRequest): Service => {

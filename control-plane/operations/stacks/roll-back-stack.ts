@@ -6,17 +6,17 @@ import { refuseLeftBehind, restoreNetwork } from "#control-plane/operations/netw
 import { watchOpenings } from "#control-plane/operations/openings/watch.ts";
 import { watchResets } from "#control-plane/operations/policy/resets.ts";
 import { refuseRouteConflicts } from "#control-plane/operations/routes/checks.ts";
-import { isMigration } from "#control-plane/operations/services/migrations.ts";
+import { keptSecretWarnings } from "#control-plane/operations/services/rollback.ts";
 import { updateService } from "#control-plane/operations/services/services.ts";
-import { updateAwaits } from "#control-plane/orchestrator/rollout/abandoned-migrations.ts";
+import { skippedRunWarnings } from "#control-plane/orchestrator/rollout/migrations.ts";
 import { openingWarnings } from "#control-plane/orchestrator/rollout/openings.ts";
 import { routeConflicts, withSharedCertificates } from "#control-plane/orchestrator/rollout/route-conflicts.ts";
-import { isIrreversible, rollbackTarget } from "#control-plane/orchestrator/rollout/stable-revision.ts";
+import { rollbackTarget } from "#control-plane/orchestrator/rollout/stable-revision.ts";
 import { amendStatus } from "#control-plane/orchestrator/rollout/status.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { RollBackStackRequest, RollBackStackResponse, StackAction } from "#proto/gen/control.ts";
 import { type Network, type Service, type ServiceSpec, StableRevision } from "#proto/gen/types.ts";
-import { objectName, stackOf } from "#proto/model/object-names.ts";
+import { objectName } from "#proto/model/object-names.ts";
 import { stableRevisionOf } from "#proto/model/revision.ts";
 import { usedImages } from "#proto/model/used-images.ts";
 import { restoreConfigs } from "./restore-configs.ts";
@@ -47,35 +47,6 @@ const moveService = (tx: Tx, ctx: WriteContext, service: Service, restored: Rest
   const updateStatus = moved.updateStatus && { ...moved.updateStatus, stable };
   tx.put("service", { ...moved, previousSpec, updateStatus });
 };
-
-const whyItStays = (tx: Tx, service: Service): string | undefined => {
-  const suspect = service.updateStatus?.suspectSecret;
-  if (suspect)
-    return `it would give all replicas the new version of secret ${suspect}, with which the update has failed`;
-  return isIrreversible(tx, service)
-    ? "only its secrets have changed, and it has become stable with them or they were rotated"
-    : undefined;
-};
-
-const migrationWarnings = (tx: Tx, undone: readonly Service[]): string[] =>
-  undone
-    .filter((service) => isMigration(tx, service, service.previousCompleted))
-    .flatMap((migration) => {
-      const name = objectName(migration);
-      const isLeftWaiting = ({ id, spec, awaitsMigration }: Service): boolean =>
-        awaitsMigration === true &&
-        spec!.dependsOn.some(({ service }) => service === name) &&
-        !undone.some((one) => one.id === id);
-      const mayStart = (other: Service): boolean => isLeftWaiting(other) && !updateAwaits(other, name);
-      const waiting = tx.servicesOfStack(stackOf(migration)).filter(mayStart).map(objectName);
-      return [
-        `migration ${name} returns to its previous version, which may run again. \`tsctl stack rollback\` runs no migration`,
-        ...waiting.map(
-          (other) =>
-            `service ${other} stays, and starts if that version of ${name} completes. To remove it: tsctl service rm ${other}`,
-        ),
-      ];
-    });
 
 /** The ids of the services whose previous routes and ports are free if all of these are rolled back. */
 const returningTogether = function* (tx: Tx, services: readonly Service[]): Steps<ReadonlySet<string>> {
@@ -131,13 +102,9 @@ export const rollBackStack = function* (
       attempt("network", network, () => restored.push({ network, former: restoreNetwork(tx, network) }));
   const deployed = Object.entries(services).flatMap(([id, specVersion]) => {
     const service = tx.get("service", id);
-    if (service === undefined || service.pendingDelete || service.specVersion !== specVersion) return [];
-    const reason = whyItStays(tx, service);
-    if (reason === undefined) return [service];
-    warnings.push(`service ${objectName(service)} was not rolled back: ${reason}`);
-    return [];
+    return service === undefined || service.pendingDelete || service.specVersion !== specVersion ? [] : service;
   });
-  warnings.push(...migrationWarnings(tx, deployed));
+  warnings.push(...deployed.flatMap((service) => keptSecretWarnings(tx, service)));
   const together = yield* returningTogether(tx, deployed);
   yield* forEachInSteps(deployed, (service) => {
     const { id } = service;
@@ -145,6 +112,7 @@ export const rollBackStack = function* (
     attempt("service", service, () => {
       const undone = updateService(tx, ctx, together.has(id) ? { ...input, together } : input);
       const message = service.updateStatus?.message || "the deployment of its stack has failed";
+      warnings.push(...skippedRunWarnings(undone));
       if (undone.updateStatus) amendStatus(tx, undone, { message });
     });
   });

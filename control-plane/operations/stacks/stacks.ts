@@ -33,8 +33,8 @@ import {
   updateService,
 } from "#control-plane/operations/services/services.ts";
 import { foreignVolumesCheck } from "#control-plane/operations/volumes/stack-volumes.ts";
-import { retryFailed } from "#control-plane/orchestrator/jobs/retry-failed.ts";
-import { skipped } from "#control-plane/orchestrator/jobs/skipped.ts";
+import { discountEarlierRuns, retryFailed } from "#control-plane/orchestrator/jobs/retry-failed.ts";
+import { skipped } from "#control-plane/orchestrator/rollout/migrations.ts";
 import { rolloutOf } from "#control-plane/orchestrator/rollout/progress.ts";
 import { isCurrent } from "#control-plane/orchestrator/slot.ts";
 import { kindOfFile } from "#control-plane/state/keys.ts";
@@ -158,7 +158,7 @@ type StackContext = {
   readonly given: Omit<ServiceInput, "spec">;
 };
 
-/** It gets its earlier spec back, so that no rotation runs the later one. Neither does it run now, nor repeat what has failed. */
+/** It gets its earlier spec back, but neither runs now nor repeats what has failed. */
 const restoreMigration = (tx: Tx, nameOf: NetworkNames, existing: Service, next: Service): StackAction => {
   const { phase } = rolloutOf({ tx, service: existing }, tx.tasksOfService(existing.id), 0);
   const isDone = next.specVersion === existing.specVersion && phase === RolloutPhase.ROLLOUT_ARRIVED;
@@ -202,9 +202,10 @@ const deployService = (
   });
   if (given.restored?.migrations.has(name)) return restoreMigration(tx, nameOf, existing, next);
   if (!sameData(next, existing)) tx.put("service", next);
-  const resumes = retryFailed(tx, next) || isPaused(existing);
-  if (sameData(next.spec, before)) return actionOf("service", existing, resumes ? "resume" : "unchanged");
   const isNewVersion = next.specVersion !== existing.specVersion;
+  if (isNewVersion && !given.restored) discountEarlierRuns(tx, next);
+  const resumes = retryFailed(tx, next) || isPaused(existing) || next.rotation !== existing.rotation;
+  if (sameData(next.spec, before)) return actionOf("service", existing, resumes ? "resume" : "unchanged");
   const replaced = replacedBy(tx, next);
   return actionOf("service", existing, "update", {
     changes: [...serviceChanges(nameOf, before, next.spec!), ...addressChanges(nameOf, existing.vips, next.vips)],

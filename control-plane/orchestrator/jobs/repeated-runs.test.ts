@@ -191,7 +191,7 @@ describe("tasks that run again", () => {
           act({ c, deploy });
           c.settle();
           expect(versionsRun(c)).to.eql(expected);
-          expect(c.service("migrate")).to.include({ blocked: false, waitsFor: "", awaitedUpdates: undefined });
+          expect(c.service("migrate")).to.include({ blocked: false, waitsFor: "", awaited: undefined });
         });
     });
 

@@ -21,10 +21,10 @@ export const retryFailed = (tx: Tx, service: Service): boolean => {
   return failed.length > 0;
 };
 
-/** A secret can return to a value with which a job has run. That run no longer counts, because a later one may have undone it. */
+/** An update can return to a spec with which a job has run. That run no longer counts, because a later one may have undone it. */
 export const discountEarlierRuns = (tx: Tx, service: Service): void => {
   if (service.runs !== undefined || !runsOnce(service.spec?.task)) return;
-  const stopReason = { ...RETRIED, text: "a secret has changed" };
+  const stopReason = { ...RETRIED, text: "the service was updated" };
   const earlier = tx.tasksOfService(service.id).filter((task) => task.specVersion < service.specVersion);
   for (const task of earlier)
     if (hasEnded(task) && !isFinal(task) && isCurrent({ tx, service }, task))

@@ -1,21 +1,12 @@
-// The rollback of a stack gives a migration its earlier spec back, but must not run it. That version counts as completed.
+// A rollback gives a migration its earlier spec back, but must not run it. That version counts as completed.
 
-import { type Service, type TaskReason, TaskState } from "#proto/gen/types.ts";
+import { type TaskReason, TaskState } from "#proto/gen/types.ts";
 import { isDrained, isLost } from "#proto/model/node.ts";
 import { isRunning } from "#proto/model/task.ts";
 import type { View } from "../pass.ts";
 import { type SlotPlan, stop } from "../steps.ts";
 
-const SKIPPED: TaskReason = { code: "rollback", text: "the stack was rolled back" };
-
-export const skipped = (service: Service): Service => ({
-  ...service,
-  skippedVersion: service.specVersion,
-  previousSpec: undefined,
-  updateStatus: undefined,
-  waitsFor: "",
-  blocked: false,
-});
+const SKIPPED: TaskReason = { code: "rollback", text: "the migration was rolled back" };
 
 /** Turns the tasks into history. One that runs may finish, because half a migration is worse than a whole one. */
 export function* endSkipped({ tx, tasks }: View): Iterable<SlotPlan> {

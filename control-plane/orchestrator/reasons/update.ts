@@ -1,19 +1,16 @@
 // Replaces outdated tasks. ../rollout/update.ts decides whether the update goes on, and with which slots.
 
-import { type Task, type TaskReason, TaskState, UpdateState } from "#proto/gen/types.ts";
+import { type Task, type TaskReason, UpdateState } from "#proto/gen/types.ts";
 import { isJob } from "#proto/model/service.ts";
-import { isRecovering, isRunning, isWorking, observed } from "#proto/model/task.ts";
-import { withoutLiveSettings } from "#specs/policy/live-settings.ts";
+import { isRecovering, isRunning, isWorking } from "#proto/model/task.ts";
 import type { Terms } from "../budget.ts";
 import type { ClassifiedSlot } from "../classify.ts";
 import type { View } from "../pass.ts";
 import { type Batch, imageWaitOf, isPendingReplacement } from "../rollout/batch.ts";
-import { hasSucceeded } from "../rollout/completed-before.ts";
 import { adoptsAfterMigrations } from "../rollout/dependencies.ts";
 import { batchSize, updateConfigOf, updateReasonOf, updateStartsFirst, updateStateOf } from "../rollout/status.ts";
-import { awaitedSecretsOf } from "../rollout/tried-secrets.ts";
-import { hasToAdopt, isFinal, isOccupied, isOutdated, runsOnce } from "../slot.ts";
-import { amend, stop, type TaskBase, type TaskChange } from "../steps.ts";
+import { adoptedSpec, hasToAdopt, isFinal, isOccupied, isOutdated } from "../slot.ts";
+import { amend, type TaskBase, type TaskChange } from "../steps.ts";
 import type { Wish } from "./wish.ts";
 
 /**
@@ -29,14 +26,6 @@ const termsOf = ({ service }: View, batch: Batch, evicted: ReadonlySet<Classifie
     ignores: ({ kind, slot }) => (kind === "probation" ? isAlone : kind === "down" && batch.failed.has(slot.number)),
   };
 };
-
-/** A rollback can return to a run that has completed. No new task then turns the failed one into history. */
-const overtakenFailures = (slot: ClassifiedSlot): Task[] =>
-  slot.finished && hasSucceeded(slot) && !isOutdated(slot)
-    ? slot.tasks.filter(
-        (task) => isFinal(task) && !slot.current.includes(task) && observed(task) !== TaskState.TASK_COMPLETE,
-      )
-    : [];
 
 type Rollout = {
   readonly batch: Batch;
@@ -77,17 +66,12 @@ export function* replaceOutdated(view: View, { batch, evicted, reason, baseOf }:
 export function* update(view: View, batch: Batch, evicted: ReadonlySet<ClassifiedSlot>): Iterable<Wish | TaskChange> {
   const { service } = view;
   const reason = updateReasonOf(service);
-  if (runsOnce(service.spec?.task))
-    for (const task of view.slots().values().flatMap(overtakenFailures)) yield stop(task, reason);
   // Updated jobs run again (see scale.ts).
   if (isJob(service.spec)) return;
   const isHeld = service.waitsFor !== "" || updateStateOf(service) === UpdateState.UPDATE_PAUSED;
-  // A rollback does not wait for migrations, but a value that they try still does.
-  const mustWait = (task: Task): boolean =>
-    isHeld ? adoptsAfterMigrations(view.tx, service, task) : awaitedSecretsOf(view.tx, service, task).length > 0;
   for (const slot of view.slots().values().filter(isOccupied))
     for (const task of slot.current)
-      if (hasToAdopt(service, task) && !mustWait(task))
-        yield amend(task, { spec: withoutLiveSettings(service.spec?.task), specVersion: service.specVersion });
+      if (hasToAdopt(view, task) && !(isHeld && adoptsAfterMigrations(view, task)))
+        yield amend(task, { spec: adoptedSpec(service, task), specVersion: service.specVersion });
   yield* replaceOutdated(view, { batch, evicted, reason });
 }

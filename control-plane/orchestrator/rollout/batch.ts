@@ -89,10 +89,10 @@ const keepsOld = ({ service }: View, slot: ClassifiedSlot): boolean =>
 export const reserveFor = (view: View, room: Room, slot: ClassifiedSlot): Obstacle | undefined =>
   room.take(view.service, processIn(slot) ?? slot.live[0] ?? slot.tasks[0]!, { keepsOld: keepsOld(view, slot) });
 
-/** A rollback keeps the present secrets, and a rotated one may be what has made the update fail. */
-const bringsUntriedSecret = ({ tx, ctx, service, wake }: View): boolean => {
+/** A rotated value may be wrong. A rollback keeps it, although it may be what has made the update fail. */
+const bringsUntriedSecret = ({ tx, ctx, service, wake, isRotation }: View): boolean => {
   const secrets = service.spec!.task?.container?.secrets ?? [];
-  if (!isRollback(updateStateOf(service)) || secrets.length === 0) return false;
+  if (!(isRotation || isRollback(updateStateOf(service))) || secrets.length === 0) return false;
   const tasks = tx.tasksOfService(service.id).filter(isLive);
   const replaced = new Set(tasks.flatMap(({ spec }) => formerSecretsOf(tx, spec)));
   const { monitorMs } = service.spec!.update ?? DEFAULT_UPDATE;

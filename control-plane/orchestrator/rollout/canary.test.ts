@@ -129,17 +129,14 @@ describe("an update with a canary", () => {
     expect(deployed("c", { replicas: 3 })).to.equal("2:a 3:c/10 4:a");
   });
 
-  it("pauses if it fails with a new secret, which a rollback would give to all replicas", () => {
+  it("goes on with new tasks after a rotation, and so do the replicas", () => {
     createSecret();
     deployed("a", { ...WITH_SECRET, canary: undefined });
-    const ids = () => c.running("web").map(({ id }) => id);
-    const before = ids();
-    c.update("web", release("bad", WITH_SECRET));
-    c.rotate("key", "2");
+    c.update("web", release("b", WITH_SECRET));
     settled();
-    expect([ids(), updateState(c.service("web"))]).to.deep.equal([before, "paused"]);
-    expect(c.service("web").updateStatus.message).to.include("the new version of secret key");
-    expect(deployed("c", WITH_SECRET)).to.match(/^1:a 2:a \d:c\/10$/);
+    const { file } = c.rotate("key", "2");
+    expect(settled()).to.match(/^1:a 2:a \d:b\/10$/);
+    expect(c.running("web").map(({ spec }) => spec.container.secrets[0].id)).to.eql([file.id, file.id, file.id]);
   });
 
   it("has a deadline that begins after the observation", () => {

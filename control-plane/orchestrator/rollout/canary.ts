@@ -2,7 +2,14 @@
 // only keeps its tasks. The verdict on its traffic comes from control-plane/controllers/traffic (docs/design/traffic.md).
 
 import { sameData } from "#base/same-data.ts";
-import { isCanarySlot, isFinal, isOccupied, isOutdated, type Slot } from "#control-plane/orchestrator/slot.ts";
+import {
+  isCanarySlot,
+  isFinal,
+  isOccupied,
+  isOutdated,
+  type ServiceInState,
+  type Slot,
+} from "#control-plane/orchestrator/slot.ts";
 import type { Tx } from "#control-plane/state/types.ts";
 import { CanaryStatus } from "#proto/gen/traffic.ts";
 import { type Service, type Task, type TaskReason, TaskState } from "#proto/gen/types.ts";
@@ -15,6 +22,7 @@ import { formatDuration } from "#specs/quantities.ts";
 import type { Pass, View } from "../pass.ts";
 import { create, type SlotPlan, stop } from "../steps.ts";
 import { haltOrRollBack, hasFailed } from "./failure.ts";
+import { needsRestart } from "./rotation.ts";
 import { withApproved, withUnpromoted } from "./unpromoted.ts";
 
 const BEGUN: TaskReason = { code: "canary", text: "a canary began to try the new version" };
@@ -53,22 +61,23 @@ const needsCanary = (pass: Pass): boolean => {
   return replicas.every(isOutdated) && replicas.some(({ live }) => live.some(isRunning));
 };
 
-const isOfPresentCanary = ({ specVersion }: Service, task: Task): boolean =>
-  task.isCanary === true && task.specVersion === specVersion;
+/** A rotation replaces the tasks of a canary at once. */
+const isOfPresentCanary = (target: ServiceInState, task: Task): boolean =>
+  task.isCanary === true && task.specVersion === target.service.specVersion && !needsRestart(target, task);
 
-const failureOf = ({ service, tasks }: Pass): string | undefined => {
-  const own = tasks().filter((task) => isOfPresentCanary(service, task));
+const failureOf = ({ tx, service, tasks }: Pass): string | undefined => {
+  const own = tasks().filter((task) => isOfPresentCanary({ tx, service }, task));
   const failed = own.find((task) => hasFailed(task, service.updateStatus!.startedAt) || isFinal(task));
   return failed && `the canary ${failed.name} has failed: ${withoutTaskPrefix(failed.status?.error) || PROGRAM_ENDED}`;
 };
 
 /** Creates the missing tasks, and returns whether all of them run. None gets more traffic than a replica had before. */
 const keepTasks = (pass: Pass, service: Service): boolean => {
-  const { omitted, isFull } = pass;
+  const { tx, omitted, isFull } = pass;
   const { replicas, canary } = service.spec!;
   const wanted = Math.max(1, Math.ceil((replicas * canary!.sharePercent) / 100));
   const slots = pass.slots();
-  const own = [...slots.values()].filter(({ live }) => live.some((task) => isOfPresentCanary(service, task)));
+  const own = [...slots.values()].filter(({ live }) => live.some((task) => isOfPresentCanary({ tx, service }, task)));
   for (let number = replicas + 1, count = own.length; count < wanted && !isFull(); number++) {
     const slot = slots.get(number);
     if (omitted.has(number) || (slot !== undefined && (isOccupied(slot) || isCanarySlot(slot)))) continue;
@@ -102,5 +111,5 @@ export function* endCanary({ tx, tasks, service: { id } }: View): Iterable<SlotP
   const isPromoted = Boolean(service.updateStatus?.canary?.promotedAt);
   const areNeeded = (hasCanary(service) && !isUpdateSuspended(service)) || (isPromoted && !tasks().some(lacksRoom));
   for (const task of additional)
-    if (!areNeeded || !isOfPresentCanary(service, task)) yield [task.slot, [stop(task, OVER)]];
+    if (!areNeeded || !isOfPresentCanary({ tx, service }, task)) yield [task.slot, [stop(task, OVER)]];
 }

@@ -5,25 +5,25 @@
 import { sameData } from "#base/same-data.ts";
 import { wantedSlots } from "#control-plane/orchestrator/modes.ts";
 import type { TaskPass } from "#control-plane/orchestrator/pass.ts";
-import { hasSucceeded } from "#control-plane/orchestrator/rollout/completed-before.ts";
-import { hasToAdopt, isCurrent, isOutdated, runsOnce, type Slot, slotsOf } from "#control-plane/orchestrator/slot.ts";
-import { redeployedSecretOf, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
-import type { ReadTx } from "#control-plane/state/types.ts";
 import {
-  type Dependency,
-  RestartCondition,
-  type Service,
-  type Task,
-  TaskState,
-  UpdateState,
-} from "#proto/gen/types.ts";
+  asRotated,
+  hasToAdopt,
+  isCurrent,
+  isOutdated,
+  runsOnce,
+  type ServiceInState,
+  type Slot,
+  slotsOf,
+} from "#control-plane/orchestrator/slot.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
+import { type Dependency, type Service, type Task, type TaskSpec, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { hasCanary } from "#proto/model/canary.ts";
-import { objectName, stackOf } from "#proto/model/object-names.ts";
-import { isJob, isPaused, isRollback } from "#proto/model/service.ts";
-import { isLive, isRunning, observed } from "#proto/model/task.ts";
-import { abandonedText } from "./abandoned-migrations.ts";
-import { isUpdating, updateStateOf } from "./status.ts";
-import { awaitedSecretsOf, secretIdsOf, triedSecretsOf } from "./tried-secrets.ts";
+import { isPaused, isRollback, shownStatusOf } from "#proto/model/service.ts";
+import { isLive, isRunning } from "#proto/model/task.ts";
+import { abandonedText, followChanges } from "./awaited-changes.ts";
+import { hasCompleted, hasSucceeded, isForcedAgain, isKnownMigration, isMigration } from "./migrations.ts";
+import { needsRestart } from "./rotation.ts";
+import { updateStateOf } from "./status.ts";
 
 /** As in Compose, it does not matter whether the container is healthy, or has ended since. */
 const hasStarted = (slot: Slot): boolean => slot.current.some(({ status }) => (status?.startedAt ?? 0) > 0);
@@ -31,113 +31,47 @@ const hasStarted = (slot: Slot): boolean => slot.current.some(({ status }) => (s
 export const hasFailed = (slot: Slot): boolean => slot.finished && !isOutdated(slot) && !hasSucceeded(slot);
 const hasFailedOnce = (slot: Slot): boolean => hasFailed(slot) || slot.current.some(({ attempts }) => attempts > 0);
 
-/** Whether the dependent's spec has run after this migration before. Its failure must then keep neither a bad version nor none. */
-const hasHadMigration = (tx: ReadTx, dependent: Service, migration: Service): boolean => {
-  const isReturning =
-    updateStateOf(dependent) === UpdateState.UPDATE_ROLLBACK_STARTED && !runsOnce(dependent.spec?.task);
-  if (isReturning && tx.tasksOfService(dependent.id).length > 0) return true;
-  const awaitsSecret = (task: Task): boolean => awaitedSecretsOf(tx, dependent, task).length > 0;
-  if (dependent.triedSecrets !== undefined && tx.tasksOfService(dependent.id).some(awaitsSecret)) return false;
-  // A further earlier migration had better not run.
-  return migration.completedBefore === true && !dependent.completedBefore && !dependent.awaitsMigration;
-};
-
-const hasAnyCompletion = (tx: ReadTx, { id }: Service): boolean =>
-  tx.tasksOfService(id).some((task) => observed(task) === TaskState.TASK_COMPLETE);
-
-export const isExpectedToComplete = (tx: ReadTx, service: Service): boolean => {
-  const dependencies = tx.servicesOfStack(stackOf(service)).flatMap((other) => other.spec!.dependsOn);
-  return dependencies.some(({ service: name, completed }) => completed && name === objectName(service));
-};
-
-/** A server may have the same restart condition, so such a service must have completed before, or be expected to. */
-const runsOncePerRelease = (tx: ReadTx, service: Service, hasCompleted = hasAnyCompletion): boolean => {
-  const { spec } = service;
-  if (isJob(spec)) return spec!.schedule === undefined;
-  if (spec?.task?.restart?.condition !== RestartCondition.RESTART_ON_FAILURE && !runsOnce(spec?.task)) return false;
-  return hasCompleted(tx, service) || isExpectedToComplete(tx, service);
-};
+/** A rollback returns to a version that has had its migrations. */
+const isReturning = (tx: ReadTx, service: Service): boolean =>
+  service.updateStatus?.restoresRelease === true ||
+  (isRollback(updateStateOf(service)) && service.awaited === undefined && tx.tasksOfService(service.id).length > 0);
 
 const isRestartPending = (tx: ReadTx, service: Service, task: Task): boolean =>
   task.desiredState < TaskState.TASK_RUNNING && task.attempts > 0 && isCurrent({ tx, service }, task);
 
-/** A server may have exited with 0 once, and its restarts must not wait because of that. */
-const followsCompletion = (_: ReadTx, { previousCompleted, awaitedUpdates }: Service): boolean =>
-  previousCompleted === true && awaitedUpdates !== undefined;
-
 /** Whether one of the tasks is a further attempt of a migration. That is a run too, whereas servers restart without waiting. */
 export const hasPendingRetry = (tx: ReadTx, service: Service, tasks: readonly Task[]): boolean =>
-  tasks.some((task) => isRestartPending(tx, service, task)) && runsOncePerRelease(tx, service, followsCompletion);
-
-const isOver = ({ tx, tasks }: TaskPass, service: Service): boolean => {
-  const slots = [...slotsOf({ tx, service }, tasks()).values()];
-  return slots.length > 0 && slots.every((slot) => hasSucceeded(slot) || hasFailed(slot));
-};
-
-/** A user has asked to run the same version again, so that run is no part of a release. */
-export const isForcedAgain = ({ spec, previousSpec }: Service): boolean => {
-  const [task, before] = [spec!.task!, previousSpec?.task];
-  if (before === undefined || task.forceUpdate <= before.forceUpdate) return false;
-  return sameData({ ...task, forceUpdate: before.forceUpdate }, before);
-};
-
-/** The update for which the migration has waited was rolled back. Scaling and rotations don't make up for it. */
-const hasLostUpdate = ({ awaitedUpdates }: Service, service: Service): boolean => {
-  if (awaitedUpdates === undefined) return false;
-  const name = objectName(service);
-  if (isRollback(updateStateOf(service))) return awaitedUpdates.services.includes(name);
-  return awaitedUpdates.rolledBack.includes(name) && (!isUpdating(service) || service.rotated === true);
-};
-
-/** `Service.awaitedUpdates` of a service that waits, or may be retried. A migration that only runs again does not need them. */
-const awaitedUpdatesOf = (tx: ReadTx, dependent: Service): Service["awaitedUpdates"] => {
-  const runsAgain = dependent.rotated || dependent.completedBefore || isForcedAgain(dependent);
-  if (dependent.awaitedUpdates === undefined && (runsAgain || !runsOncePerRelease(tx, dependent))) return undefined;
-  const all = dependent.spec!.dependsOn.flatMap(({ service, completed }) =>
-    completed ? [] : (tx.serviceByName(service) ?? []),
-  );
-  const lost = all.filter((service) => hasLostUpdate(dependent, service));
-  const services = all.filter(
-    (service) => lost.includes(service) || (isUpdating(service) && !isRollback(updateStateOf(service))),
-  );
-  return services.length === 0 ? undefined : { services: services.map(objectName), rolledBack: lost.map(objectName) };
-};
+  tasks.some((task) => isRestartPending(tx, service, task)) && isKnownMigration(tx, service);
 
 type Obstacle = { readonly text: string; readonly isFinal: boolean };
 
 /** Why the tasks can't start yet, such as "db to run". Undefined if there is no need to wait. */
-const obstacleOf = (
-  tx: ReadTx,
-  dependent: Service,
-  { service: name, completed, started, optional }: Dependency,
-): Obstacle | undefined => {
-  if (completed && dependent.updateStatus?.restoresRelease) return undefined;
+const obstacleOf = (tx: ReadTx, dependent: Service, dependency: Dependency): Obstacle | undefined => {
+  const { service: name, completed, started, optional } = dependency;
+  if (completed && isReturning(tx, dependent)) return undefined;
   const failure = (text: string): Obstacle | undefined => (optional ? undefined : { text, isFinal: true });
-  const abandoned = abandonedText(dependent, name);
+  const abandoned = abandonedText(dependent, dependency);
   if (abandoned !== undefined) return failure(abandoned);
   const service = tx.serviceByName(name);
   if (service === undefined || service.pendingDelete) return failure(`${name}, which does not exist`);
-  if (!optional && hasLostUpdate(dependent, service)) return failure(`${name}, whose update was rolled back`);
   const slots = [...slotsOf({ tx, service }, tx.tasksOfService(service.id)).values()];
   // An outdated task is about to be stopped, unless its update does not proceed.
-  const paused = isPaused(updateStateOf(service));
+  const paused = isPaused(shownStatusOf(service)?.state ?? UpdateState.UPDATE_STATE_UNSPECIFIED);
   const isStalled = service.waitsFor !== "" || paused;
   // A migration may need the new version of its database, and would not run again for it.
-  const needsUpdate = isStalled && runsOncePerRelease(tx, dependent) && !isForcedAgain(dependent);
+  const needsUpdate = isStalled && isMigration(tx, dependent) && !isForcedAgain(dependent);
   const keepsOutdated = (isStalled && !needsUpdate) || hasCanary(service);
   // A database with the former password would refuse the new tasks.
   const secrets = dependent.spec?.task?.container?.secrets ?? [];
   const hasOtherSecret = ({ spec }: Task): boolean =>
     spec?.container?.secrets.some((own) => secrets.some(({ id, name }) => name === own.name && id !== own.id)) ?? false;
   const runs = (slot: Slot): boolean =>
-    slot.current.some(isRunning) ||
+    slot.current.some((task) => isRunning(task) && !(hasOtherSecret(task) && needsRestart({ tx, service }, task))) ||
     (keepsOutdated && slot.live.some((task) => isRunning(task) && !hasOtherSecret(task)));
   const ready = slots.filter(
     (slot) => hasSucceeded(slot) || (started && hasStarted(slot)) || (!completed && runs(slot)),
   );
   if (ready.length >= wantedSlots(tx, service, slots)) return undefined;
-  const isFailing = service.blocked || slots.some(hasFailedOnce);
-  if (completed && isFailing && hasHadMigration(tx, dependent, service)) return undefined;
   if (slots.some(hasFailed)) return failure(`${name}, which has failed`);
   if (paused && slots.some(({ live }) => live.some(hasOtherSecret)))
     return failure(`${name}, whose update to a new secret is paused`);
@@ -169,21 +103,19 @@ export const isFailedMigration = (tx: ReadTx, { service, mustComplete }: Awaited
     .values()
     .some((slot) => !hasSucceeded(slot) && hasFailedOnce(slot));
 
-/** The task would get a secret with a signal, and that value has come with a deployment, or a migration tries it first. */
-export const adoptsAfterMigrations = (tx: ReadTx, service: Service, task: Task): boolean => {
-  if (!hasToAdopt(service, task)) return false;
-  if (redeployedSecretOf(tx, task.spec) !== undefined || triedSecretsOf(tx, service, task).length > 0) return true;
-  const known = [...secretIdsOf(task.spec), ...secretIdsOf(withPresentSecrets(tx, task.spec))];
-  return secretIdsOf(service.spec!.task).some((id) => !known.includes(id));
-};
+const secretIdsOf = (spec: TaskSpec | undefined): string[] => spec?.container?.secrets.map(({ id }) => id) ?? [];
+
+/** The task would get a secret with a signal whose value has come with a deployment. */
+export const adoptsAfterMigrations = (target: ServiceInState, task: Task): boolean =>
+  hasToAdopt(target, task) &&
+  !sameData(secretIdsOf(asRotated(target, task).spec), secretIdsOf(target.service.spec!.task));
 
 /** The dependencies that matter now. Jobs are often removed when they have completed, and must not hold back later updates. */
-const awaited = ({ tx, tasks }: TaskPass, service: Service): readonly Dependency[] => {
+const dueDependencies = ({ tx, tasks }: TaskPass, service: Service): readonly Dependency[] => {
   const all = service.spec?.dependsOn ?? [];
   if (tasks().length === 0) return all;
   const present = all.filter(
-    ({ service: name }) =>
-      tx.serviceByName(name)?.pendingDelete === false || abandonedText(service, name) !== undefined,
+    (each) => tx.serviceByName(each.service)?.pendingDelete === false || abandonedText(service, each) !== undefined,
   );
   if (present.length > 0 && hasPendingRetry(tx, service, tasks())) return present;
   const due =
@@ -191,7 +123,7 @@ const awaited = ({ tx, tasks }: TaskPass, service: Service): readonly Dependency
   // A slot whose task was stopped, as by a drain, is empty for the next version.
   const isDue = (slot: Slot): boolean =>
     isOutdated(slot) ||
-    slot.current.some((task) => adoptsAfterMigrations(tx, service, task)) ||
+    slot.current.some((task) => adoptsAfterMigrations({ tx, service }, task)) ||
     (slot.current.length === 0 && !tasks().some(isLive));
   const isUpdated = due.length > 0 && [...slotsOf({ tx, service }, tasks()).values()].some(isDue);
   return isUpdated ? due : [];
@@ -201,26 +133,20 @@ const awaited = ({ tx, tasks }: TaskPass, service: Service): readonly Dependency
  * Writes to the service what it waits for (`waitsFor`), and returns it. As long as that is not empty, it gets no tasks of its
  * current version. The work queue returns it again when one of these services changes.
  */
-export const awaitDependencies = (pass: TaskPass, service: Service): Service => {
+export const awaitDependencies = (pass: TaskPass, before: Service): Service => {
   const { tx } = pass;
-  const dependencies = awaited(pass, service);
-  const obstacles = dependencies
-    .map((dependency) => obstacleOf(tx, service, dependency))
-    .filter((found) => found !== undefined);
+  const service = before.awaited === undefined ? before : { ...before, awaited: followChanges(tx, before) };
+  const dependencies = dueDependencies(pass, service);
+  const obstacles = dependencies.flatMap((dependency) => obstacleOf(tx, service, dependency) ?? []);
   const waitsFor = obstacles.map(({ text }) => text).join(", ");
   const blocked = obstacles.some(({ isFinal }) => isFinal);
   // A scheduled job only looks at its dependencies before a run.
   const hasPassed = waitsFor === "" && (dependencies.length > 0 || service.runs === undefined);
-  const awaitsMigration = hasPassed ? undefined : service.awaitsMigration;
-  // A database can be rolled back after it has run for a moment.
-  const mayBeRetried = service.awaitedUpdates !== undefined && !isOver(pass, service);
-  const awaitedUpdates = waitsFor !== "" || mayBeRetried ? awaitedUpdatesOf(tx, service) : undefined;
-  const isKnown =
-    waitsFor === service.waitsFor &&
-    blocked === service.blocked &&
-    awaitsMigration === service.awaitsMigration &&
-    sameData(awaitedUpdates, service.awaitedUpdates);
-  const current = isKnown ? service : { ...service, waitsFor, blocked, awaitsMigration, awaitedUpdates };
-  if (!isKnown) tx.put("service", current);
+  // A database can be rolled back before a migration is tried again.
+  const mayBeRetried = (): boolean => isKnownMigration(tx, service) && !hasCompleted(tx, service);
+  const awaited = service.awaited && (!hasPassed || mayBeRetried()) ? service.awaited : undefined;
+  if (waitsFor === before.waitsFor && blocked === before.blocked && sameData(awaited, before.awaited)) return before;
+  const current = { ...service, waitsFor, blocked, awaited };
+  tx.put("service", current);
   return current;
 };

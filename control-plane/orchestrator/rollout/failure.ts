@@ -1,18 +1,17 @@
 // What counts as a failure of an update, and what follows from one.
 
-import { completionsAfterRollback } from "#control-plane/orchestrator/rollout/completed-before.ts";
-import { formerSecretsOf, removedSecretOfService } from "#control-plane/scheduler/present-secrets.ts";
+import { removedSecretOfService } from "#control-plane/scheduler/present-secrets.ts";
 import { FailureAction, RestartCondition, type Service, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { hasCanary } from "#proto/model/canary.ts";
 import { isRollback } from "#proto/model/service.ts";
-import { createdAt, isRunning, observed } from "#proto/model/task.ts";
+import { createdAt, observed } from "#proto/model/task.ts";
 import type { Pass } from "../pass.ts";
 import { endedByItself } from "../slot.ts";
-import { abandonMigration } from "./abandoned-migrations.ts";
+import { afterRollback } from "./migrations.ts";
 import { openingWarnings, protectionOf, serviceOpenings } from "./openings.ts";
 import { routeConflicts, withSharedCertificates } from "./route-conflicts.ts";
-import { isIrreversible, rollbackTarget } from "./stable-revision.ts";
-import { amendStatus, setStatus, updateConfigOf, updateStateOf } from "./status.ts";
+import { rollbackTarget } from "./stable-revision.ts";
+import { nextStatus, setStatus, updateConfigOf, updateStateOf } from "./status.ts";
 
 /**
  * The task was created by this update and ended by itself. A completed task failed only if its policy restarts it. The
@@ -40,38 +39,17 @@ export const haltOrRollBack = (pass: Pick<Pass, "tx" | "ctx">, service: Service,
   const previous = rollbackTarget(pass.tx, service);
   const rollsBack = hasCanary(service) || updateConfigOf(service).failureAction === FailureAction.FAILURE_ROLLBACK;
   if (!rollsBack || previous === undefined) return pause(reason);
-  if (isIrreversible(pass.tx, service))
-    return pause(`${reason}; no rollback: it would keep the new version of the secret`);
-  if (service.interimRotation?.failure)
-    return pause(`${reason}; no rollback: it would spread the new version of secret ${service.interimRotation.secret}`);
   const removed = removedSecretOfService(pass.tx, previous, service.spec);
   if (removed !== undefined) return pause(`${reason}; no rollback: secret ${removed} was removed`);
-  const spared = hasCanary(service) ? pass.tx.tasksOfService(service.id).filter(isRunning) : [];
-  const [suspect] = spared.flatMap((task) => (task.isCanary ? [] : formerSecretsOf(pass.tx, task.spec)));
-  if (suspect !== undefined) {
-    const paused = pause(`${reason}; no rollback: it would give all replicas the new version of secret ${suspect}`);
-    return amendStatus(pass.tx, paused, { suspectSecret: suspect });
-  }
   const own = new Set([service.id]);
   const spec = withSharedCertificates(pass.tx, previous, own);
   const [conflict] = routeConflicts(pass.tx, spec, own);
   if (conflict !== undefined) return pause(`${reason}; no rollback: ${conflict.reason}`);
-  abandonMigration(pass.tx, service, "rollback");
-  const back: Service = {
-    ...service,
-    spec,
-    previousSpec: undefined,
-    rotated: undefined,
-    awaitedUpdates: undefined,
-    abandonedMigrations: undefined,
-    ...completionsAfterRollback(pass.tx, service),
-    specVersion: service.specVersion + 1,
-  };
   const openings = serviceOpenings(protectionOf(pass.tx, service.spec!), protectionOf(pass.tx, spec));
-  return setStatus(
-    pass,
-    back,
-    UpdateState.UPDATE_ROLLBACK_STARTED,
-    [reason, ...openingWarnings("rollback", openings)].join("; "),
-  );
+  const message = [reason, ...openingWarnings("rollback", openings)].join("; ");
+  const updateStatus = nextStatus(undefined, UpdateState.UPDATE_ROLLBACK_STARTED, message, pass.ctx.now);
+  const back = { ...service, spec, previousSpec: undefined, specVersion: service.specVersion + 1, updateStatus };
+  const written = afterRollback(pass.tx, service, back);
+  pass.tx.put("service", written);
+  return written;
 };

@@ -20,15 +20,22 @@ import { hasCanary } from "#proto/model/canary.ts";
 import { isSilent, isUnanswered } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { isUpdateSuspended, stableSpecOf } from "#proto/model/revision.ts";
-import { isBetweenRuns, isInProgress, isJob, isPaused, isRollback, isSkipped } from "#proto/model/service.ts";
+import {
+  isBetweenRuns,
+  isInProgress,
+  isJob,
+  isPaused,
+  isRollback,
+  isSkipped,
+  shownStatusOf,
+  showsRotation,
+} from "#proto/model/service.ts";
 import { byAge, hasExited, isLive, isRunning, isWanted, observed } from "#proto/model/task.ts";
 import { PROGRAM_ENDED } from "#proto/model/task-error.ts";
 import { awaitsFiles, filesErrorOf } from "#proto/model/task-files.ts";
 import { progressOf } from "#proto/model/task-progress.ts";
-import { isRotating } from "./interim-rotation.ts";
 import { isHeldBack } from "./stable-revision.ts";
-import { updateConfigOf, updateReasonOf, updateStateOf } from "./status.ts";
-import { lackedSecretsOf } from "./tried-secrets.ts";
+import { updateConfigOf, updateReasonOf } from "./status.ts";
 
 /** Larger services are described without single slots, because every change of a task sends the description again. */
 const MAX_SLOTS = 20;
@@ -57,25 +64,24 @@ export const rolloutOf = (
   const sorted = [...slotsOf(target, known).values()].sort(byNumber);
   const all = isAccepted ? sorted.map(withAnyVersion) : sorted;
   const slots = all.filter(isOccupied);
-  const state = isAccepted ? UpdateState.UPDATE_COMPLETED : updateStateOf(service);
+  const status = shownStatusOf(service);
+  const state = isAccepted || status === undefined ? UpdateState.UPDATE_COMPLETED : status.state;
   // A slot whose task has just ended is not occupied until the orchestrator's next pass, but still belongs here.
   const described = all.filter((slot) => isOccupied(slot) || slot.tasks.some(isWanted)).map(describeSlot);
   const newest = slots.reduce((latest, slot) => Math.max(latest, settledSince(slot) ?? 0), 0);
   const desired = wantedSlots(target.tx, service, slots);
-  const phase = phaseOf(service, slots, state, desired, isAccepted);
+  const phase = phaseOf(service, slots, state, desired);
   const reasons = countReasons(described);
-  if (state === UpdateState.UPDATE_UPDATING && service.updateStatus!.message !== "")
-    reasons.push({ error: service.updateStatus!.message, slots: slots.filter(isOutdated).length });
+  if (state === UpdateState.UPDATE_UPDATING && status!.message !== "")
+    reasons.push({ error: status!.message, slots: slots.filter(isOutdated).length });
   for (const { name, budgetWait } of tasks)
-    if (budgetWait?.change === updateReasonOf(service).code)
+    if (budgetWait?.change === (showsRotation(service) ? "secret" : updateReasonOf(service).code))
       reasons.push({ error: `${name} ${budgetWaitText(budgetWait)}`, slots: 1 });
   return ServiceRollout.fromPartial({
     phase,
     stableInMs: MAY_CHANGE.includes(phase) ? Math.max(0, newest + updateConfigOf(service).monitorMs - now) : 0,
     isCanary: hasCanary(service) || undefined,
     isWaiting: service.waitsFor !== "" || undefined,
-    isRotating: service.interimRotation && tasks.length > 0 ? isRotating(service) : undefined,
-    rotationFailure: service.interimRotation?.failure || undefined,
     desired,
     running: slots.filter((slot) => slot.live.some(isRunning)).length,
     outdated: slots.filter(runsOnlyOutdated).length,
@@ -84,18 +90,34 @@ export const rolloutOf = (
     ).length,
     // The orchestrator marks the end of a job's task only in its next pass. Until then it would count as lost.
     completed: all.filter((slot) => hasCompleted(slot) || (isJob(service.spec) && lastHasCompleted(slot))).length,
-    ...(service.updateStatus?.suspectSecret && { suspectSecret: service.updateStatus.suspectSecret }),
     removedSecret: isHeldBack(service)
       ? removedSecretOf(target.tx, stableSpecOf(service)?.task, service.spec?.task)
       : undefined,
     rollingBack: isRollback(state) && state !== UpdateState.UPDATE_ROLLBACK_COMPLETED,
-    message: service.updateStatus?.message ?? "",
+    message: status?.message ?? "",
     slots: described.length > MAX_SLOTS ? [] : described,
     progress: described.find(({ progress }) => progress !== undefined)?.progress,
     failing: described.filter(({ error }) => error !== "").length,
     restarts: all.reduce((most, slot) => Math.max(most, endlessRestarts(slot)), 0),
     reasons: service.waitsFor === "" ? reasons : [{ error: `waits for ${service.waitsFor}`, slots: desired }],
   });
+};
+
+/** The rollout of a rotation alone, without the update beside it and the replicas that were down before. */
+export const rotationRolloutOf = (
+  { tx, service }: ServiceInState,
+  tasks: readonly Task[],
+  now: number,
+): ServiceRollout => {
+  const { status, downSlots } = service.rotation!;
+  const replicas = tasks.filter((task) => !task.isCanary && !downSlots.includes(task.slot));
+  const alone = { ...service, updateStatus: undefined, waitsFor: "", blocked: false };
+  const rollout = { ...rolloutOf({ tx, service: alone }, replicas, now, true), message: status!.message };
+  const live = replicas.filter(isLive);
+  if (isPaused(status!.state)) return { ...rollout, phase: RolloutPhase.ROLLOUT_PAUSED, stableInMs: 0 };
+  if (live.some((task) => filesErrorOf(task) !== undefined)) return { ...rollout, phase: RolloutPhase.ROLLOUT_FAILED };
+  const isWorking = isInProgress(status!.state) || live.some(awaitsFiles);
+  return { ...rollout, phase: isWorking ? RolloutPhase.ROLLOUT_WORKING : RolloutPhase.ROLLOUT_ARRIVED, stableInMs: 0 };
 };
 
 /** Counts tasks of all versions as current. A running one decides, because its successor may never start. */
@@ -118,22 +140,14 @@ const lacksFiles = (task: Task): boolean => awaitsFiles(task) || filesErrorOf(ta
 const runsOnlyOutdated = ({ live, current }: Slot): boolean =>
   live.some(isRunning) && !current.some((task) => isRunning(task) && !lacksFiles(task));
 
-const phaseOf = (
-  service: Service,
-  slots: readonly Slot[],
-  state: UpdateState,
-  desired: number,
-  isAccepted: boolean,
-): RolloutPhase => {
+const phaseOf = (service: Service, slots: readonly Slot[], state: UpdateState, desired: number): RolloutPhase => {
   if (service.pendingDelete) return RolloutPhase.ROLLOUT_REMOVED;
   if (service.blocked) return RolloutPhase.ROLLOUT_BLOCKED;
   if (isPaused(state) && desired > 0) return RolloutPhase.ROLLOUT_PAUSED;
   const keepsFormerFiles = (task: Task): boolean => task.specVersion === service.specVersion && !!filesErrorOf(task);
   if (slots.some(({ live }) => live.some(keepsFormerFiles))) return RolloutPhase.ROLLOUT_FAILED;
   const isRolling = isInProgress(state) && !isUpdateSuspended(service);
-  const awaitsSecret = ({ current }: Slot): boolean =>
-    !isAccepted && !isPaused(state) && current.some((task) => lackedSecretsOf(service, task).length > 0);
-  if (isRolling || slots.some(isOutdated) || slots.some(awaitsSecret)) return RolloutPhase.ROLLOUT_WORKING;
+  if (isRolling || slots.some(isOutdated)) return RolloutPhase.ROLLOUT_WORKING;
   if (slots.some((slot) => slot.finished && !hasCompleted(slot))) return RolloutPhase.ROLLOUT_FAILED;
   if (slots.some(({ live }) => live.some(lacksFiles))) return RolloutPhase.ROLLOUT_WORKING;
   if (isBetweenRuns(service)) return RolloutPhase.ROLLOUT_ARRIVED;

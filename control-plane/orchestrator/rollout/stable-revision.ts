@@ -20,11 +20,6 @@ export const isHeldBack = (service: Service): boolean =>
 export const stableTaskSpec = (tx: ReadTx, service: Service): TaskSpec | undefined =>
   withPresentSecrets(tx, onPresentNetworks(tx, stableSpecOf(service), service.spec)?.task);
 
-/** The last update has changed only versions of secrets, and the former ones are retired. So nothing can undo it. */
-export const isIrreversible = (tx: ReadTx, service: Service): boolean =>
-  service.rotated === true &&
-  sameData(withOwnSecrets(tx, service, service.spec!).task, withPresentSecrets(tx, service.spec!.task));
-
 /** Undoing a release that has also started the service must not take it down. Undoing a mere scaling may. */
 const stillStarted = (tx: ReadTx, previous: ServiceSpec, service: Service): ServiceSpec => {
   const present = service.spec!;
@@ -35,12 +30,8 @@ const stillStarted = (tx: ReadTx, previous: ServiceSpec, service: Service): Serv
   return isServer && isRelease && previous.replicas === 0 ? { ...previous, replicas: present.replicas } : previous;
 };
 
-/** A rollback would keep the present release. */
-export const undoesOnlySecrets = (tx: ReadTx, service: Service): boolean =>
-  service.rotated === true && !isIrreversible(tx, service);
-
 /** The spec that a rollback restores. Undefined if there is none, or if one of its networks was removed. */
 export const rollbackTarget = (tx: ReadTx, service: Service): ServiceSpec | undefined => {
-  const spec = undoesOnlySecrets(tx, service) ? service.spec : previousOnPresentNetworks(tx, service);
+  const spec = previousOnPresentNetworks(tx, service);
   return spec && stillStarted(tx, withOwnSecrets(tx, service, spec), service);
 };

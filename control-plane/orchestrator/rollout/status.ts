@@ -9,7 +9,7 @@ import {
   UpdateState,
   type UpdateStatus,
 } from "#proto/gen/types.ts";
-import { isInProgress, isPaused, isRollback } from "#proto/model/service.ts";
+import { isInProgress, isRollback, isUnfinished } from "#proto/model/service.ts";
 import { needsOneWriter } from "#specs/replica-data.ts";
 
 /** The update settings of services without any: one task at a time, each monitored for 5 s. */
@@ -40,8 +40,7 @@ export const isStartFirst = (service: Service, config = service.spec?.update): b
 export const updateStartsFirst = (service: Service): boolean => isStartFirst(service, updateConfigOf(service));
 
 /** An update or rollback is in progress, or was paused. */
-export const isUpdating = (service: Service): boolean =>
-  isInProgress(updateStateOf(service)) || isPaused(updateStateOf(service));
+export const isUpdating = ({ updateStatus }: Service): boolean => isUnfinished(updateStatus);
 
 /** Changes some fields of the status. Returns the service as written. */
 export const amendStatus = (tx: Tx, service: Service, fields: Partial<UpdateStatus>): Service => {
@@ -50,21 +49,29 @@ export const amendStatus = (tx: Tx, service: Service, fields: Partial<UpdateStat
   return written;
 };
 
-/** Enters another state, and drops the details of the last one. Returns the service as written. */
+/** Enters another state, and drops the details of the last one. */
+export const nextStatus = (
+  before: UpdateStatus | undefined,
+  state: UpdateState,
+  message: string,
+  now: number,
+): UpdateStatus => {
+  const begins = isInProgress(state);
+  const startedAt = begins ? now : (before?.startedAt ?? now);
+  const status: UpdateStatus = { state, startedAt, completedAt: begins ? 0 : now, message };
+  if (before?.stable !== undefined && !begins) status.stable = before.stable;
+  if (before?.restoresRelease && !isRollback(state)) status.restoresRelease = true;
+  return status;
+};
+
+/** Writes the status of `nextStatus`. Returns the service as written. */
 export const setStatus = (
   { tx, ctx }: { readonly tx: Tx; readonly ctx: WriteContext },
   service: Service,
   state: UpdateState,
   message: string,
 ): Service => {
-  const begins = isInProgress(state);
-  const startedAt = begins ? ctx.now : (service.updateStatus?.startedAt ?? ctx.now);
-  const completedAt = begins ? 0 : ctx.now;
-  const { stable, restoresRelease } = service.updateStatus ?? {};
-  const updateStatus: UpdateStatus = { state, startedAt, completedAt, message };
-  if (stable !== undefined && state === UpdateState.UPDATE_PAUSED) updateStatus.stable = stable;
-  if (restoresRelease && !isRollback(state)) updateStatus.restoresRelease = true;
-  const written: Service = { ...service, updateStatus };
+  const written: Service = { ...service, updateStatus: nextStatus(service.updateStatus, state, message, ctx.now) };
   tx.put("service", written);
   return written;
 };

@@ -8,8 +8,10 @@ import {
   Network,
   Node,
   PortMode,
+  RestartCondition,
   Service,
   ServiceMode,
+  SharedFile,
   Task,
   TaskState,
   UpdateState,
@@ -90,7 +92,7 @@ describe("the steps of migrations", () => {
 
   it("make the previous spec the stable revision of an unfinished update", async () => {
     const stableReplicas = async (state: UpdateState, rotated?: boolean) => {
-      const specs = { spec: { replicas: 2 }, previousSpec: { replicas: 1 } };
+      const specs = { spec: { replicas: 2, task: { container: {} } }, previousSpec: { replicas: 1 } };
       const service = Service.fromPartial({ id: "s", specVersion: 4, ...specs, rotated, updateStatus: { state } });
       return stableSpecOf((await migrated((tx) => tx.put("service", service))).get("service", "s")!)!.replicas;
     };
@@ -98,6 +100,87 @@ describe("the steps of migrations", () => {
     expect(await stableReplicas(UpdateState.UPDATE_PAUSED)).to.equal(1);
     expect(await stableReplicas(UpdateState.UPDATE_PAUSED, true)).to.equal(2);
     expect(await stableReplicas(UpdateState.UPDATE_COMPLETED)).to.equal(2);
+  });
+
+  describe("of rollouts", () => {
+    const { UPDATE_PAUSED, UPDATE_COMPLETED } = UpdateState;
+    const specWith = (id, image = "2") => ({
+      task: {
+        container: { image, secrets: [{ id, name: "key" }] },
+        restart: { condition: RestartCondition.RESTART_NONE },
+      },
+    });
+    const rewritten = async (fields, former?) => {
+      const state = await migrated((tx) => {
+        tx.put(
+          "file",
+          SharedFile.fromPartial({ id: "new", spec: { annotations: { name: "key" }, secret: true }, former }),
+        );
+        tx.put(
+          "service",
+          Service.fromPartial({
+            id: "s",
+            specVersion: 4,
+            spec: specWith("new"),
+            previousSpec: specWith("old", "1"),
+            ...fields,
+          }),
+        );
+      });
+      return state.get("service", "s");
+    };
+    const paused = {
+      state: UPDATE_PAUSED,
+      startedAt: 7,
+      message: "failed",
+      stable: { specVersion: 3, secretIds: ["old"] },
+    };
+
+    it("make a paused update of a secret a paused rotation, and keep the former release", async () => {
+      const service = await rewritten({ rotated: true, updateStatus: paused });
+      expect(service.rotation).to.deep.nested.include({
+        secret: "key",
+        "status.state": UPDATE_PAUSED,
+        "status.message": "failed",
+      });
+      expect([service.rotated, stableSpecOf(service), service.previousSpec.task.container.image]).to.eql([
+        undefined,
+        service.spec,
+        "1",
+      ]);
+    });
+
+    it("keep a value that a deployment has brought a candidate", async () => {
+      const service = await rewritten({ rotated: true, updateStatus: paused }, { byService: { s: "old" } });
+      const { image, secrets } = stableSpecOf(service).task.container;
+      expect([service.rotation, service.updateStatus.state, image, secrets[0].id]).to.eql([
+        undefined,
+        UPDATE_PAUSED,
+        "2",
+        "old",
+      ]);
+    });
+
+    it("keep a rotation paused beside a waiting update", async () => {
+      const { rotation } = await rewritten({ interimRotation: { failure: "failed", secret: "key", downSlots: [2] } });
+      expect([rotation.status.state, rotation.secret, rotation.downSlots]).to.eql([UPDATE_PAUSED, "key", [2]]);
+    });
+
+    it("keep the changes for which a version waits", async () => {
+      const awaitedUpdates = { services: ["db", "cache"], rolledBack: ["db"] };
+      const { awaited } = await rewritten({
+        awaitsMigration: true,
+        awaitedUpdates,
+        awaited: { causes: { m: "scale" } },
+      });
+      expect(awaited).to.deep.include({ pending: ["cache"], causes: { db: "rollback", m: "scale" } });
+    });
+
+    it("let no rolled back migration run again, and remember what a rollback would restore", async () => {
+      expect((await rewritten({ completedBefore: true })).skippedVersion).to.equal(4);
+      const { updateStatus } = await rewritten({ previousCompleted: true, updateStatus: { state: UPDATE_COMPLETED } });
+      expect(updateStatus.stable.isMigration).to.equal(true);
+    });
   });
 
   it("mark the ports that are open although their bridge has a default address", async () => {

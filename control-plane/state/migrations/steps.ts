@@ -10,6 +10,7 @@ import { completeVolumeRecords, volumesOfDescriptions } from "./008-described-vo
 import { imagesOfDescriptions } from "./009-described-images.ts";
 import { untaggedNames } from "./010-untagged-names.ts";
 import { lossesOfServices } from "./011-lost-data.ts";
+import { rollouts } from "./012-rollouts.ts";
 import type { Migration } from "./migration.ts";
 
 export const STEPS: readonly Migration[] = [
@@ -25,4 +26,5 @@ export const STEPS: readonly Migration[] = [
   imagesOfDescriptions,
   untaggedNames,
   lossesOfServices,
+  rollouts,
 ];

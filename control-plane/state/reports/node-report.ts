@@ -485,6 +485,7 @@ const acceptWords = (words: readonly string[]): string[] => {
 
 const MOST_ARGS = 4;
 const CODE_BYTES = 64;
+const MOST_SECRET_IDS = 64;
 
 /** Keeps unknown codes, because the agent may be newer. The arguments together are no longer than a text. */
 const acceptInfo = ({ code, args }: ErrorInfo): ErrorInfo => {
@@ -522,7 +523,11 @@ const acceptStatus = (given: TaskStatus): TaskStatus | undefined => {
     draining: given.draining,
     vpnKey: WIREGUARD_KEY.test(given.vpnKey ?? "") ? given.vpnKey : undefined,
     oomKills: oomKills && { count: amount(oomKills.count), lastAt: time(oomKills.lastAt) },
-    files: files && { specVersion: amount(files.specVersion), error: oneLine(files.error, STATUS_BYTES) },
+    files: files && {
+      specVersion: amount(files.specVersion),
+      secretIds: files.secretIds.slice(0, MOST_SECRET_IDS).map((id) => oneLine(id, CODE_BYTES)),
+      error: oneLine(files.error, STATUS_BYTES),
+    },
     transfer: transfer && acceptTransfer(transfer),
     imageVolumes: given.imageVolumes && {
       paths: given.imageVolumes.paths.slice(0, MOST_IMAGE_VOLUMES).filter(isImageVolumePath),

@@ -11,7 +11,7 @@ import { MovePhase, NodeState, RestorePhase, type Service, TaskState, UpdateStat
 import { eventReason } from "#proto/model/event-info.ts";
 import { isDisconnected, nodeRole, stateOf } from "#proto/model/node.ts";
 import { nodeNameOr, specName, stackOf } from "#proto/model/object-names.ts";
-import { isInProgress, isPaused } from "#proto/model/service.ts";
+import { isInProgress, isPaused, shownStatusOf } from "#proto/model/service.ts";
 import { hasEnded, isStoppedForBackup, isUnhealthy, isWanted, observed } from "#proto/model/task.ts";
 import { withoutTaskPrefix } from "#proto/model/task-error.ts";
 import { checkText, failedCheck } from "#proto/model/task-progress.ts";
@@ -47,11 +47,13 @@ const kindsOf = <T extends TableName>(
 ): EventKind<T>[] => kinds.map((kind) => ({ type: table, ...kind }));
 
 const updateState = (service: Service | undefined): UpdateState =>
-  service?.updateStatus?.state ?? UpdateState.UPDATE_STATE_UNSPECIFIED;
+  (service && shownStatusOf(service)?.state) ?? UpdateState.UPDATE_STATE_UNSPECIFIED;
 
 /** The managers continue an update or rollback that only an obstacle has paused. */
 const isResumed = (before: Service, after: Service): boolean =>
-  isPaused(updateState(before)) && isInProgress(updateState(after)) && after.updateStatus!.resumeMessage !== undefined;
+  isPaused(updateState(before)) &&
+  isInProgress(updateState(after)) &&
+  shownStatusOf(after)!.resumeMessage !== undefined;
 
 /** The event happens when the service's update gets this state. */
 const updateBecomes =
@@ -61,7 +63,7 @@ const updateBecomes =
     if (updateState(before) === state) return undefined;
     if (isResumed(before, after)) return "it continues, because its obstacle is gone";
     // A completed rollback still has the message that says why it began.
-    return state === UpdateState.UPDATE_ROLLBACK_COMPLETED ? "" : (after.updateStatus?.message ?? "");
+    return state === UpdateState.UPDATE_ROLLBACK_COMPLETED ? "" : (shownStatusOf(after)?.message ?? "");
   };
 
 /** The change restores the previous spec, which is no update by a user. */

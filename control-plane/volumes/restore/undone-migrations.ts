@@ -1,7 +1,7 @@
 // Records in migrations that a restore has taken their work away, so that deployments can say so.
 
 import { sameData } from "#base/same-data.ts";
-import { isMigration } from "#control-plane/operations/services/migrations.ts";
+import { isMigration } from "#control-plane/orchestrator/rollout/migrations.ts";
 import { slotsOf } from "#control-plane/orchestrator/slot.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import { type Service, TaskState, type VolumeRestore } from "#proto/gen/types.ts";

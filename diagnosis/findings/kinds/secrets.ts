@@ -45,15 +45,19 @@ const secretRemoved = declareKind({
 const rotationPaused = declareKind({
   code: "rotation_paused",
   severity: "wrong",
-  example: { service: "shop_web", secret: "shop_password", error: "shop_web.1 has failed" },
+  example: { service: "shop_web", secret: "shop_password", error: "1 of 3 tasks failed", resumes: false as boolean },
   title: ({ service, secret }) => `The rotation of secret ${secret} is paused in ${service}`,
-  text: ({ error }) => `${error}. Other replicas keep the former value until you remove the cause and rotate again`,
-  remedy: ({ secret }) => commandLine`tsctl secret rotate ${secret} FILE`,
+  text: ({ error, resumes }) =>
+    resumes
+      ? `${error}. It continues by itself when that obstacle is gone`
+      : `${error}. If the new secret is wrong, rotate it back soon, because restarted replicas get it too`,
+  remedy: ({ service, secret, resumes }) =>
+    resumes ? commandLine`tsctl service ps ${service}` : commandLine`tsctl secret rotate ${secret} FILE`,
   find: ({ services }) =>
     services.flatMap(({ id, name, pausedRotation }) => {
       if (!pausedRotation) return [];
-      const { secret, error, since } = pausedRotation;
-      return { args: { service: name, secret, error }, since, about: ["services", name], concerns: [id] };
+      const { secret, error, since, resumes = false } = pausedRotation;
+      return { args: { service: name, secret, error, resumes }, since, about: ["services", name], concerns: [id] };
     }),
 });
 

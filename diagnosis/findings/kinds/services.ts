@@ -58,7 +58,6 @@ const canRollBack = (cluster: Cluster, service: Service): boolean =>
   service.isUpdating &&
   !service.update?.isRollback &&
   !service.update?.isRotation &&
-  !service.update?.hasSuspectSecret &&
   !service.waits &&
   !service.rollbackRefusal &&
   !runsOnce(cluster, service);
@@ -88,45 +87,33 @@ const updatePaused = declareKind({
     error: "1 of 3 tasks failed",
     others: 0,
     shouldRunAgain: false as boolean,
-    isRotation: false as boolean,
-    hasSuspectSecret: false as boolean,
     resumes: false as boolean,
     rollbackRefusal: "",
-    secret: "",
     isScaledToZero: false as boolean,
   },
   title: ({ service, isRollback, others }) =>
     `The ${isRollback ? "rollback" : "update"} of ${service} is paused${othersText(others)}`,
-  text({ service, error, shouldRunAgain, isRotation, resumes, hasSuspectSecret, rollbackRefusal }) {
+  text({ error, shouldRunAgain, resumes, rollbackRefusal }) {
     const cause = error.replace(/\.$/, "");
     const noRollback = rollbackRefusal && `. ${noRollbackText(rollbackRefusal)}`;
     if (resumes) return `${cause}. It continues by itself when that obstacle is gone${noRollback}`;
     if (noRollback && !shouldRunAgain) return `${cause}${noRollback}`;
-    if (hasSuspectSecret) return `${error}. Rotate the secret back, or if it is right, use \`tsctl service rollback\``;
-    if (!isRotation) return withRunAgain(error, shouldRunAgain);
-    const ifRight = shouldRunAgain ? `. If it is right, remove the cause and run \`${runAgain(service)}\`` : "";
-    return `${cause}. If the new secret is wrong, rotate it back soon, because restarted replicas get it too${ifRight}`;
+    return withRunAgain(error, shouldRunAgain);
   },
-  remedy({ service, isRollback, shouldRunAgain, isRotation, hasSuspectSecret, resumes, rollbackRefusal, ...args }) {
-    // Nothing has failed, so neither another attempt nor another secret would help.
-    if (resumes && (shouldRunAgain || isRollback || isRotation)) return commandLine`tsctl service ps ${service}`;
-    if (shouldRunAgain && !isRotation)
-      return args.isScaledToZero ? commandLine`tsctl service scale ${service}=1` : runAgain(service);
-    // A rollback would keep the secret, and bring back an earlier release.
-    if (isRotation || hasSuspectSecret) return commandLine`tsctl secret rotate ${args.secret || "SECRET"} FILE`;
+  remedy({ service, isRollback, shouldRunAgain, resumes, rollbackRefusal, isScaledToZero }) {
+    // Nothing has failed, so another attempt would not help.
+    if (resumes && (shouldRunAgain || isRollback)) return commandLine`tsctl service ps ${service}`;
+    if (shouldRunAgain) return isScaledToZero ? commandLine`tsctl service scale ${service}=1` : runAgain(service);
     if (rollbackRefusal) return commandLine`tsctl service ps --no-trunc ${service}`;
     return commandLine`tsctl service ${isRollback ? "update" : "rollback"} ${service}`;
   },
   find: (cluster) =>
     cluster.services.flatMap((service) => {
-      if (!service.update?.isPaused) return [];
-      const { endedAt, isRollback, isRotation = false, hasSuspectSecret = false, message } = service.update;
+      if (!service.update?.isPaused || service.update.isRotation) return [];
+      const { endedAt, isRollback, message } = service.update;
       const shouldRunAgain = runsOnce(cluster, service);
       const fault = ofService(service, endedAt, {
         isRollback,
-        isRotation,
-        hasSuspectSecret,
-        secret: service.update.secret ?? "",
         resumes: service.update.resumes ?? false,
         rollbackRefusal: service.rollbackRefusal ?? "",
         error: message,

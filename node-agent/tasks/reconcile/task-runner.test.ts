@@ -61,21 +61,21 @@ describe("task runner", () => {
       return [];
     };
     const { runner } = await host.agent({ sharedFiles: { write, has: () => true, remove() {} } });
-    const assign = (specVersion) => {
-      const container = { image: "app:1", secrets: [{ id: `v${specVersion}`, signal: "HUP" }] };
-      runner.assign(view(Task.fromPartial({ ...fakeTask("a"), specVersion, spec: { container } })));
+    const assign = (value) => {
+      const container = { image: "app:1", secrets: [{ id: `v${value}`, signal: "HUP" }] };
+      runner.assign(view(Task.fromPartial({ ...fakeTask("a"), specVersion: 1, spec: { container } })));
       return settle();
     };
     const seen = () => [last("a").files, host.runtime.calls.filter((call) => call.includes("HUP")).length];
     await assign(1);
-    expect(seen()).to.deep.equal([{ specVersion: 1, error: "" }, 0]);
+    expect(seen()).to.deep.equal([{ specVersion: 1, secretIds: ["v1"], error: "" }, 0]);
     isFull = true;
     await assign(2);
-    expect(seen()).to.deep.equal([{ specVersion: 2, error: "no space" }, 0]);
+    expect(seen()).to.deep.equal([{ specVersion: 1, secretIds: ["v2"], error: "no space" }, 0]);
     isFull = false;
     await host.pass(5_000);
     await settle();
-    expect(seen()).to.deep.equal([{ specVersion: 2, error: "" }, 1]);
+    expect(seen()).to.deep.equal([{ specVersion: 1, secretIds: ["v2"], error: "" }, 1]);
   });
 
   it("reports the files of an adopted container whose status lacks them", async () => {
@@ -87,7 +87,7 @@ describe("task runner", () => {
     await settle();
     first.runner.close();
     const { runner } = await host.agent({ sharedFiles });
-    expect(runner.statusOf("a").status.files).to.deep.equal({ specVersion: 1, error: "" });
+    expect(runner.statusOf("a").status.files).to.deep.equal({ specVersion: 1, secretIds: ["v1"], error: "" });
   });
 
   it("reports the end of a task that was missing in the view when it ended", async () => {

@@ -18,7 +18,8 @@ import { rollbackRefusal } from "#control-plane/operations/services/rollback-ref
 import { promoteService } from "#control-plane/operations/services/traffic.ts";
 import { followSingleRename } from "#control-plane/operations/stacks/renamed-services.ts";
 import { repeatFailedOfStack } from "#control-plane/operations/stacks/repeated-deployment.ts";
-import { skippedWarnings } from "#control-plane/orchestrator/rollout/abandoned-migrations.ts";
+import { skippedWarnings } from "#control-plane/orchestrator/rollout/awaited-changes.ts";
+import { skippedRunWarnings } from "#control-plane/orchestrator/rollout/migrations.ts";
 import { rolloutOf } from "#control-plane/orchestrator/rollout/progress.ts";
 import { isSuspended } from "#control-plane/orchestrator/slot.ts";
 import type { State, Tx, WriteContext } from "#control-plane/state/types.ts";
@@ -132,7 +133,7 @@ export const serviceHandlers = (
           spec,
           answers,
         });
-        const skipped = request.rollback ? [] : skippedWarnings(service, updated);
+        const skipped = request.rollback ? skippedRunWarnings(updated) : skippedWarnings(service, updated);
         const repeated = viaDocker ? repeatFailedOfStack(tx, service, updated) : [];
         // Part of the result, so that a repeated request gets them too.
         return {

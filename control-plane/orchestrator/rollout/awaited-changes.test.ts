@@ -4,7 +4,7 @@ import * as ops from "#control-plane/operations/index.ts";
 import { createFile } from "#control-plane/operations/secrets/files.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
 import { FailureAction, RestartCondition, ServiceMode, SharedFileSpec } from "#proto/gen/types.ts";
-import { skippedWarnings } from "./abandoned-migrations.ts";
+import { skippedWarnings } from "./awaited-changes.ts";
 
 const KINDS = { job: ServiceMode.REPLICATED_JOB, service: ServiceMode.REPLICATED };
 

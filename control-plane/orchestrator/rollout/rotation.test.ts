@@ -7,7 +7,8 @@ import { operatedCluster } from "#control-plane/operations/testing/operated-clus
 import { orchestrate } from "#control-plane/orchestrator/orchestrate.ts";
 import { DeployStackRequest, RolloutPhase } from "#proto/gen/control.ts";
 import { FailureAction, NodeState, RestartCondition, ServiceMode, UpdateOrder, UpdateState } from "#proto/gen/types.ts";
-import { rolloutOf } from "./progress.ts";
+import { wordFor } from "#proto/model/enum-word.ts";
+import { rolloutOf, rotationRolloutOf } from "./progress.ts";
 
 const ONCE = { condition: RestartCondition.RESTART_NONE };
 const MIGRATIONS = {
@@ -55,10 +56,10 @@ const setup = (
     c.settle(ms);
   };
   const rotate = (value, ms) => {
-    const rotation = c.rotate("key", value);
-    values.set(rotation.file.id, value);
+    const result = c.rotate("key", value);
+    values.set(result.file.id, value);
     c.settle(ms);
-    return rotation;
+    return result;
   };
   deploy("1", "1", { value: "one" });
   return {
@@ -69,6 +70,15 @@ const setup = (
     /** Such as "1/one": the version and the value of each running task. */
     running: () => c.running("web").map((task) => `${task.spec.container.env.version}/${secretOf(task)}`),
     rollout: () => rolloutOf({ tx: c.state, service: c.service("web") }, c.tasks("web"), c.ctx.now),
+    /** The phase of the rotation, and why it is paused. */
+    rotation() {
+      const { phase, message } = rotationRolloutOf(
+        { tx: c.state, service: c.service("web") },
+        c.tasks("web"),
+        c.ctx.now,
+      );
+      return phase === RolloutPhase.ROLLOUT_PAUSED ? message : wordFor(RolloutPhase, phase).slice("ROLLOUT_".length);
+    },
   };
 };
 
@@ -92,26 +102,25 @@ for (const [kind, migration] of Object.entries(MIGRATIONS))
           ["start-first", UpdateOrder.START_FIRST, 3],
         ]) {
           it(`gives each value to the version that runs, with ${name}`, () => {
-            const { c, rotate, running, rollout } = failed({ order });
+            const { c, rotate, running, rotation } = failed({ order });
             rotate("two", 1_000);
             expect(running().filter((each) => each === "1/two")).to.have.length(1);
-            expect(rollout().isRotating).to.equal(true);
+            expect(rotation()).to.equal("WORKING");
             c.settle();
             expect(running()).to.eql(times(3, "1/two"));
-            expect(rollout()).to.include({ rotationFailure: undefined });
-            expect(rollout().isRotating).not.to.equal(true);
+            expect(rotation()).to.equal("ARRIVED");
             rotate("three");
             expect(running()).to.eql(times(3, "1/three"));
           });
 
           it(`stops a wrong value at the first replica until it is corrected, with ${name}`, () => {
-            const { rotate, running, rollout } = failed({ order });
+            const { rotate, running, rotation } = failed({ order });
             rotate("wrong", 600_000);
             expect(running()).to.eql(times(spared, "1/one"));
-            expect(rollout()).to.include({ isRotating: false, rotationFailure: "web.1 has failed" });
+            expect(rotation()).to.equal("1 of 3 tasks failed");
             rotate("two");
             expect(running()).to.eql(times(3, "1/two"));
-            expect(rollout().rotationFailure).to.equal(undefined);
+            expect(rotation()).to.equal("ARRIVED");
           });
         }
 
@@ -142,16 +151,19 @@ for (const [kind, migration] of Object.entries(MIGRATIONS))
           deploy("3", "3");
           expect(running()).to.eql(times(3, "3/two"));
           expect(c.service("web").updateStatus.state).to.equal(UpdateState.UPDATE_COMPLETED);
-          expect(c.service("web").interimRotation).to.equal(undefined);
+          expect(c.service("web").rotation).to.equal(undefined);
         });
       });
 
-    for (const signal of [undefined, "HUP"])
-      it(`keeps wrong values from all replicas if the migration had completed${signal ? ", with a signal" : ""}`, () => {
-        const { rotate, running } = setup(migration, { signal });
-        for (const value of ["wrong", "two", "wrong", "wrong"]) rotate(value);
-        expect(running()).to.eql(times(3, "1/two"));
-      });
+    it("does not run it, and tries a value in one replica first, whatever the update settings are", () => {
+      const update = { parallelism: 0, failureAction: FailureAction.FAILURE_CONTINUE };
+      const { c, rotate, running } = setup(migration, { update });
+      const runs = c.tasks("migrate");
+      rotate("wrong", 600_000);
+      expect(running()).to.eql(times(2, "1/one"));
+      rotate("two", 8_000);
+      expect([running(), c.tasks("migrate")]).to.eql([times(3, "1/two"), runs]);
+    });
   });
 
 describe("a rotation while a release waits for a failed migration", () => {
@@ -159,7 +171,7 @@ describe("a rotation while a release waits for a failed migration", () => {
     const { deploy, rotate, rollout } = setup(MIGRATIONS.job);
     deploy("2", "bad");
     expect(rotate("two").warnings).to.eql([
-      "the update of web waits for migrate, which has failed. Meanwhile, the version that runs gets the new value",
+      "a rotation does not run migration migrate. If it must run: tsctl service update --force migrate",
     ]);
     expect(rollout().phase).to.equal(RolloutPhase.ROLLOUT_BLOCKED);
   });
@@ -230,43 +242,46 @@ describe("a rotation while a release waits for a failed migration", () => {
     expect(running()).to.eql(times(2, "1/one"));
   });
 
-  it("is named by a rollback that would spread its wrong value", () => {
-    const { c, deploy, rotate } = setup(MIGRATIONS.job);
+  it("is neither undone nor spread by a rollback, which says so", () => {
+    const { c, deploy, rotate, running } = setup(MIGRATIONS.job);
     deploy("2", "bad");
     rotate("wrong");
-    expect(rollbackWarnings(c.state, c.service("web")).join()).to.contain("although its rotation is paused");
+    expect(rollbackWarnings(c.state, c.service("web")).join()).to.contain("tsctl secret rotate key FILE");
+    c.rollBack("web");
+    c.settle(600_000);
+    expect(running()).to.eql(times(2, "1/one"));
   });
 
   it("pauses at the deadline if a new task does not get healthy", () => {
-    const { c, deploy, rotate, rollout } = setup(MIGRATIONS.job, { update: { deadlineMs: 120_000 } });
+    const { c, deploy, rotate, rotation } = setup(MIGRATIONS.job, { update: { deadlineMs: 120_000 } });
     deploy("2", "bad");
     const { fate } = c.cluster;
     c.cluster.fate = (task) => (task.createReason.code === "secret" ? "hang" : fate(task));
     rotate("two", 600_000);
-    expect(rollout().rotationFailure).to.equal("web.1 does not run after 2m");
+    expect(rotation()).to.equal("no progress for 2m, because web.1 does not run yet");
   });
 
   it("pauses at the deadline again if it is repeated", () => {
-    const { c, deploy, rotate, rollout } = setup(MIGRATIONS.job, { update: { deadlineMs: 120_000 } });
+    const { c, deploy, rotate, rotation } = setup(MIGRATIONS.job, { update: { deadlineMs: 120_000 } });
     deploy("2", "bad");
     const { fate } = c.cluster;
     c.cluster.fate = (task) => (task.createReason.code === "secret" ? "hang" : fate(task));
     for (const value of times(2, "two")) rotate(value, 600_000);
-    expect(rollout().rotationFailure).to.equal("web.1 does not run after 2m");
+    expect(rotation()).to.equal("no progress for 2m, because web.1 does not run yet");
   });
 
   it("pauses again if a wrong value is repeated for the only replica", () => {
-    const { c, deploy, rotate, rollout } = setup(MIGRATIONS.job, { replicas: 1 });
+    const { c, deploy, rotate, rotation } = setup(MIGRATIONS.job, { replicas: 1 });
     deploy("2", "bad");
     rotate("wrong", 65_000);
     rotate("wrong", 1_000);
-    expect(rollout().isRotating).to.equal(true);
+    expect(rotation()).to.equal("WORKING");
     c.settle(600_000);
-    expect(rollout().rotationFailure).to.equal("web.1 has failed");
+    expect(rotation()).to.equal("1 of 1 tasks failed");
   });
 
   it("is no longer paused if it was corrected without replicas", () => {
-    const { c, deploy, rotate, running, rollout } = setup(MIGRATIONS.job);
+    const { c, deploy, rotate, running, rotation } = setup(MIGRATIONS.job);
     const scale = (replicas) => {
       c.update("web", { ...c.service("web").spec, replicas });
       c.settle();
@@ -277,7 +292,7 @@ describe("a rotation while a release waits for a failed migration", () => {
     rotate("two");
     scale(3);
     expect(running()).to.eql(times(3, "1/two"));
-    expect(rollout().rotationFailure).to.equal(undefined);
+    expect(rotation()).to.equal("ARRIVED");
   });
 
   it("runs no former version of a migration that waits itself", () => {
@@ -344,27 +359,48 @@ describe("a rotation", () => {
     expect(running()).to.eql(times(3, "1/two"));
   });
 
-  it("that a completed migration has refused reaches no replica during a release, also if it is repeated", () => {
-    const { deploy, rotate, running } = setup(MIGRATIONS.job, slowly);
-    deploy("2", "2", { ms: 1_000 });
-    for (const value of times(2, "wrong")) rotate(value, 300_000);
-    expect(running()).to.have.members(["2/one", "1/one", "1/one"]);
-  });
-
-  it("that a completed migration has refused reaches no replica beside a migration without replicas", () => {
-    const dependsOn = ["migrate", "seed"].map((service) => ({ service, completed: true }));
-    const { c, rotate, running } = setup(MIGRATIONS.job, { hasSeed: true, web: { dependsOn } });
-    c.update("seed", { ...c.service("seed").spec, replicas: 0 });
+  it("that has paused is continued by the same deployment, but not by scaling", () => {
+    const { c, deploy, rotate, running, rollout, secretOf } = setup(MIGRATIONS.job);
+    const { fate } = c.cluster;
+    c.cluster.fate = (task) => (secretOf(task) === "two" ? "reject" : fate(task));
+    rotate("two", 1_000);
+    c.cluster.fate = fate;
+    c.update("web", { ...c.service("web").spec, replicas: 4 });
     c.settle();
-    rotate("wrong");
-    expect(running()).to.eql(times(3, "1/one"));
+    expect([running().sort(), rollout().phase]).to.eql([
+      ["1/one", "1/one", "1/two", "1/two"],
+      RolloutPhase.ROLLOUT_PAUSED,
+    ]);
+    deploy("1", "1");
+    expect([running(), rollout().phase]).to.eql([times(3, "1/two"), RolloutPhase.ROLLOUT_ARRIVED]);
   });
 
-  it("that a completed migration has refused reaches no replica with the next release", () => {
-    const { deploy, rotate, running } = setup(MIGRATIONS.job);
-    rotate("wrong");
-    deploy("2", "2");
-    expect(running()).to.eql(times(3, "1/one"));
+  it("goes on after a bad release that has overtaken it was rolled back", () => {
+    const update = { ...slowly.update, failureAction: FailureAction.FAILURE_ROLLBACK };
+    const { deploy, rotate, running, rotation } = setup(MIGRATIONS.job, { update });
+    rotate("two", 1_000);
+    deploy("bad", "1", { ms: 600_000 });
+    expect([running(), rotation()]).to.eql([times(3, "1/two"), "ARRIVED"]);
+  });
+
+  it("restarts a task whose new constraints alone would not replace it", () => {
+    const { c, rotate, running } = setup(MIGRATIONS.job, slowly);
+    const before = c.running("web").map(({ id }) => id);
+    rotate("two", 1_000);
+    const { spec } = c.service("web");
+    c.update("web", { ...spec, task: { ...spec.task, placement: { constraints: ["node.id!=none"] } } });
+    c.settle(600_000);
+    expect(running()).to.eql(times(3, "1/two"));
+    expect(c.running("web").filter(({ id }) => before.includes(id))).to.eql([]);
+  });
+
+  it("looks at few replicas in each step", () => {
+    const { c, rotate } = setup(MIGRATIONS.job, { replicas: 40, ...slowly });
+    const queue = new WorkQueue();
+    c.state.watch((batch) => queue.stateChanged(batch));
+    rotate("two", 100_000);
+    orchestrate(c.state.begin(), c.ctx, "all", undefined, undefined, queue.idleSlots);
+    expect(queue.idleSlots.select(c.state.begin(), c.service("web").id).size).to.be.above(35);
   });
 });
 
@@ -395,31 +431,27 @@ describe("a value that a deployment with a failing migration brings", () => {
     for (const waits of [false, true])
       it(`reaches no replica during a rotation${waits ? " beside a waiting release" : ""}, as "${value}"`, () => {
         const update = { ...slowly.update, deadlineMs: 300_000, failureAction: FailureAction.FAILURE_ROLLBACK };
-        const { deploy, rotate, running, rollout } = setup(MIGRATIONS.job, { update });
+        const { deploy, rotate, running, rotation } = setup(MIGRATIONS.job, { update });
         if (waits) deploy("2", "bad");
         rotate("two", 1_000);
-        const before = running();
         deploy("3", "bad", { value, ms });
-        expect(running()).to.have.members(before);
-        expect(rollout().rotationFailure).to.equal("a deployment has brought another value of secret key");
+        expect([running(), rotation()]).to.eql([times(3, "1/two"), "ARRIVED"]);
         rotate("four", ms);
         expect(running()).to.eql(times(3, "1/four"));
       });
 
     it(`reaches no replica with the rotation of another secret, as "${value}"`, () => {
-      const { c, deploy, rotate, running, rollout } = setup(MIGRATIONS.job, slowly);
+      const { c, deploy, rotate, running, rotation } = setup(MIGRATIONS.job, slowly);
       const spec = { annotations: { name: "other" }, secret: true, data: Buffer.from("a") };
       c.run((tx) => ops.createFile(tx, c.ctx, { spec }));
       const secrets = ["key", "other"].map((name) => ({ name, target: name }));
       deploy("1", "1", { secrets, ms });
       deploy("2", "bad", { secrets });
       rotate("two", 1_000);
-      const before = running();
-      deploy("3", "bad", { secrets, value, ms });
+      deploy("3", "bad", { secrets, value, ms: 1_000 });
       c.rotate("other", "b");
       c.settle(ms);
-      expect(running()).to.have.members(before);
-      expect(rollout().rotationFailure).to.equal("a deployment has brought another value of secret key");
+      expect([running(), rotation()]).to.eql([times(3, "1/two"), "ARRIVED"]);
     });
   }
 
@@ -474,39 +506,28 @@ describe("a value that a deployment with a failing migration brings", () => {
 describe("a rotation with a signal beside a failed migration", () => {
   const answer = (c, error) =>
     c.run((tx) => {
-      for (const task of c.running("web"))
-        tx.put("task", { ...task, status: { ...task.status, files: { specVersion: task.specVersion, error } } });
+      for (const task of c.running("web")) {
+        const files = { specVersion: task.specVersion, secretIds: [task.spec.container.secrets[0].id], error };
+        tx.put("task", { ...task, status: { ...task.status, files } });
+      }
     });
 
-  for (const [error, phase] of [
-    ["", RolloutPhase.ROLLOUT_ARRIVED],
-    ["no space left on device", RolloutPhase.ROLLOUT_FAILED],
-  ])
-    it(`waits for the answer "${error}" of the agents`, () => {
-      const { c, deploy, rotate, rollout } = setup(MIGRATIONS.job, { signal: "HUP" });
-      deploy("1", "bad");
-      answer(c, "");
-      rotate("two");
-      expect(rollout().phase).to.equal(RolloutPhase.ROLLOUT_WORKING);
-      answer(c, error);
-      c.settle();
-      expect(rollout().phase).to.equal(phase);
-    });
-
-  it("waits for the agents if another migration had completed with the secret", () => {
-    const { c, rotate, rollout } = setup(MIGRATIONS.job, { signal: "HUP" });
-    const task = { container: { env: { version: "bad" } }, restart: ONCE };
-    c.create("other", { serviceMode: ServiceMode.REPLICATED_JOB, task });
-    const { spec } = c.service("web");
-    c.update("web", { ...spec, dependsOn: [...spec.dependsOn, { ...spec.dependsOn[0], service: "other" }] });
-    c.settle();
-    answer(c, "");
-    rotate("two");
-    expect(rollout().phase).not.to.equal(RolloutPhase.ROLLOUT_ARRIVED);
-    answer(c, "");
-    c.settle();
-    expect(rollout().phase).to.equal(RolloutPhase.ROLLOUT_ARRIVED);
-  });
+  for (const version of ["1", "2"])
+    for (const [error, phase] of [
+      ["", "ARRIVED"],
+      ["no space left on device", "FAILED"],
+    ])
+      it(`waits for the answer "${error}" of the agents, with version ${version} deployed`, () => {
+        const { c, deploy, rotate, rotation, rollout } = setup(MIGRATIONS.job, { signal: "HUP" });
+        deploy(version, "bad");
+        answer(c, "");
+        rotate("two");
+        expect(rotation()).to.equal("WORKING");
+        if (version === "1") expect(rollout().phase).to.equal(RolloutPhase.ROLLOUT_WORKING);
+        answer(c, error);
+        c.settle();
+        expect(rotation()).to.equal(phase);
+      });
 
   it("does not wait for an optional one that is retried", () => {
     const web = { dependsOn: [{ service: "migrate", completed: true, optional: true }] };
@@ -516,78 +537,6 @@ describe("a rotation with a signal beside a failed migration", () => {
     expect(running()).to.eql(times(3, "1/two"));
   });
 });
-
-for (const [kind, migration] of Object.entries(MIGRATIONS))
-  for (const signal of ["HUP", undefined])
-    describe(`a wrong value ${signal ? "with" : "without"} a signal, with which a ${kind} has failed`, () => {
-      const rollBack = (c, name) => {
-        const { id, meta } = c.service(name);
-        c.run((tx) => ops.updateService(tx, c.ctx, { id, version: meta.version, rollback: true }));
-        c.settle();
-      };
-      const forceMigration = ({ c }) => {
-        const { spec } = c.service("migrate");
-        c.update("migrate", { ...spec, task: { ...spec.task, forceUpdate: spec.task.forceUpdate + 1 } });
-        c.settle();
-      };
-      for (const [change, run] of Object.entries({
-        "the migration is forced to run again": forceMigration,
-        "the service is rolled back": ({ c }) => rollBack(c, "web"),
-        "the service is rolled back after a forced run": (stack) => {
-          forceMigration(stack);
-          rollBack(stack.c, "web");
-        },
-        "a new migration fails with it too, and is rolled back": ({ c, deploy }) => {
-          deploy("1", "2");
-          rollBack(c, "migrate");
-        },
-        "a new migration fails with it too": ({ deploy }) => deploy("1", "2"),
-        "a failing migration comes with a third value": ({ deploy }) => deploy("1", "bad", { value: "three" }),
-      })) {
-        // Without a signal, a rollback tries the value in one replica.
-        if (!signal && change.includes("rolled back")) continue;
-        it(`reaches no replica when ${change}, and the right one does`, () => {
-          const stack = setup(migration, { signal });
-          stack.rotate("wrong");
-          run(stack);
-          expect(stack.running()).to.eql(times(3, "1/one"));
-          expect(stack.rollout().phase).not.to.equal(RolloutPhase.ROLLOUT_ARRIVED);
-          stack.rotate("right");
-          expect(stack.running()).to.eql(times(3, "1/right"));
-        });
-      }
-
-      if (!signal) return;
-      it("reaches no replica with the rotation of another secret, which follows with the right value", () => {
-        const stack = setup(migration, { signal });
-        const { c, deploy, rotate, running } = stack;
-        const cert = { annotations: { name: "cert" }, secret: true, data: Buffer.from("old") };
-        const secrets = ["key", "cert"].map((name) => ({ name, target: name, signal }));
-        deploy("1", "1", { secrets, more: [cert] });
-        rotate("wrong");
-        forceMigration(stack);
-        expect(c.rotate("cert", "old").warnings).to.eql([]);
-        const { file, warnings } = c.rotate("cert", "new");
-        expect(warnings.join()).to.include("tsctl secret rotate key FILE");
-        c.settle();
-        expect(running()).to.eql(times(3, "1/one"));
-        expect(stack.rollout()).to.include({ isWaiting: true, isRotating: undefined });
-        rotate("right");
-        expect(running()).to.eql(times(3, "1/right"));
-        expect(c.running("web").map(({ spec }) => spec.container.secrets[1].id)).to.eql(times(3, file.id));
-      });
-
-      it("reaches the replicas if it is rotated again beside a new migration", () => {
-        const { c, deploy, rotate, running, secretOf } = setup(migration, { signal });
-        c.cluster.fate = (task) =>
-          task.serviceName === "web" ? "run" : secretOf(task) === "one" ? "complete" : "fail";
-        rotate("two");
-        deploy("1", "2");
-        expect(running()).to.eql(times(3, "1/one"));
-        rotate("two");
-        expect(running()).to.eql(times(3, "1/two"));
-      });
-    });
 
 describe("a rotation with a signal beside a job with a schedule", () => {
   it("does not wait for it", () => {
