@@ -1244,6 +1244,9 @@ export interface RestoreReleaseRequest {
   /** change nothing */
   plan: boolean;
   message: string;
+  /** Without one of these, a rollback is refused if it would change variables of a service with data. */
+  imagesOnly?: boolean | undefined;
+  allSettings?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -15002,6 +15005,12 @@ export const RestoreReleaseRequest: MessageFns<RestoreReleaseRequest> = {
     if (message.message !== "") {
       writer.uint32(42).string(message.message);
     }
+    if (message.imagesOnly !== undefined) {
+      writer.uint32(160).bool(message.imagesOnly);
+    }
+    if (message.allSettings !== undefined) {
+      writer.uint32(168).bool(message.allSettings);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -15066,6 +15075,22 @@ export const RestoreReleaseRequest: MessageFns<RestoreReleaseRequest> = {
             message.message = reader.string();
             continue;
           }
+          case 20: {
+            if (tag !== 160) {
+              break;
+            }
+
+            message.imagesOnly = reader.bool();
+            continue;
+          }
+          case 21: {
+            if (tag !== 168) {
+              break;
+            }
+
+            message.allSettings = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -15100,6 +15125,8 @@ export const RestoreReleaseRequest: MessageFns<RestoreReleaseRequest> = {
     message.prune = object.prune ?? false;
     message.plan = object.plan ?? false;
     message.message = object.message ?? "";
+    message.imagesOnly = object.imagesOnly ?? undefined;
+    message.allSettings = object.allSettings ?? undefined;
     return message;
   },
 };

@@ -1655,6 +1655,10 @@ export interface Service {
   rotation?:
     | Rotation
     | undefined;
+  /** it has no stated restart policy, and no update has found it running */
+  mayComplete?:
+    | boolean
+    | undefined;
   /** Only control-plane/state/migrations/012-rollouts.ts reads these. */
   rotated?: boolean | undefined;
   previousCompleted?: boolean | undefined;
@@ -15193,6 +15197,9 @@ export const Service: MessageFns<Service> = {
     if (message.rotation !== undefined) {
       Rotation.encode(message.rotation, writer.uint32(618).fork()).join();
     }
+    if (message.mayComplete !== undefined) {
+      writer.uint32(624).bool(message.mayComplete);
+    }
     if (message.rotated !== undefined) {
       writer.uint32(240).bool(message.rotated);
     }
@@ -15449,6 +15456,14 @@ export const Service: MessageFns<Service> = {
             message.rotation = Rotation.decode(reader, reader.uint32());
             continue;
           }
+          case 78: {
+            if (tag !== 624) {
+              break;
+            }
+
+            message.mayComplete = reader.bool();
+            continue;
+          }
           case 30: {
             if (tag !== 240) {
               break;
@@ -15592,6 +15607,7 @@ export const Service: MessageFns<Service> = {
     message.rotation = (object.rotation !== undefined && object.rotation !== null)
       ? Rotation.fromPartial(object.rotation)
       : undefined;
+    message.mayComplete = object.mayComplete ?? undefined;
     message.rotated = object.rotated ?? undefined;
     message.previousCompleted = object.previousCompleted ?? undefined;
     message.completedBefore = object.completedBefore ?? undefined;

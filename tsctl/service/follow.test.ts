@@ -128,7 +128,7 @@ describe("waiting for services", () => {
       migrate: serviceOf("migrate"),
     };
     /** Returns the outcome and the messages. The streams stay open after their last rollout. */
-    const follow = async (rollouts, options) => {
+    const follow = async (rollouts, options, later?) => {
       const control = {
         async *followService({ id }, { signal }) {
           for (const rollout of rollouts[id]) {
@@ -137,7 +137,7 @@ describe("waiting for services", () => {
           }
           if (!signal.aborted) await once(signal, "abort");
         },
-        getService: async ({ ref }) => ({ service: services[ref] }),
+        getService: async ({ ref }) => ({ service: later ?? services[ref] }),
       };
       const said = [];
       const cli = {
@@ -149,9 +149,24 @@ describe("waiting for services", () => {
         err: { write: (text) => said.push(text) },
         exit: () => {},
       };
-      const asked = Object.keys(rollouts).map((id) => ({ service: services[id], changes: [] }));
+      const asked = Object.keys(rollouts).map((id) => ({
+        service: services[id],
+        changes: [],
+        isWhole: later !== undefined,
+      }));
       return [await followChanged(cli, asked, { quiet: true, ...options }), ...said].join();
     };
+
+    for (const [what, image, expected] of [
+      ["its own revision", "", /^stable$/],
+      ["an earlier one", "web:0", /^overtaken(?!.*tasks failed).*replaced or taken back/s],
+    ])
+      it(`does not report the failure of a later change that was rolled back to ${what}`, async () => {
+        const spec = { ...services.web.spec, task: image ? { container: { image } } : undefined };
+        const later = Service.fromPartial({ ...services.web, specVersion: 4, spec });
+        const web = [{ phase: RolloutPhase.ROLLOUT_ROLLED_BACK, message: "1 of 1 tasks failed" }];
+        expect(await follow({ web }, {}, later)).to.match(expected);
+      });
 
     for (const phase of [ROLLOUT_BLOCKED, ROLLOUT_WORKING]) {
       it(`ends when they have a rotated secret, in phase ${phase}`, async () => {

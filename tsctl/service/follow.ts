@@ -16,6 +16,7 @@ import { createCrashLoops } from "#tsctl/service/crash-loops.ts";
 import {
   acceptedWaitWarnings,
   areStranded,
+  completionNotes,
   type Followed,
   failureOf,
   givenUpOn,
@@ -23,7 +24,7 @@ import {
   isUndone,
   isWorking,
 } from "#tsctl/service/followed.ts";
-import { type Asked, overtakenIn, wasStoppedEarly } from "#tsctl/service/overtaken.ts";
+import { type Asked, hasAsked, overtakenIn, wasStoppedEarly } from "#tsctl/service/overtaken.ts";
 import { excusedOf } from "#tsctl/service/unplaced.ts";
 import { untilStopped } from "#tsctl/service/until-stopped.ts";
 import { pausedText } from "#tsctl/service/update-status.ts";
@@ -115,12 +116,11 @@ const explainPause = async (cli: Cli, service: Followed): Promise<void> => {
 
 const compareWithAsked = async (cli: Cli, service: Followed): Promise<void> => {
   const { asked, id } = service;
-  const hasAsked = asked.isWhole || asked.changes.length > 0;
   const mayBeEarlier = service.ignoresEarlierRollback && service.rollout?.phase === RolloutPhase.ROLLOUT_ROLLED_BACK;
-  if (!hasAsked && !mayBeEarlier) return;
+  if (!hasAsked(asked) && !mayBeEarlier) return;
   const now = await readService(cli, id);
   service.specVersion = now?.specVersion;
-  if (!hasAsked || isUndone(service)) return;
+  if (!hasAsked(asked) || isUndone(service)) return;
   service.overtaken = now && overtakenIn(asked, now);
   if (now && !service.overtaken?.length && wasStoppedEarly(asked, now, service.rollout?.desired))
     service.overtaken = ["replicas"];
@@ -230,6 +230,11 @@ export const followChanged = async (
   } finally {
     waiting.stop();
   }
+  // What keeps failing may be the version of a later change.
+  for (const service of crashing) {
+    await compareWithAsked(cli, service);
+    if (service.overtaken?.length) service.over = true;
+  }
   for (const service of followed) {
     const failure = service.over ? failureOf(service) : givenUpOn(service, crashing, isStranded || crashing.length > 0);
     const { name, rollbackMessage, over, overtaken, rollout } = service;
@@ -238,11 +243,11 @@ export const followChanged = async (
       warn(cli, `a rollback of service ${name} has begun: ${rollbackMessage}`);
     if (over && isScaledBesideCanary(service))
       warn(cli, `service ${name} keeps its stable version until the canary is promoted`);
-    if (over && failure === undefined) warn(cli, ...acceptedWaitWarnings(service));
+    if (over && failure === undefined) warn(cli, ...acceptedWaitWarnings(service), ...completionNotes(service));
     if (over && excused(service) > 0)
       warn(cli, `not waiting for the tasks of ${name} that had no node. See: tsctl service ps ${name}`);
     if (service.over && failure === undefined) continue;
-    if (service.rollout?.phase !== RolloutPhase.ROLLOUT_BLOCKED) reportReasons(cli, service.rollout);
+    if (rollout?.phase !== RolloutPhase.ROLLOUT_BLOCKED && !overtaken?.length) reportReasons(cli, service.rollout);
     if (failure !== undefined) cli.err.write(renderError(new TswarmError("conflict", failure)));
   }
   const missing = followed.filter(({ over }) => !over);

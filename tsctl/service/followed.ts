@@ -3,7 +3,7 @@
 import { type FollowServiceRequest, RolloutPhase, type ServiceRollout } from "#proto/gen/control.ts";
 import { RestartCondition } from "#proto/gen/types.ts";
 import { stackOf } from "#proto/model/object-names.ts";
-import type { Asked } from "#tsctl/service/overtaken.ts";
+import { type Asked, hasAsked } from "#tsctl/service/overtaken.ts";
 
 export type Followed = {
   readonly name: string;
@@ -46,12 +46,21 @@ export const acceptedWaitWarnings = ({ name, rollout }: Followed): string[] => {
     : [`service ${name} keeps its former version, because its update waits for ${rollout.acceptedWait}`];
 };
 
+export const completionNotes = ({ name, asked, rollout }: Followed): string[] =>
+  asked.service.mayComplete && rollout?.completed
+    ? [
+        `service ${name} has completed, and is not restarted. If it should be, give it a restart policy such as restart: always`,
+      ]
+    : [];
+
 export const isWorking = (service: Followed, { phase }: ServiceRollout): boolean =>
   phase === RolloutPhase.ROLLOUT_WORKING && !isScaledBesideCanary(service);
 
 /** An automatic rollback has ended the rollout, and it did not just restore what the command has asked for. */
-export const isUndone = ({ rollout, asked, specVersion }: Followed): boolean => {
+export const isUndone = ({ rollout, asked, specVersion = 0 }: Followed): boolean => {
   if (rollout?.phase !== RolloutPhase.ROLLOUT_ROLLED_BACK) return false;
+  // The rollback of a later change says nothing about this one.
+  if (hasAsked(asked) && specVersion > asked.service.specVersion + 1) return false;
   return asked.changes.length > 0 || specVersion !== asked.service.specVersion;
 };
 

@@ -22,6 +22,8 @@ export type Asked = {
   readonly isScaling?: boolean;
 };
 
+export const hasAsked = ({ isWhole, changes }: Asked): boolean => isWhole || changes.length > 0;
+
 /** A rotation of a secret undoes nothing that was asked of a service. */
 export const changesBetween = (before: ServiceSpec, after: ServiceSpec): SpecChange[] =>
   serviceChanges((id) => id, withoutSecretVersions(before), withoutSecretVersions(after));

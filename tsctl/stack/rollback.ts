@@ -12,7 +12,15 @@ import { messageOption } from "#tsctl/stack/request.ts";
 import { refuseSplitSecrets } from "#tsctl/stack/secret-values.ts";
 import { timeoutOption } from "#tsctl/waiting.ts";
 
-type Options = FollowOptions & { to?: number; plan?: true; prune?: true; detach?: true; message?: string };
+type Options = FollowOptions & {
+  to?: number;
+  plan?: true;
+  prune?: true;
+  detach?: true;
+  message?: string;
+  imagesOnly?: true;
+  allSettings?: true;
+};
 
 const parseRelease = (written: string): number => {
   if (/^[1-9]\d{0,14}$/.test(written)) return Number(written);
@@ -31,6 +39,13 @@ export const stackRollback: Verb = (noun, cli) =>
     .addOption(
       new Option("--plan", "only show what would change, with the exit codes of `stack plan`").conflicts("detach"),
     )
+    .addOption(
+      new Option("--images-only", "bring back only the images, and keep all other settings").conflicts([
+        "allSettings",
+        "prune",
+      ]),
+    )
+    .option("--all-settings", "bring back the variables of services with data too")
     .option("--prune", "remove services that are not in that release")
     .addHelpText(
       "after",
@@ -51,6 +66,8 @@ Examples:
         plan,
         prune,
         message,
+        imagesOnly: options.imagesOnly,
+        allSettings: options.allSettings,
       });
       cli.out.write(`${plan ? "Plan for rolling" : "Rolling"} back stack ${name} to release ${restoredRelease}\n`);
       warn(cli, ...warnings);

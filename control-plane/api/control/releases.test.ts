@@ -5,7 +5,7 @@ import { deleteRetiredFiles } from "#control-plane/operations/secrets/files.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
 import { reasonToKeep } from "#control-plane/operations/volumes/stack-volumes.ts";
 import { DeployStackRequest, RestoreReleaseRequest } from "#proto/gen/control.ts";
-import { RestartCondition, ServiceMode, VolumeRecord } from "#proto/gen/types.ts";
+import { NetworkSpec, RestartCondition, ServiceMode, VolumeRecord } from "#proto/gen/types.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
 import { updateState } from "#proto/model/service.ts";
 import { stackHandlers } from "./handlers/stacks.ts";
@@ -61,7 +61,7 @@ describe("the releases of a stack", () => {
     const writeInSteps = (_, operation, how) =>
       how?.isPlan ? finish(operation(c.state.begin(), c.ctx)) : c.run((tx) => finish(operation(tx, c.ctx)));
     const access = { state: c.state, read: (from) => from(c.state), writeInSteps };
-    api = stackHandlers(access, {}, { now: () => c.ctx.now }, async () => new Map());
+    api = stackHandlers(access, {}, { now: () => c.ctx.now, after: () => () => {} }, async () => new Map());
   });
 
   it("are the deployments that have changed something, with their results and without values", async () => {
@@ -135,6 +135,56 @@ describe("the releases of a stack", () => {
     expect(statuses()[0]).to.equal("3 succeeded");
   });
 
+  describe("with other variables of a service with data", () => {
+    const mounts = [{ type: "volume", source: "s_db", target: "/data", labels: { [STACK_LABEL]: "s" } }];
+    const db = (password) => service("db", password, { task: { container: { mounts } } });
+    const imageOf = (name) => c.service(name).spec.task.container.imageDigest;
+    beforeEach(async () => {
+      await deploy("a", { others: [db("old")] });
+      describeNode({
+        images: [
+          { digest: "sha256:new", names: ["localhost/web:1"], indexDigests: [] },
+          { digest: "sha256:web", names: [], indexDigests: [] },
+        ],
+      });
+      await deploy("b", { others: [db("hunter2")] });
+      expect(imageOf("db")).to.equal("sha256:new");
+    });
+
+    it("come back only when the user has said what is meant", () => {
+      expect(rollBack).to.throw(/^(?!.*hunter2).*variable version of db.*--images-only.*--all-settings/s);
+      rollBack({ allSettings: true });
+      expect([seen(), seen("db"), imageOf("db")]).to.eql(["a", "old", "sha256:web"]);
+    });
+
+    it("can bring back their images alone", () => {
+      rollBack({ imagesOnly: true });
+      expect([seen(), seen("db"), imageOf("db"), statuses()[0]]).to.eql(["b", "hunter2", "sha256:web", "3 succeeded"]);
+    });
+  });
+
+  it("start a service again that a later one has stopped, but none that a user has", async () => {
+    await deploy("a", { others: [service("db", "a")] });
+    await deploy("a", { web: { replicas: 0 }, others: [service("db", "a")] });
+    c.update("db", { ...c.service("db").spec, replicas: 0 });
+    rollBack();
+    expect([seen(), seen("db")]).to.eql(["a", ""]);
+  });
+
+  it("name --prune if a later service has taken their port", async () => {
+    c.run((tx) =>
+      ops.createNetwork(tx, c.ctx, {
+        spec: NetworkSpec.fromPartial({ annotations: { name: "ingress" }, driver: "overlay", ingress: true }),
+      }),
+    );
+    const ports = [{ published: 80, target: 80 }];
+    await deploy("a", { web: { ports } });
+    await deploy("b", { others: [service("proxy", "b", { ports })] });
+    expect(rollBack).to.throw(/proxy.*add --prune/is);
+    rollBack({ prune: true });
+    expect(seen()).to.equal("a");
+  });
+
   it("come back with their digest and config, but with today's replicas and secret", async () => {
     await deploy("a", withFiles("first", "old"));
     describeNode({
@@ -184,7 +234,7 @@ describe("the releases of a stack", () => {
       c.run((tx) => tx.put("volume", VolumeRecord.fromPartial({ id: `${nodeId}/s_data`, nodeId, name: "s_data" })));
       await deploy("a", withVolume(order[0]));
       await deploy("b", withVolume(order[1]));
-      rollBack();
+      rollBack({ allSettings: true });
       expect(reasonToKeep(c.state, "s", { name: "s_data", nodeId: "n1" })).to.equal("it is external");
     });
 

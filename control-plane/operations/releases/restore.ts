@@ -13,9 +13,11 @@ import type { DeployStackRequest, RestoreReleaseRequest } from "#proto/gen/contr
 import type { FileReference, PlatformList, Release, Service, ServiceSpec, SharedFileSpec } from "#proto/gen/types.ts";
 import { objectName, STACK_LABEL, specName, stackOf } from "#proto/model/object-names.ts";
 import { recreateSecretCommand } from "#proto/model/recreate-secret.ts";
+import { isScaledToZero } from "#proto/model/revision.ts";
 import { mayBeMigration } from "#proto/model/service.ts";
 import { migrationsOf } from "./content.ts";
 import { historyOf, isGood } from "./history.ts";
+import { refuseOtherVariables, withImagesOf } from "./images-only.ts";
 import { migrationWarnings, pendingMigrations } from "./later-migrations.ts";
 import { changedSince, isOpen } from "./result.ts";
 
@@ -72,6 +74,13 @@ const presentLogin = (tx: ReadTx, login: FileReference | undefined): FileReferen
   return file && { ...login!, id: file.id };
 };
 
+/** It has no replicas because its latest release says so, and not because somebody has scaled it. */
+const wasStoppedByRelease = (tx: ReadTx, service: Service): boolean => {
+  const released = tx.releasesOf(stackOf(service))[0]?.services.find(({ serviceId }) => serviceId === service.id);
+  const spec = released?.isDeployed ? tx.get("revision", released.revisionId)?.spec : undefined;
+  return isScaledToZero(service.spec!) && spec !== undefined && isScaledToZero(spec);
+};
+
 /** The kept spec with today's secrets and number of replicas. Throws TswarmError `conflict` if a secret was removed. */
 const specToDeploy = (
   tx: ReadTx,
@@ -91,7 +100,8 @@ const specToDeploy = (
   const container = spec.task!.container!;
   const configs = container.configs.map((config) => (deployedConfigs.has(config.id) ? { ...config, id: "" } : config));
   const registryAuth = presentLogin(tx, container.registryAuth);
-  const replicas = present?.spec?.serviceMode === spec.serviceMode ? present.spec.replicas : spec.replicas;
+  const keepsCount = present?.spec?.serviceMode === spec.serviceMode && !wasStoppedByRelease(tx, present);
+  const replicas = keepsCount ? present.spec!.replicas : spec.replicas;
   return { ...spec, replicas, task: { ...spec.task!, container: { ...container, configs, registryAuth } } };
 };
 
@@ -134,14 +144,22 @@ export const deploymentOfRelease = (
   // What has run until the next release is a server, even if a later version of it has exited with 0.
   for (const one of since.at(-2)?.services ?? [])
     if (one.wasRunning && !one.isMigration) migrationIds.delete(one.serviceId);
-  const kept = release.services.map((one) => {
+  const kept = release.services.flatMap((one) => {
     const { spec, imagePlatforms } = tx.get("revision", one.revisionId)!;
     const name = specName(spec);
-    const isMigration = one.isMigration || (migrationIds.has(byName.get(name)?.id ?? "") && mayBeMigration(spec!));
-    return { name, spec: spec!, imagePlatforms, isMigration };
+    const present = byName.get(name);
+    const mayEnd = mayBeMigration(spec!) || present?.mayComplete === true;
+    const isMigration = one.isMigration || (migrationIds.has(present?.id ?? "") && mayEnd);
+    if (request.imagesOnly && present === undefined) return [];
+    return {
+      name,
+      spec: request.imagesOnly ? withImagesOf(present!.spec!, spec!) : spec!,
+      imagePlatforms,
+      isMigration,
+    };
   });
   const migrations = new Set(kept.flatMap(({ name, isMigration }) => (isMigration ? name : [])));
-  const configs = ownConfigs(tx, release);
+  const configs = request.imagesOnly ? new Map<string, SharedFileSpec>() : ownConfigs(tx, release);
   const services = kept.flatMap(({ name, spec, isMigration }) => {
     if (isMigration && byName.get(name)?.spec?.serviceMode !== spec.serviceMode) return [];
     // A service that is created again would wait for a migration that was removed.
@@ -150,6 +168,7 @@ export const deploymentOfRelease = (
     );
     return specToDeploy(tx, { ...spec, dependsOn }, byName.get(name), configs);
   });
+  if (!request.imagesOnly && !request.allSettings && !request.plan) refuseOtherVariables(release, services, byName);
   const imagePlatforms = new Map(kept.map((one) => [one.name, one.imagePlatforms]));
   const later = request.prune ? [] : [...byName.keys()].filter((name) => !imagePlatforms.has(name));
   const pending = pendingMigrations(
@@ -171,7 +190,7 @@ export const deploymentOfRelease = (
   ];
   const networks = release.networks.filter((spec) => {
     const present = tx.networkByName(specName(spec));
-    return present?.pendingDelete !== false || !sameData(present.spec, spec);
+    return !request.imagesOnly && (present?.pendingDelete !== false || !sameData(present.spec, spec));
   });
   const added = pending.filter((service) => !services.some((spec) => specName(spec) === objectName(service)));
   const restored = { number: release.number, imagePlatforms, migrations, pending: added, warnings };

@@ -22,9 +22,10 @@ import { recordRemoval } from "#control-plane/operations/volumes/removed-service
 import { keepDeclarations } from "#control-plane/operations/volumes/stack-volumes.ts";
 import { volumeWarnings } from "#control-plane/operations/volumes/volume-warnings.ts";
 import { rescheduled } from "#control-plane/orchestrator/jobs/job-runs.ts";
+import { mayCompleteAfter, mayCompleteWith } from "#control-plane/orchestrator/jobs/one-shot.ts";
 import { discountEarlierRuns } from "#control-plane/orchestrator/jobs/retry-failed.ts";
 import { awaitedAfter, nothingAwaited } from "#control-plane/orchestrator/rollout/awaited-changes.ts";
-import { afterRollback } from "#control-plane/orchestrator/rollout/migrations.ts";
+import { afterRollback, hasRunningTask } from "#control-plane/orchestrator/rollout/migrations.ts";
 import { withSharedCertificates } from "#control-plane/orchestrator/rollout/route-conflicts.ts";
 import { isStartFirst } from "#control-plane/orchestrator/rollout/status.ts";
 import { slotsOf } from "#control-plane/orchestrator/slot.ts";
@@ -373,6 +374,7 @@ export const createService = (tx: Tx, ctx: WriteContext, input: ServiceInput): S
     id,
     spec,
     awaited: nothingAwaited(spec),
+    mayComplete: isJob(spec) ? undefined : mayCompleteWith(input.spec!),
     imagePlatforms,
     specVersion: 1,
     data: dataOfNewService(tx, spec),
@@ -439,11 +441,18 @@ export const updateService = (
     if (input.rollback) return begin(UpdateState.UPDATE_ROLLBACK_STARTED, ctx.now);
     return statusAfter(tx, service, spec, options);
   };
+  const isServer = changed && hasRunningTask(tx, service.id);
+  const asked =
+    input.rollback || input.restored
+      ? service.mayComplete
+      : mayCompleteAfter(service, input.spec!, input.isDeployment === true);
+  const mayComplete = isServer ? undefined : asked;
   const updated: Service = {
     ...service,
     spec,
     imagePlatforms,
     previousSpec: input.rollback ? undefined : formerSpec(service, spec, changed),
+    mayComplete,
     rotation: input.rollback ? service.rotation : rotationAfter(tx, service, spec, options),
     lostData: changed || (spec.replicas === 0 && service.spec?.replicas !== 0) ? undefined : service.lostData,
     specVersion: service.specVersion + (changed ? 1 : 0),

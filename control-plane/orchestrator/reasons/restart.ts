@@ -10,6 +10,7 @@ import { byAge, createdAt, hasEnded, isRebalanced, observed } from "#proto/model
 import { taskErrorArgs } from "#proto/model/task-error.ts";
 import { isRespread } from "../balance/move-reasons.ts";
 import type { ClassifiedSlot } from "../classify.ts";
+import { completesService, ONE_SHOT } from "../jobs/one-shot.ts";
 import type { View } from "../pass.ts";
 import { isStartFirst, updateStateOf } from "../rollout/status.ts";
 import { runsOnce } from "../slot.ts";
@@ -62,6 +63,7 @@ const afterEnd = (view: View, slot: ClassifiedSlot, task: Task): Step[] => {
   const because = (usual: TaskReason): TaskReason =>
     isBlameless ? nodeReason(view.tx, task.nodeId, usual.code, "was restarted") : usual;
   if (!isNeeded(view, slot, task)) return [stop(task, because(ended))];
+  if (completesService(view, task)) return [stop(task, ONE_SHOT, TaskState.TASK_COMPLETE)];
   if (!mayRestart(task, observed(task) === TaskState.TASK_COMPLETE, isBlameless ? 0 : attempts.count))
     return [stop(task, because(ended), TaskState.TASK_COMPLETE)];
   const delayMs = task.spec?.restart?.delayMs ?? 0;

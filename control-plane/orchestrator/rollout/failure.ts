@@ -5,6 +5,7 @@ import { FailureAction, RestartCondition, type Service, type Task, TaskState, Up
 import { hasCanary } from "#proto/model/canary.ts";
 import { isRollback } from "#proto/model/service.ts";
 import { createdAt, observed } from "#proto/model/task.ts";
+import { isOneShot } from "../jobs/one-shot.ts";
 import type { Pass } from "../pass.ts";
 import { endedByItself } from "../slot.ts";
 import { afterRollback } from "./migrations.ts";
@@ -20,6 +21,7 @@ import { nextStatus, setStatus, updateConfigOf, updateStateOf } from "./status.t
 export const hasFailed = (task: Task, startedAt: number): boolean => {
   if (!endedByItself(task) || task.status?.nodeRestarted || createdAt(task) < startedAt) return false;
   if (observed(task) !== TaskState.TASK_COMPLETE) return true;
+  if (isOneShot(task)) return false;
   const condition = task.spec?.restart?.condition ?? RestartCondition.RESTART_ANY;
   return condition !== RestartCondition.RESTART_NONE && condition !== RestartCondition.RESTART_ON_FAILURE;
 };

@@ -8,8 +8,9 @@ import { objectName, stackOf } from "#proto/model/object-names.ts";
 import { stableRevisionOf } from "#proto/model/revision.ts";
 import { isJob, isRollback, isSkipped, mayBeMigration } from "#proto/model/service.ts";
 import { isLive, isRunning, observed } from "#proto/model/task.ts";
+import { isOneShot } from "../jobs/one-shot.ts";
 import { wantedSlots } from "../modes.ts";
-import { type Slot, slotsOf } from "../slot.ts";
+import { isFinal, type Slot, slotsOf } from "../slot.ts";
 
 const isComplete = (task: Task): boolean => observed(task) === TaskState.TASK_COMPLETE;
 
@@ -38,6 +39,10 @@ const isExpectedToComplete = (tx: ReadTx, service: Service): boolean => {
 export const isKnownMigration = (tx: ReadTx, service: Service, stable = stableRevisionOf(service)): boolean => {
   if (isSkipped(service)) return true;
   if (isJob(service.spec)) return service.spec!.schedule === undefined;
+  if (service.mayComplete)
+    return (
+      tx.tasksOfService(service.id).some((task) => isOneShot(task) && isFinal(task)) || stable?.isMigration === true
+    );
   return mayBeMigration(service.spec!) && (stable?.isMigration === true || isExpectedToComplete(tx, service));
 };
 

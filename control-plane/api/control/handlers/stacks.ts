@@ -18,6 +18,7 @@ import { enforcementWarnings } from "#control-plane/operations/policy/enforceabl
 import { watchResets } from "#control-plane/operations/policy/resets.ts";
 import { policyWarnings } from "#control-plane/operations/policy/warnings.ts";
 import { historyOf } from "#control-plane/operations/releases/history.ts";
+import { advisingPrune } from "#control-plane/operations/releases/prune-advice.ts";
 import { recordRelease } from "#control-plane/operations/releases/record.ts";
 import { deploymentOfRelease, type Restored } from "#control-plane/operations/releases/restore.ts";
 import { lostOptionWarnings, routeWarnings } from "#control-plane/operations/routes/checks.ts";
@@ -164,14 +165,19 @@ export const stackHandlers = (
     planStack: async (request, call) => writeInSteps(call, await prepareStack(request, call, true), { isPlan: true }),
     listReleases: ({ name }) => read((tx) => ({ releases: historyOf(tx, name, clock.now()).map(withoutContent) })),
     restoreRelease(request, call) {
-      const { name, prune, message, plan: isPlan } = request;
-      const restore = (tx: Tx, ctx: WriteContext): Steps<DeployStackResponse> => {
-        const { restored, ...content } = deploymentOfRelease(tx, request, ctx.now);
+      const { name, message, plan: isPlan } = request;
+      const restore = (tx: Tx, ctx: WriteContext, prune: boolean): Steps<DeployStackResponse> => {
+        const { restored, ...content } = deploymentOfRelease(tx, { ...request, prune }, ctx.now);
         checkRestoredImages(tx, name, content.services, limitsOf(call)?.images);
         const deployment = { ...content, name, prune, message, planId: "" };
         return deploy(tx, ctx, call, deployment, { services: content.services, restored, isPlan });
       };
-      return writeInSteps(call, restore, { isPlan });
+      const attempt = (tx: Tx, ctx: WriteContext): Steps<DeployStackResponse> =>
+        advisingPrune(
+          restore(tx, ctx, request.prune),
+          request.prune ? undefined : () => restore(state.begin(), ctx, true),
+        );
+      return writeInSteps(call, attempt, { isPlan });
     },
     rollBackStack: (request, call) => writeInSteps(call, (tx, ctx) => ops.rollBackStack(tx, ctx, request)),
     removeStack: async ({ name }, call) => ({
