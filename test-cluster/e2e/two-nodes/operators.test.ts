@@ -76,6 +76,7 @@ describe("changes that meet", function () {
       writeFileSync(file, verb);
       at(`secret ${verb} password`, file);
       if (verb === "create") at("service create --name reader --secret password", IMAGE);
+      if (verb === "create") at("service update --label-add team=a reader");
       expect(exec(cluster, "reader.1", "cat", "/run/secrets/password")).to.equal(verb);
     }
     at("service rollback reader");

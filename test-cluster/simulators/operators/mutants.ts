@@ -97,6 +97,14 @@ export const MUTANTS: readonly OperatorMutant[] = [
     seed: 4,
   },
   {
+    name: "G6: a rollback runs the earlier migration",
+    file: "control-plane/orchestrator/rollout/migrations.ts",
+    from: "if (isOtherVersion &&",
+    to: "if (false &&",
+    seed: 13,
+    rule: "rerun",
+  },
+  {
     name: "G7: a task without a node has no finding",
     file: "diagnosis/findings/kinds/services.ts",
     from: "failedTasks(cluster, isWithoutNode,",

@@ -9,9 +9,10 @@ import type { World } from "#test-cluster/simulators/control-plane/world.ts";
 import type { Action } from "#test-cluster/simulators/operators/actions.ts";
 import { Approvals, versionText } from "#test-cluster/simulators/operators/approvals.ts";
 import { BuiltImages } from "#test-cluster/simulators/operators/built-images.ts";
+import type { Request } from "#test-cluster/simulators/operators/command-log.ts";
 import { mountsOf } from "#test-cluster/simulators/operators/disk.ts";
 import { SecretValues } from "#test-cluster/simulators/operators/secret-values.ts";
-import { CLOSED_LABEL, type Instance, releaseOf, SECRET, type Shop } from "#test-cluster/simulators/operators/shop.ts";
+import { CLOSED_LABEL, type Instance, releaseOf, type Shop } from "#test-cluster/simulators/operators/shop.ts";
 import type { Outcome } from "#test-cluster/simulators/operators/terminal.ts";
 
 export const RULES = {
@@ -25,6 +26,7 @@ export const RULES = {
   secret: "G4: a retired value of a secret reaches no new container",
   open: "G5: a policy is not lifted without a warning",
   migration: "G6: a migration starts when its database runs",
+  rerun: "G6: no rollback and no rotation runs a migration",
   repeated: "G6: repeating a deployment repairs",
   silent: "G7: what has waited for a minute has a finding",
   deadline: "G7: an update ends at its deadline",
@@ -75,6 +77,8 @@ export class OperatorRules {
   readonly #openings = new Set<Opening>();
   /** The releases whose deployment has ended without an answer. It may take effect, and then only its release has the warning. */
   readonly #unanswered = new Set<string>();
+  /** "SERVICE_ID/SPEC_VERSION" of the versions that a deployment or an update has made. */
+  readonly #askedRuns = new Set<string>();
   readonly #secrets: SecretValues;
   readonly #approvals: Approvals;
   readonly #images: BuiltImages;
@@ -104,6 +108,7 @@ export class OperatorRules {
       if (table === "node" && (action === "remove" || !this.#takesTasks(object.id))) this.#nodeLeftAt = now;
       if (table === "node" && object.spec?.annotations?.labels[CLOSED_LABEL] === "yes") this.#nodeLeftAt = now;
       if (action === "remove") continue;
+      if (table === "service" && object.specVersion !== previous?.specVersion) this.#versionBegun(object);
       if (table === "service") this.#secrets.serviceChanged(object);
       if (table === "service" && previous !== undefined) this.#images.serviceChanged(object, previous);
       if (table === "service" && previous !== undefined) this.#serviceChanged(object, previous);
@@ -263,6 +268,12 @@ export class OperatorRules {
       this.#violate("open", `${opening.service} has lost allow_from`);
   }
 
+  #versionBegun({ id, spec, specVersion }: Service): void {
+    const asks = ({ deploys, line }: Request): boolean =>
+      deploys === spec!.task!.container!.env.RELEASE || /^service update .*shop_migrate/.test(line);
+    if (this.#shop.commands.activeSince().some(asks)) this.#askedRuns.add(`${id}/${specVersion}`);
+  }
+
   /** The managers can only know what nodes have reported, so this rule judges by the state. */
   #taskCreated(task: Task): void {
     this.#createdAt.set(task.id, this.#world.time.now);
@@ -270,16 +281,13 @@ export class OperatorRules {
     if (!this.#shop.disks.keys().some(({ images }) => images.has(imageDigest)))
       this.#violate("built", `${task.name} needs ${imageDigest}, which no host has any more`);
     if (task.serviceName !== "shop_migrate") return;
+    if (!this.#askedRuns.has(`${task.serviceId}/${task.specVersion}`))
+      this.#violate("rerun", `nobody has asked for ${task.name}`);
     const passwordOf = ({ spec }: Task): string => spec!.container!.secrets[0]!.id;
     const serves = (db: Task): boolean => isServing(db) && passwordOf(db) === passwordOf(task);
     // The leader may have planned the task before it learned that the database's node is gone.
     if (this.#world.time.now <= this.#nodeLeftAt + IN_FLIGHT_MS) return;
     const database = this.#state.serviceByName("shop_db");
-    // A migration that was rolled back keeps the value from before the deployment, which a database that is stable without it never gets again.
-    const secret = this.#state.fileByName("secret", SECRET);
-    const isStable = database?.updateStatus?.state === UpdateState.UPDATE_COMPLETED;
-    const hasNewValue = isStable && database.spec!.task!.container!.secrets[0]!.id === secret?.id;
-    if (hasNewValue && secret.former?.byService[task.serviceId] === passwordOf(task)) return;
     if (database !== undefined && !database.pendingDelete && !this.#state.tasksOfService(database.id).some(serves))
       this.#violate("migration", `${task.name} starts, but no database has its password`);
   }

@@ -21,7 +21,7 @@ const stackFile = (version, migration) => `services:
     depends_on: { migrate: { condition: service_completed_successfully } }
     deploy: { replicas: 2, update_config: { monitor: 2s } }
 secrets:
-  key: { file: interim.key }
+  key: { file: held.key }
 `;
 
 describe("a rotation while a release waits for a failed migration", function () {
@@ -35,35 +35,37 @@ describe("a rotation while a release waits for a failed migration", function () 
     writeFileSync(join(cluster.layout.dir, name), text);
     return join(cluster.layout.dir, name);
   };
-  const deploy = (...release) => ended(`stack deploy -c ${write("interim.yaml", stackFile(...release))} interim`);
-  const rotate = (value) => ended(`secret rotate interim_key ${write("interim.key", value)}`);
-  const seenBy = (slot) => exec(cluster, `interim_web.${slot}`, "sh", "-c", "echo $V/$(cat /run/secrets/key)").trim();
+  const deploy = (...release) => ended(`stack deploy -c ${write("held.yaml", stackFile(...release))} held`);
+  const rotate = (value) => ended(`secret rotate held_key ${write("held.key", value)}`);
+  const seenBy = (slot) => exec(cluster, `held_web.${slot}`, "sh", "-c", "echo $V/$(cat /run/secrets/key)").trim();
 
   before(async () => {
     cluster = await sharedCluster(1);
   });
   after(() => {
     killBackground();
-    tsctl(cluster.node("node1"), "stack", "rm", "interim");
+    tsctl(cluster.node("node1"), "stack", "rm", "held");
   });
 
   it("stops a wrong value at the first replica, and waits until all have the right one", async () => {
-    write("interim.key", "one");
+    write("held.key", "one");
     expect([(await deploy(1, "true")).code, (await deploy(2, "false")).code]).to.eql([0, 1]);
 
     const wrong = await rotate("wrong");
-    expect(wrong.text).to.contain("the rotation is paused in service interim_web: interim_web.1 has failed");
+    expect(wrong.text).to.contain("the rotation of service held_web is paused: 1 of 2 tasks failed");
     expect([wrong.code, seenBy(2)]).to.eql([1, "1/one"]);
-    expect((await ended("status")).text).to.contain("The rotation of secret interim_key is paused in interim_web");
+    expect((await ended("status")).text).to.contain("The rotation of secret held_key is paused in held_web");
 
     const right = await rotate("two");
-    expect(right.text).to.contain("interim_web has the new secret, but its update waits for interim_migrate");
-    expect([right.code, seenBy(1), seenBy(2)]).to.eql([1, "1/two", "1/two"]);
+    expect(right.text).to.contain("a rotation does not run migration held_migrate");
+    expect([right.code, seenBy(1), seenBy(2)]).to.eql([0, "1/two", "1/two"]);
     expect((await ended("status")).text).not.to.contain("The rotation of secret");
   });
 
-  it("is named by a rollback of the stack that spreads a wrong value", async () => {
+  it("is neither undone nor spread by a rollback of the stack", async () => {
     await rotate("wrong");
-    expect((await ended("stack rollback --detach interim")).text).to.contain("although its rotation is paused");
+    const { code, text } = await ended("stack rollback held");
+    expect(text).to.contain("tsctl secret rotate held_key FILE");
+    expect([code, seenBy(2)]).to.eql([1, "1/two"]);
   });
 });
