@@ -1,14 +1,25 @@
+import type { Socket } from "node:net";
 import { TswarmError, undefinedIfMissing } from "#base/errors.ts";
-import type { Api, Route } from "#engine-api/http/route.ts";
+import type { Api, Call, Route } from "#engine-api/http/route.ts";
 import { findOnNodes } from "#engine-api/routes/cluster-images.ts";
 import { distributionToDocker, loadedImageToDocker } from "#engine-api/translate/image/distribution.ts";
 import { registryAuth } from "#engine-api/translate/image/registry-auth.ts";
 import type { InspectImageResponse } from "#proto/gen/node.ts";
-import { isLocalImage } from "#proto/model/image.ts";
+import { familiarName, isLocalImage, namesRegistry } from "#proto/model/image.ts";
 
 /** Returns undefined if the node does not have the image. */
 const findLoaded = ({ local }: Api, ref: string): Promise<InspectImageResponse | undefined> =>
   undefinedIfMissing(local.inspectImage({ ref }));
+
+/**
+ * The image whose lookup has just failed on each connection. Docker's clients then send the service with the plain name, exactly as
+ * with `--no-resolve-image`, or in an update of other settings.
+ */
+const unresolved = new WeakMap<Socket, string>();
+
+/** Whether the client has failed to resolve this image for its present request. Each failure counts once. */
+export const takeFailedLookup = ({ request: { socket } }: Call, image = ""): boolean =>
+  unresolved.get(socket) === familiarName(image) && unresolved.delete(socket);
 
 export const distributionRoutes: readonly Route[] = [
   {
@@ -20,7 +31,7 @@ export const distributionRoutes: readonly Route[] = [
       const image = params.name!;
       const auth = registryAuth(request.headers["x-registry-auth"], image);
       // Clients pin services to the digest, so it must be the one that the managers would choose.
-      const found = image.includes("@") ? undefined : await findOnNodes(api, image);
+      const found = image.includes("@") || namesRegistry(image) ? undefined : await findOnNodes(api, image);
       if (found !== undefined && !(found instanceof TswarmError) && found.isLoaded) {
         const { digest } = found;
         return { body: loadedImageToDocker({ config: "{}", ...(await findLoaded(api, digest)), digest }) };
@@ -30,8 +41,9 @@ export const distributionRoutes: readonly Route[] = [
       } catch (error) {
         // A copy of a tag may be stale. After an error, clients print a warning and leave the choice to the managers.
         const loaded = isLocalImage(image) || image.includes("@") ? await findLoaded(api, image) : undefined;
-        if (loaded === undefined) throw error;
-        return { body: loadedImageToDocker(loaded) };
+        if (loaded !== undefined) return { body: loadedImageToDocker(loaded) };
+        unresolved.set(request.socket, familiarName(image));
+        throw error;
       }
     },
   },

@@ -60,7 +60,7 @@ const effectOf = async (path: string, body: unknown, answer = ANSWER): Promise<s
       params: { id },
       query: new URLSearchParams(),
       version: 44,
-      request: { headers: {} },
+      request: { headers: {}, socket: {} },
       signal: new AbortController().signal,
       body: async () => sent,
     };

@@ -4,12 +4,13 @@ import { versionOf, withObject } from "#engine-api/http/objects.ts";
 import { readCluster } from "#engine-api/http/own-cluster.ts";
 import { filtersOf, flagOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Route } from "#engine-api/http/route.ts";
+import { takeFailedLookup } from "#engine-api/routes/distribution.ts";
 import { requireExternalVolumes } from "#engine-api/routes/external-volumes.ts";
 import { jsonList } from "#engine-api/routes/json-list.ts";
 import { serviceWarnings } from "#engine-api/translate/container/ignored-settings.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { registryAuth } from "#engine-api/translate/image/registry-auth.ts";
-import { updatedService } from "#engine-api/translate/service-update.ts";
+import { repeatsImage, updatedService } from "#engine-api/translate/service-update.ts";
 import {
   keepingForms,
   serviceFromDocker,
@@ -121,7 +122,13 @@ export const serviceRoutes: readonly Route[] = [
       const spec = withTaskDefaults(keepingForms(serviceFromDocker(body), body), cluster.spec!);
       await requireExternalVolumes({ control }, body, spec);
       const ids = createdOver.get(call.request.socket) ?? [];
-      const request = { spec, allowMissingImage: true, deployedWith: { ids }, ...registryAuthOf(call, spec) };
+      const request = {
+        spec,
+        allowMissingImage: true,
+        ...(takeFailedLookup(call, spec.task?.container?.image) && { mustResolve: true }),
+        deployedWith: { ids },
+        ...registryAuthOf(call, spec),
+      };
       const { service, warnings } = await control.createService(request);
       createdOver.set(call.request.socket, [...ids, service!.id].slice(-MOST_DEPLOYED));
       const Warnings = [...serviceWarnings(fieldsOf(body)), ...warnings];
@@ -135,7 +142,10 @@ export const serviceRoutes: readonly Route[] = [
       const { id, spec: stored } = await findService(api, call.params.id!);
       const body = await call.body();
       const cluster = await readCluster(api);
-      const spec = withTaskDefaults(keepingForms(updatedService(stored!, body), body), cluster.spec!, stored);
+      const sent = serviceFromDocker(body);
+      const mustResolve = takeFailedLookup(call, sent.task?.container?.image);
+      const updated = updatedService(stored!, body, mustResolve);
+      const spec = withTaskDefaults(keepingForms(updated, body), cluster.spec!, stored);
       await requireExternalVolumes(api, body, spec, stored);
       const request = {
         id,
@@ -144,6 +154,7 @@ export const serviceRoutes: readonly Route[] = [
         ...registryAuthOf(call, spec),
         rollback: isRollback(call.query),
         allowMissingImage: true,
+        ...(mustResolve ? { mustResolve } : { noResolveImage: repeatsImage(stored!, sent) }),
       };
       const { warnings } = await withObject("service", id, () => api.control.updateService(request));
       const Warnings = [...serviceWarnings(fieldsOf(body)), ...warnings];

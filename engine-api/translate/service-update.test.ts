@@ -36,7 +36,6 @@ const changed = (change: (shown: Shown) => void): ServiceSpec => {
   return updatedService(stored, shown);
 };
 const { container } = stored.task!;
-const unpinned = { ...stored, task: { ...stored.task!, container: { ...container!, imageDigest: "" } } };
 
 describe("updates of services by Docker's clients", () => {
   it("keep the image in scaling, although the client writes its name in another form", () => {
@@ -59,7 +58,7 @@ describe("updates of services by Docker's clients", () => {
   });
 
   it("keep settings that the clients don't know", () => {
-    expect(changed(() => {})).to.deep.equal(unpinned);
+    expect(changed(() => {})).to.deep.equal(stored);
     const scaled = changed((shown) => {
       shown.Mode = { Replicated: { Replicas: 5 } };
     });

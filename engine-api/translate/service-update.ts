@@ -50,22 +50,27 @@ const withAddresses = (
   });
 };
 
-const taskAsSent = ({ task }: ServiceSpec): unknown => ({
-  ...task,
-  container: { ...task?.container, image: familiarName(task?.container?.image ?? "") },
-});
+/** Clients repeat the name of the image in each update, whatever they change. */
+export const repeatsImage = (stored: ServiceSpec, sent: ServiceSpec): boolean =>
+  familiarName(stored.task!.container!.image) === familiarName(sent.task?.container?.image ?? "");
 
-/** Reads the body of `POST /services/{id}/update`. Keeps the settings of the service that clients don't see. */
-export const updatedService = (stored: ServiceSpec, body: Record<string, unknown>): ServiceSpec => {
+/**
+ * Reads the body of `POST /services/{id}/update`. Keeps the settings of the service that clients don't see, and its image
+ * unless the client sends another name.
+ * @param mustResolve the client wants the present image of the name, but has failed to get its digest
+ */
+export const updatedService = (
+  stored: ServiceSpec,
+  body: Record<string, unknown>,
+  mustResolve = false,
+): ServiceSpec => {
   const shown = serviceFromDocker(serviceSpecToDocker(stored));
   const wanted = serviceFromDocker(body);
   const spec = merge(shown, wanted, withoutLabelPolicy(stored)) as ServiceSpec;
   const hasAddresses = stored.ports.some(({ hostIp, allAddresses }) => hostIp !== "" || allAddresses);
   const ports = hasAddresses ? withAddresses(spec.ports, wanted.ports, stored.ports) : spec.ports;
-  // Scaling a service must not give it another version of its image.
-  if (sameData(taskAsSent(shown), taskAsSent(wanted)) && shown.replicas !== wanted.replicas)
-    return { ...spec, ports, task: { ...spec.task!, container: stored.task!.container } };
-  // The managers look for the present image of this name.
-  const container = { ...spec.task!.container!, imageDigest: "" };
+  const { image, imageDigest } = stored.task!.container!;
+  const pinned = repeatsImage(stored, wanted) && !mustResolve ? { image, imageDigest } : { imageDigest: "" };
+  const container = { ...spec.task!.container!, ...pinned };
   return { ...spec, ports, task: { ...spec.task!, container } };
 };

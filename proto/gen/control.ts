@@ -590,7 +590,8 @@ export interface ProcessRow {
 
 /**
  * `no_resolve_image`: don't ask a registry for the digest of the image. `registry_auth`: credentials for nodes that pull the
- * image. They are stored as secrets. `allow_missing_image`: an image that can't be found causes a warning instead of an error.
+ * image. They are stored as secrets. `allow_missing_image`: the request comes from Docker's API. An image that can't be found causes
+ * a warning instead of an error, except with `must_resolve`: the client has tried to resolve the image, and has failed.
  */
 export interface CreateServiceRequest {
   spec: ServiceSpec | undefined;
@@ -598,6 +599,7 @@ export interface CreateServiceRequest {
   registryAuth?: RegistryAuthList | undefined;
   allowMissingImage?: boolean | undefined;
   deployedWith?: DeployedServices | undefined;
+  mustResolve?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -654,6 +656,7 @@ export interface UpdateServiceRequest {
   noResolveImage?: boolean | undefined;
   registryAuth?: RegistryAuthList | undefined;
   allowMissingImage?: boolean | undefined;
+  mustResolve?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -7539,6 +7542,9 @@ export const CreateServiceRequest: MessageFns<CreateServiceRequest> = {
     if (message.deployedWith !== undefined) {
       DeployedServices.encode(message.deployedWith, writer.uint32(42).fork()).join();
     }
+    if (message.mustResolve !== undefined) {
+      writer.uint32(48).bool(message.mustResolve);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -7603,6 +7609,14 @@ export const CreateServiceRequest: MessageFns<CreateServiceRequest> = {
             message.deployedWith = DeployedServices.decode(reader, reader.uint32());
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.mustResolve = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7643,6 +7657,7 @@ export const CreateServiceRequest: MessageFns<CreateServiceRequest> = {
     message.deployedWith = (object.deployedWith !== undefined && object.deployedWith !== null)
       ? DeployedServices.fromPartial(object.deployedWith)
       : undefined;
+    message.mustResolve = object.mustResolve ?? undefined;
     return message;
   },
 };
@@ -8267,6 +8282,9 @@ export const UpdateServiceRequest: MessageFns<UpdateServiceRequest> = {
     if (message.allowMissingImage !== undefined) {
       writer.uint32(56).bool(message.allowMissingImage);
     }
+    if (message.mustResolve !== undefined) {
+      writer.uint32(64).bool(message.mustResolve);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -8347,6 +8365,14 @@ export const UpdateServiceRequest: MessageFns<UpdateServiceRequest> = {
             message.allowMissingImage = reader.bool();
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.mustResolve = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8387,6 +8413,7 @@ export const UpdateServiceRequest: MessageFns<UpdateServiceRequest> = {
       ? RegistryAuthList.fromPartial(object.registryAuth)
       : undefined;
     message.allowMissingImage = object.allowMissingImage ?? undefined;
+    message.mustResolve = object.mustResolve ?? undefined;
     return message;
   },
 };

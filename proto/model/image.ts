@@ -85,3 +85,7 @@ const withoutDockerHub = (name: string): string => {
 /** The form in which nodes store a name, and Docker's clients send it: with a tag or digest, and without "docker.io/library/". */
 export const familiarName = (image: string): string =>
   withoutDockerHub(/:[^/]+$/.test(image) ? image : `${image}:latest`);
+
+/** Whether the name has a registry's host or an account on Docker Hub, so that a user may push another image under it. */
+export const namesRegistry = (image: string): boolean =>
+  !isLocalImage(image) && !image.includes("@") && familiarName(image).includes("/");

@@ -2,6 +2,7 @@
 import { resolve } from "node:path";
 import { TswarmError } from "#base/errors.ts";
 import type { ServiceSpec } from "#proto/gen/types.ts";
+import { withDigests } from "#proto/model/used-images.ts";
 import { withLatest } from "#specs/image-filters.ts";
 import { withValue } from "#specs/settings/spec-path.ts";
 import type { Stack } from "#specs/stack/parse.ts";
@@ -55,11 +56,11 @@ export const buildStack = async (cli: Cli, stack: Stack, isQuiet: boolean): Prom
     for (const name of start.names) byImage.set(name, { service, digest });
   }
   return stack.services.map((spec) => {
-    const image = withLatest(spec.task!.container!.image);
-    const last = byImage.get(image);
-    if (last === undefined) return spec;
-    const { service, digest } = byService.get(spec.annotations!.name) ?? last;
-    if (digest !== last.digest) cli.err.write(`${sharedNameWarning(service, image, last)}\n`);
-    return withValue(spec, "task.container.imageDigest", digest);
+    const container = withDigests(spec.task!.container!, ({ image }) => byImage.get(withLatest(image))?.digest ?? "");
+    const image = withLatest(container.image);
+    const own = byService.get(spec.annotations!.name);
+    if (own !== undefined && own.digest !== container.imageDigest)
+      cli.err.write(`${sharedNameWarning(own.service, image, byImage.get(image)!)}\n`);
+    return withValue(spec, "task.container", { ...container, imageDigest: own?.digest ?? container.imageDigest });
   });
 };

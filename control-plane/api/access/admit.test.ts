@@ -279,7 +279,9 @@ describe("a deployer", () => {
       });
       await cluster.deploy({ ...shop({ image: "registry.example/private:1" }), registryAuth: login("root") });
       await finishUpdate();
-      await cluster.call("ci", "deployStack", shop({ image: "registry.example/private:1", args: ["same image"] }));
+      const same = shop({ image: "registry.example/private:1", args: ["same image"] });
+      expect(await refusal("deployStack", same)).to.contain("--resolve-image changed");
+      await cluster.call("ci", "deployStack", { ...same, resolveImage: ResolveImage.RESOLVE_CHANGED });
       await refusal("deployStack", shop({ image: "registry.example/private-billing:1" }));
       await cluster.call("ci", "deployStack", {
         ...shop({ image: "registry.example/private:2" }),

@@ -59,29 +59,6 @@ describe("built images", () => {
       expect([await record(600_000), await record(30_000)]).to.eql([digestOf("one"), digestOf("late")]);
     });
 
-    it("undoes no rollback through Docker's clients, but gives them a later build", async () => {
-      const update = async () => {
-        const { id, meta, spec } = cluster.state.serviceByName("shop_web");
-        const task = { ...spec.task, container: { ...spec.task.container, imageDigest: "" } };
-        const request = { id, version: meta.version, spec: { ...spec, task }, allowMissingImage: true };
-        const { warnings } = await cluster.call("root", "updateService", request);
-        return `${taskSpec().container.imageDigest} ${warnings}`;
-      };
-      for (const source of ["one", "two"]) {
-        await cluster.build("m1", source);
-        await cluster.release("");
-      }
-      await cluster.call("ci", "restoreRelease", { name: "shop", number: cluster.state.releasesOf("shop")[1].number });
-      expect(await update())
-        .to.include(digestOf("one"))
-        .and.include("keeps the image");
-      cluster.clock.skip(1_000);
-      await cluster.build("m1", "three");
-      expect(await update())
-        .to.include(digestOf("three"))
-        .and.include("gets another image");
-    });
-
     it("has an image for each architecture", async () => {
       await cluster.describe("m2", { arch: "arm64" });
       await cluster.build("m2", "arm", { architecture: "arm64" });
@@ -89,14 +66,6 @@ describe("built images", () => {
       expect(await cluster.release("")).to.equal(digestOf("amd"));
       const task = { placement: { constraints: ["node.hostname==m2"] } };
       expect(await cluster.release("", { task })).to.equal(digestOf("arm"));
-    });
-
-    it("belongs to the registry after a push", async () => {
-      const name = "registry.example/app:1";
-      await cluster.build("m1", "one", { name });
-      expect(await cluster.release("", { user: "root", image: name })).to.equal(digestOf("one"));
-      await cluster.record("m1", "one", { name, action: TagAction.TAG_IN_REGISTRY });
-      expect(await cluster.release("", { user: "root", image: name })).to.equal(digestOf(name));
     });
 
     it("of a deployer does not stand in for a registry's image in other stacks", async () => {
@@ -111,7 +80,7 @@ describe("built images", () => {
       const away = Object.assign(new Map([[image, new TswarmError("unavailable", "away")]]), { stack: "billing" });
       expect(() => pinImage(cluster.state, image, "image", away)).to.throw("built by ci for other stacks");
       expect(await cluster.release("", { ...other, image: `localhost/${image}` })).to.equal(digestOf("own"));
-      await cluster.release("", other);
+      expect(await failure(cluster.release("", other))).to.contain("the registry has no such image");
       expect(questions()).to.equal(1);
     });
 

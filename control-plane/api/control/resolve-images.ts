@@ -20,7 +20,7 @@ import {
   type RegistryAuth,
   type ServiceSpec,
 } from "#proto/gen/types.ts";
-import { isLocalImage, registryOf } from "#proto/model/image.ts";
+import { isLocalImage, namesRegistry, registryOf } from "#proto/model/image.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { type UsedImage, usedImages, withDigests, withoutDigest } from "#proto/model/used-images.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
@@ -66,8 +66,8 @@ export type ImageResolver = (
 ) => Promise<RegistryAnswers>;
 
 /**
- * Resolves the images of containers that are not pinned. Registries are not asked for images that were loaded, see
- * `isLoaded`. Never rejects for an image: the errors are in the answers.
+ * Resolves the images of containers that are not pinned. Registries are not asked for images that were loaded under a name
+ * without a registry, see `isLoaded`. Never rejects for an image: the errors are in the answers.
  */
 export const resolveImages = async (
   state: ReadTx,
@@ -78,7 +78,8 @@ export const resolveImages = async (
   const isAsked = ({ image, imageDigest, pullPolicy }: UsedImage): boolean => {
     if (imageDigest !== "" || image === "" || isLocalImage(image) || pullPolicy === PullPolicy.PULL_NEVER) return false;
     if (pullPolicy === PullPolicy.PULL_ALWAYS || isOffLimits(image, limits)) return true;
-    return runsOn === undefined ? !isLoaded(state, image, stack) : !isPresent(state, image, runsOn);
+    if (runsOn !== undefined) return !isPresent(state, image, runsOn);
+    return (namesRegistry(image) && !isOff) || !isLoaded(state, image, stack);
   };
   const authFor = ({ image, registryAuth }: UsedImage): Buffer => {
     const given = auths.find(({ registry }) => registry === registryOf(image))?.data;

@@ -1,4 +1,4 @@
-import { fieldError, type Problem, type TswarmError } from "#base/errors.ts";
+import { type ErrorCode, fieldError, type Problem, type TswarmError } from "#base/errors.ts";
 import { someOf } from "#base/text/some-of.ts";
 import {
   currentImages,
@@ -40,6 +40,8 @@ export type RegistryAnswers = ReadonlyMap<string, string | TswarmError> & {
   readonly loaded?: ReadonlySet<string>;
   /** The names of managers that may have builds which the cluster has not recorded. */
   readonly silentManagers?: readonly string[] | undefined;
+  /** In a plan: the familiar names of the images that will be built before its deployment. */
+  readonly unbuilt?: ReadonlySet<string>;
   readonly limits?: ImageLimits | undefined;
   /** Of the services that get the images. It decides whether the tag of a deployer counts. */
   readonly stack?: string | undefined;
@@ -128,37 +130,15 @@ const loadedBuilds = (tx: ReadTx, name: string, stack: string): Map<string, Node
   return new Map(builds.filter(([own, nodes]) => own !== name && nodes.some((node) => !isCopyOn(tx, node, name))));
 };
 
-/**
- * The digest that a container keeps when the registry of `image` fails. What nodes have once pulled under the name may be older.
- * Undefined if it does not use the image, or if the user may have built another one on a node.
- */
-export const presentDigest = (
-  tx: ReadTx,
-  image: string,
-  container: ContainerSpec | undefined,
-  { code }: TswarmError,
-  stack = "",
-): string | undefined => {
-  const name = canonicalName(image);
-  const used = (container === undefined ? [] : usedImages(container)).find(
-    (known) => known.image === image || canonicalName(withoutDigest(known.image)) === name,
-  );
-  if (used === undefined || used.image.includes("@")) return used?.imageDigest;
-  // The deployer may have built the next version.
-  if (taggedAs(tx, image, used.imageDigest)?.byDeployer) return undefined;
-  const isAway = code === "unavailable";
-  const isCopy = (node: Node): boolean =>
-    isAway ? isCopyOn(tx, node, image) : hasName(tx, node, "pulledNames", image);
-  const holders = [...buildsOf(tx, tx.all("node"), image, stack).values()].flat();
-  const isKept = holders.every(isCopy) || (isAway && having(tx, image, used.imageDigest).some(isCopy));
-  return isKept ? used.imageDigest : undefined;
-};
-
 /** Images that nodes have pulled by their digest have no name there. The services that use them still know it. */
-const digestOfServices = (tx: ReadTx, image: string, failure: TswarmError): string | undefined =>
-  Iterator.from(tx.all("service"))
-    .map(({ spec }) => presentDigest(tx, image, spec?.task?.container, failure))
-    .find((digest) => digest && having(tx, `@${digest}`).length > 0);
+const digestOfServices = (tx: ReadTx, image: string): string | undefined => {
+  const name = canonicalName(image);
+  return Iterator.from(tx.all("service"))
+    .flatMap(({ spec }) => (spec?.task?.container ? usedImages(spec.task.container) : []))
+    .filter((used) => used.imageDigest !== "" && canonicalName(withoutDigest(used.image)) === name)
+    .map(({ imageDigest }) => imageDigest)
+    .find((digest) => !taggedAs(tx, image, digest)?.byDeployer && isOnAnyNode(tx, digest));
+};
 
 /**
  * Whether an image was loaded or built, and not pushed, so that no registry should be asked. One manager is enough, so that no
@@ -201,20 +181,37 @@ const ambiguous = (image: string, field: string, builds: ReadonlyMap<string, rea
   );
 };
 
-const missing = (image: string, field: string, answer: string | TswarmError | undefined): TswarmError => {
+const reasonOf = (failure: TswarmError): string => failure.issues[0]?.reason ?? failure.message;
+
+/** Clients would repeat the request after `unavailable`. */
+const codeOf = ({ code }: TswarmError): ErrorCode => (code === "unavailable" ? "not_found" : code);
+
+const missing = (image: string, field: string, answer: TswarmError | undefined): TswarmError => {
   const reason = `no node has the image ${image}`;
-  if (answer === undefined || typeof answer === "string")
+  if (answer === undefined)
     return fieldError("not_found", field, reason, "Load it on a node: tsctl image load -i ARCHIVE");
-  const [issue] = answer.issues;
-  const remedy = issue?.remedy ?? "Load it on a node (tsctl image load), or use --no-resolve-image";
-  // Clients would repeat the request after `unavailable`.
-  const code = answer.code === "unavailable" ? "not_found" : answer.code;
-  return fieldError(
-    code,
-    field,
-    `${reason}, and its registry can't be used: ${issue?.reason ?? answer.message}`,
-    remedy,
-  );
+  const remedy = answer.issues[0]?.remedy ?? "Load it on a node (tsctl image load), or use --no-resolve-image";
+  return fieldError(codeOf(answer), field, `${reason}, and its registry can't be used: ${reasonOf(answer)}`, remedy);
+};
+
+/**
+ * Refuses a service whose registry has failed, because the image of the nodes may be an old one.
+ * @param isUsed the service has a digest for this name already
+ */
+export const registryRefusal = (
+  tx: ReadTx,
+  image: string,
+  field: string,
+  failure: TswarmError,
+  isUsed: boolean,
+): TswarmError => {
+  if (!isUsed && having(tx, image).length === 0 && digestOfServices(tx, image) === undefined)
+    return missing(image, field, failure);
+  const otherwise = isUsed
+    ? "To keep the service's image, deploy with --resolve-image changed, or update it without --image"
+    : "To use the image that nodes have, deploy with --resolve-image never, or use --no-resolve-image for a service";
+  const remedy = `${failure.issues[0]?.remedy ?? "Try again when it answers"}. ${otherwise}`;
+  return fieldError(codeOf(failure), field, `the registry of ${image} can't be used: ${reasonOf(failure)}`, remedy);
 };
 
 /**
@@ -279,8 +276,7 @@ const digestOfDeployer = (tx: ReadTx, image: string, field: string, answers: Reg
   if (tagged === undefined) return undefined;
   const answer = answers.get(image);
   if (answer instanceof Error && answer.code === "not_found") return digestOfTag(tx, image, field, tagged);
-  const registry =
-    answer instanceof Error ? `can't be used: ${answer.issues[0]?.reason ?? answer.message}` : "was not asked";
+  const registry = answer instanceof Error ? `can't be used: ${reasonOf(answer)}` : "was not asked";
   const reason = `${image} of the nodes was built by ${tagged.user} for other stacks, and its registry ${registry}`;
   throw fieldError("not_found", field, reason, `To use that build, write localhost/${canonicalName(image)}`);
 };
@@ -305,7 +301,7 @@ export const pinImage = (
   if (typeof answer === "string" && answer !== "") return answer;
   if (isOffLimits(image, answers.limits)) {
     const { reason, remedy } = answers.limits!.refusal(image);
-    const cause = answer instanceof Error ? `: ${answer.issues[0]?.reason ?? answer.message}` : "";
+    const cause = answer instanceof Error ? `: ${reasonOf(answer)}` : "";
     throw fieldError("forbidden", field, `${reason}, and no registry has given it to this user${cause}`, remedy);
   }
   const { stack = "" } = answers;
@@ -318,38 +314,40 @@ export const pinImage = (
     untaggedBuild(tx, image, field, stack) ??
     findImage(tx, [...tx.all("node")], image, field, stack) ??
     digestOfDeployer(tx, image, field, answers) ??
-    (answer instanceof Error ? digestOfServices(tx, image, answer) : answer);
+    (answer === undefined ? undefined : (digestOfServices(tx, image) ?? answer));
   if (typeof found === "string") return found;
-  throw missing(image, field, answer);
+  throw missing(image, field, found);
 };
 
 /**
- * Changes the answers so that `pinImage` leaves images unpinned that neither a node nor a registry has, as Docker does. Returns a
- * warning for each of them, which begins with Docker's words.
+ * For a client of Docker's API that has not asked for the lookup of its images: a registry that has failed counts as not asked,
+ * and an image that no node has stays unpinned. Returns a warning for each of these, which begins with Docker's words.
  */
 export const allowMissingImages = (
   tx: ReadTx,
   container: ContainerSpec | undefined,
   given: RegistryAnswers,
-  before?: ContainerSpec,
 ): { readonly answers: RegistryAnswers; readonly warnings: string[] } => {
+  const { platforms, silentManagers, limits, stack } = given;
   const answers = Object.assign(new Map(given), {
-    platforms: given.platforms,
-    loaded: given.loaded,
-    silentManagers: given.silentManagers,
-    limits: given.limits,
-    stack: given.stack,
+    platforms,
+    silentManagers,
+    limits,
+    stack,
+    loaded: new Set(given.loaded),
   });
   const warnings: string[] = [];
   for (const { image, imageDigest } of container === undefined ? [] : usedImages(container)) {
     const answer = answers.get(image);
-    if (typeof answer === "string" || isId(tx, image) || having(tx, image).length > 0) continue;
-    if (tagOf(tx, image)?.images.some(isCurrent)) continue;
-    if (before !== undefined && imageDigest !== "") continue;
-    if (answer && (presentDigest(tx, image, before, answer) || digestOfServices(tx, image, answer))) continue;
-    answers.set(image, "");
-    const { reason, remedy } = missing(image, "image", answer).issues[0]!;
-    warnings.push(`image ${image} could not be accessed on a registry to record its digest: ${reason}. ${remedy}.`);
+    if (typeof answer === "string" || imageDigest !== "") continue;
+    const isKnown = isId(tx, image) || having(tx, image).length > 0 || tagOf(tx, image)?.images.some(isCurrent);
+    if (isKnown && answer === undefined) continue;
+    if (isLoadedName(tx, image, stack)) {
+      answers.delete(image);
+      answers.loaded.add(image);
+    } else answers.set(image, "");
+    const reason = answer === undefined ? "no node has it" : reasonOf(answer);
+    warnings.push(`image ${image} could not be accessed on a registry to record its digest: ${reason}`);
   }
   return { answers, warnings };
 };
@@ -373,8 +371,6 @@ const warningsOf = (tx: ReadTx, { image, imageDigest, pullPolicy }: UsedImage, a
     warnings.push(
       `${someOf(answers.silentManagers)} did not answer. If ${withoutDigest(image)} was built or tagged there without a leader, deploy again when it is back: ${used()}`,
     );
-  if (answer !== undefined && typeof answer !== "string")
-    warnings.push(`failed to look for a newer version of ${image}, so ${used()}: ${answer.message}`);
   const others = [...buildsOf(tx, nodes, image)]
     .filter(([digest]) => digest !== imageDigest)
     .flatMap(([, having]) => having);

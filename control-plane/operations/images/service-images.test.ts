@@ -13,7 +13,7 @@ import {
   Service,
   ServiceSpec,
 } from "#proto/gen/types.ts";
-import { allowMissingImages, imageWarnings, isLoaded, type RegistryAnswers } from "./images.ts";
+import { imageWarnings, isLoaded, type RegistryAnswers } from "./images.ts";
 import { pinImages } from "./service-images.ts";
 
 const IMAGE = "r.example/app:latest";
@@ -41,20 +41,24 @@ describe("the image of a service", () => {
     image = IMAGE,
   ): Service => {
     const spec = ServiceSpec.fromPartial({ task: { container: { image }, placement: { platforms } } });
-    const { answers } = allowMissingImages(state, spec.task!.container, given, before?.spec?.task?.container);
-    return Service.fromPartial(pinImages(state, spec, before, answers));
+    return Service.fromPartial(pinImages(state, spec, before, given));
   };
   const platformsOf = ({ spec }: Service): Platform[] => spec!.task!.placement!.platforms;
 
   for (const image of [IMAGE, `${IMAGE}@sha256:2`])
-    it(`${image} stays if the registry is away, whatever the nodes have under its name`, () => {
+    it(`${image} stays if the registry should not be asked, whatever the nodes have under its name`, () => {
       const before = deploy(undefined, answer("sha256:2", [AMD], image), [], image);
-      expect(deploy(before, AWAY)).to.deep.equal(before);
       addNode("b", "amd64", [{ digest: "sha256:1", names: [IMAGE], pulledNames: [IMAGE] }]);
       addNode("c", "amd64", [{ digest: "sha256:0", names: [IMAGE], pushedNames: [IMAGE] }]);
-      expect(deploy(before, AWAY)).to.deep.equal(before);
-      expect(imageWarnings(state, before.spec!.task!.container!, AWAY).join()).to.contain("connection refused");
+      expect(deploy(before, answer(""))).to.deep.equal(before);
+      expect(() => deploy(before, AWAY)).to.throw(/connection refused.*--resolve-image changed/);
     });
+
+  it("needs no registry if its name has the digest that the service uses", () => {
+    const image = `${IMAGE}@sha256:2`;
+    const before = deploy(undefined, answer("sha256:2", [AMD], image), [], image);
+    expect(deploy(before, new Map([[image, AWAY.get(IMAGE)!]]), [], image)).to.deep.equal(before);
+  });
 
   it("gives it platforms, which follow the image unless they are unknown", () => {
     const first = deploy(undefined, answer("sha256:1", [AMD]));

@@ -1,21 +1,21 @@
-// Decides which images a service uses after a change, and on which platforms. What can't be found out stays as it is.
+// Decides which images a service uses after a change, and on which platforms.
 
 import { taggedAs } from "#control-plane/operations/tags/read.ts";
 import { hasCopy } from "#control-plane/state/node-images.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { Placement, type Platform, type PlatformList, type Service, type ServiceSpec } from "#proto/gen/types.ts";
-import { isLocalImage } from "#proto/model/image.ts";
+import { familiarName, isLocalImage } from "#proto/model/image.ts";
 import { isSamePlatform } from "#proto/model/platforms.ts";
 import { isGlobal } from "#proto/model/service.ts";
 import { type UsedImage, usedImages, withDigests, withoutDigest } from "#proto/model/used-images.ts";
 import { matchesPlatforms } from "#specs/constraint.ts";
 import { splitName } from "#specs/image-filters.ts";
 import { checkGivenDigest } from "./given-digest.ts";
-import { pinImage, presentDigest, type RegistryAnswers } from "./images.ts";
+import { isOffLimits, pinImage, type RegistryAnswers, registryRefusal } from "./images.ts";
 
 /**
- * The digest that needs no lookup, if there is one. If registries should not or could not be asked, an image that was not
- * pinned stays so, because pinning it would replace the tasks.
+ * The digest that needs no lookup, if there is one. If registries should not be asked, an image that was not pinned stays so,
+ * because pinning it would replace the tasks. Throws if the registry has failed, and the name does not have the digest.
  */
 const keptDigest = (
   tx: ReadTx,
@@ -26,15 +26,18 @@ const keptDigest = (
 ): string | undefined => {
   const { image, imageDigest } = wanted;
   const container = before?.spec?.task?.container;
-  const used = container === undefined ? [] : usedImages(container);
-  const digests = used.filter((known) => known.image === image).map((known) => known.imageDigest);
-  if (imageDigest !== "") {
-    const isUsed = used.some((known) => withoutDigest(known.image) === image && known.imageDigest === imageDigest);
-    return digests.includes(imageDigest) || isUsed ? imageDigest : checkGivenDigest(tx, wanted, field, answers);
-  }
+  const digests = (container === undefined ? [] : usedImages(container))
+    .filter((known) => [known.image, withoutDigest(known.image)].map(familiarName).includes(familiarName(image)))
+    .map((known) => known.imageDigest);
+  if (imageDigest !== "")
+    return digests.includes(imageDigest) ? imageDigest : checkGivenDigest(tx, wanted, field, answers);
+  if (answers.unbuilt?.has(familiarName(image))) return digests[0] ?? "";
   const answer = answers.get(image);
-  if (answer instanceof Error) return presentDigest(tx, image, container, answer, answers.stack);
-  return answer === "" ? digests[0] : undefined;
+  if (!(answer instanceof Error)) return answer === "" ? digests[0] : undefined;
+  if (image.includes("@")) return digests[0];
+  // `pinImage` names the missing grant.
+  if (!digests[0] && isOffLimits(image, answers.limits)) return undefined;
+  throw registryRefusal(tx, image, field, answer, Boolean(digests[0]));
 };
 
 const isSameSet = (a: readonly Platform[], b: readonly Platform[]): boolean =>
@@ -93,8 +96,8 @@ const derivedPlatforms = (
   if (sent.length > 0 && image.includes("@") && isSameSet(sent, answers.platforms?.get(image) ?? [])) return sent;
   if (sent.length > 0 && !(wasDerived && isSameSet(sent, present))) return undefined;
   if (former?.imageDigest === imageDigest && withoutDigest(former.image) === withoutDigest(image)) {
-    const clientCouldNotAsk = former.image.includes("@") && answers.get(image) instanceof Error;
-    return wasDerived || clientCouldNotAsk ? present : [];
+    const hasClientNotAsked = former.image.includes("@") && answers.get(image) === "";
+    return wasDerived || hasClientNotAsked ? present : [];
   }
   const [repository, formerRepository] = [image, former?.image ?? ""].map(
     (name) => splitName(withoutDigest(name)).repository,
@@ -118,9 +121,9 @@ export const pinImages = (
       pinImage(tx, used.image, field, answers, { placement: given.task!.placement }),
   );
   const former = before?.spec?.task?.container;
-  const isKept = answers.get(container.image) instanceof Error && former?.imageDigest === container.imageDigest;
+  const isKept = answers.get(container.image) === "" && former?.imageDigest === container.imageDigest;
   const derived = derivedPlatforms(tx, { ...given, task: { ...given.task!, container } }, before, answers);
-  // Docker's clients leave out the digest if they can't ask the registry.
+  // Docker's clients leave out the digest if they don't ask the registry.
   const image = isKept && withoutDigest(former.image) === container.image ? former.image : container.image;
   const task = { ...given.task!, container: { ...container, image } };
   if (derived !== undefined && !isSameSet(derived, platformsOf(given)))

@@ -59,7 +59,8 @@ export const stackOf = (name, services = [webOf(name)], more = {}) => ({
 });
 
 /** The registry gives images whose name has "private" to credentials of the node, or to the login "ci". */
-const registryAnswer = ({ image, auth }) => {
+const registryAnswer = ({ image, auth }, { failure }) => {
+  if (failure) throw failure;
   const { isExclusive, auths } = JSON.parse(auth.toString() || "{}");
   if (!image.startsWith("registry.example/")) throw new TswarmError("not_found", "the registry has no such image");
   if (image.includes("private") && isExclusive && !auths)
@@ -67,7 +68,7 @@ const registryAnswer = ({ image, auth }) => {
   return { result: { $case: "digest", value: digestOf(image) } };
 };
 
-const answersOfAgent = (state, { $case, value }) => {
+const answersOfAgent = (state, { $case, value }, registry) => {
   const tasks = [...state.all("task")];
   const ofTasks = (make) => tasks.map(make);
   const flow = ({ id, attachments }) => ({
@@ -76,7 +77,7 @@ const answersOfAgent = (state, { $case, value }) => {
     networkId: attachments[0].networkId,
   });
   const answers = {
-    image: () => registryAnswer(value.request.value),
+    image: () => registryAnswer(value.request.value, registry),
     volumes: () => ({ volumes: STACKS.map((stack) => ({ name: `${stack}_data`, driverOpts: { o: "hunter2" } })) }),
     stats: () => ({ containers: ofTasks(({ id }) => ({ taskId: id })) }),
     flows: () => ({ flows: ofTasks(flow) }),
@@ -88,12 +89,12 @@ const answersOfAgent = (state, { $case, value }) => {
   return $case in answers ? [AgentFrame.fromPartial({ frame: { $case, value: answers[$case]() } })] : [];
 };
 
-const fakeDispatcher = (state, asked) => {
+const fakeDispatcher = (state, asked, registry) => {
   const follow = async function* (_nodeId, request) {
     const sent = request();
     if (sent.value.request?.$case === "recordTags") return yield { frame: { $case: "done", value: true } };
     asked.push(sent);
-    yield* answersOfAgent(state, asked.at(-1));
+    yield* answersOfAgent(state, asked.at(-1), registry);
   };
   const open = async (nodeId, request) => ({ frames: follow(nodeId, () => request), send: async () => {}, close() {} });
   return { broker: { follow, ask: follow, open }, caughtUp: async () => true, faultRemainingMs: () => 1 };
@@ -167,7 +168,10 @@ export const twoStacks = async () => {
   log.setStatus({ members: [member(1, "m1", { leader: true })] });
   replicated.attach(log);
   const [asked, builds] = [[], []];
-  const control = createControlService({ replicated, log, dispatcher: fakeDispatcher(state, asked), clock, random });
+  /** With a `failure`, the registry refuses all requests. */
+  const registry = {};
+  const dispatcher = fakeDispatcher(state, asked, registry);
+  const control = createControlService({ replicated, log, dispatcher, clock, random });
   const quorum = {
     ...Object.fromEntries(Object.keys(QuorumDefinition.methods).map((name) => [name, () => []])),
     status: async () =>
@@ -226,7 +230,7 @@ export const twoStacks = async () => {
   await write(firstState);
   for (const [name, spec] of Object.entries(USERS)) await addUser(name, spec);
   for (const stack of STACKS) await deploy(stackOf(stack));
-  return { replicated, state, clock, users, asked, builds, call, write, addUser, deploy, grant };
+  return { replicated, state, clock, users, asked, builds, registry, call, write, addUser, deploy, grant };
 };
 
 /** The error of a call, or undefined if it succeeds. */

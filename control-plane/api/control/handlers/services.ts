@@ -11,7 +11,6 @@ import { allowMissingImages } from "#control-plane/operations/images/images.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { automaticRollbackWarnings, watchOpenings } from "#control-plane/operations/openings/watch.ts";
 import { watchResets } from "#control-plane/operations/policy/resets.ts";
-import { repeatedNameWarnings, withRestoredImage } from "#control-plane/operations/releases/repeated-name.ts";
 import { lostOptionWarnings } from "#control-plane/operations/routes/checks.ts";
 import { rollbackWarnings } from "#control-plane/operations/services/rollback.ts";
 import { rollbackRefusal } from "#control-plane/operations/services/rollback-refusal.ts";
@@ -74,15 +73,14 @@ export const serviceHandlers = (
     call: RpcContext,
     container: ContainerSpec | undefined,
     request: CreateServiceRequest,
-    before?: ContainerSpec,
   ) => {
     const answers = await resolve(call, [container], {
       isOff: request.noResolveImage,
       stack: request.spec?.annotations?.labels[STACK_LABEL],
       auths: request.registryAuth?.items,
     });
-    return request.allowMissingImage
-      ? allowMissingImages(state, container, answers, before)
+    return request.allowMissingImage && !request.mustResolve
+      ? allowMissingImages(state, container, answers)
       : { answers, warnings: [] };
   };
 
@@ -110,15 +108,12 @@ export const serviceHandlers = (
     getService: ({ ref }) => read((tx) => ({ service: ops.resolveService(tx, ref) })),
     listServices: ({ filters }) =>
       read((tx) => ({ services: ops.selectServices(tx, filters).map((s) => serviceView(state, s, clock.now())) })),
-    async updateService(given, call) {
+    async updateService(request, call) {
       // Only Docker's API allows missing images.
-      const viaDocker = given.allowMissingImage && !given.rollback ? state.get("service", given.id) : undefined;
-      const kept = viaDocker && withRestoredImage(state, viaDocker, given.spec);
-      const request = { ...given, spec: kept ?? given.spec };
+      const viaDocker = request.allowMissingImage && !request.rollback;
       const container = request.rollback ? undefined : request.spec?.task?.container;
       const auths = request.registryAuth?.items;
-      const before = state.get("service", request.id)?.spec?.task?.container;
-      const { answers, warnings } = await findServiceImages(call, container, request, before);
+      const { answers, warnings } = await findServiceImages(call, container, request);
       await refreshListeners(state, broker, clock, [request.spec]);
       const update = (tx: Tx, ctx: WriteContext) => {
         const spec = ops.withRegistryAuth(tx, ctx, request.spec, auths, loginStack(call, request.spec));
@@ -151,7 +146,6 @@ export const serviceHandlers = (
       const stored = state.get("service", request.id)?.spec;
       const alone = request.rollback || hasPortOnAddress(request.spec) || hasNewRoutes(request.spec, stored);
       const { opened = [], ...written } = await write(call, update, { alone });
-      if (viaDocker) warnings.push(...repeatedNameWarnings(viaDocker, written, kept !== undefined));
       warnings.push(...opened, ...lostOptionWarnings(stored, written.spec));
       warnings.push(...ops.serviceWarnings(state, written, answers));
       return { service: withVersion(written), warnings };
