@@ -70,7 +70,9 @@ export const updatedService = (
   const hasAddresses = stored.ports.some(({ hostIp, allAddresses }) => hostIp !== "" || allAddresses);
   const ports = hasAddresses ? withAddresses(spec.ports, wanted.ports, stored.ports) : spec.ports;
   const { image, imageDigest } = stored.task!.container!;
-  const pinned = repeatsImage(stored, wanted) && !mustResolve ? { image, imageDigest } : { imageDigest: "" };
+  // A name with a digest pins itself. It may come from a deployment, for which the managers must check their tags.
+  const kept = { image, imageDigest: image.includes("@") ? "" : imageDigest };
+  const pinned = repeatsImage(stored, wanted) && !mustResolve ? kept : { imageDigest: "" };
   const container = { ...spec.task!.container!, ...pinned };
   return { ...spec, ports, task: { ...spec.task!, container } };
 };

@@ -96,6 +96,9 @@ describe("the image of a registry", () => {
         await update({ Env: ["A=1"] });
         expect([web().spec.task.container.env, digest()]).to.eql([{ A: "1" }, digestOf("one")]);
         await update({ Image: `${name}@${digestOf("two")}` });
+        await cluster.build("m1", "three", { name });
+        cluster.registry.failure = FAILURES[0];
+        await update({ Env: ["A=2"] });
         expect(digest()).to.equal(digestOf("two"));
       });
 

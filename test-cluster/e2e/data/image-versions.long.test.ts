@@ -20,16 +20,16 @@ describe("versions of images", function () {
   let deploy: string[];
 
   /** Returns the output with the warnings. */
-  const succeed = (program: string, args: readonly string[]): string => {
+  const run = (program: string, args: readonly string[], code = 0): string => {
     const env = { ...process.env, HOME: dir };
     const { status, stdout, stderr } = spawnSync(program, args, { env, encoding: "utf8", timeout: 100_000 });
-    expect(status, stdout + stderr).to.equal(0);
+    expect(status, stdout + stderr).to.equal(code);
     return stdout + stderr;
   };
-  const docker = (...args: string[]): string =>
-    succeed(debianDocker(), ["-H", `unix://${cluster.node("node1").dir}/run/docker.sock`, ...args]);
+  const dockerHost = (): string[] => ["-H", `unix://${cluster.node("node1").dir}/run/docker.sock`];
+  const docker = (...args: string[]): string => run(debianDocker(), [...dockerHost(), ...args]);
   const at = (...args: string[]): string =>
-    succeed(join(ROOT, "bin/tsctl"), ["--host", `unix:${cluster.node("node1").socket}`, ...args]);
+    run(join(ROOT, "bin/tsctl"), ["--host", `unix:${cluster.node("node1").socket}`, ...args]);
   const load = async (node: string, image: string): Promise<void> => {
     const { images } = await ensureImages();
     tsctl(cluster.node(node), "image", "load", "-i", images.find(({ name }) => name === image)!.archive);
@@ -62,7 +62,26 @@ describe("versions of images", function () {
     await cluster?.down();
   });
 
-  it("an unchanged file keeps its task while the registry is away", async () => {
+  it("a later push wins over what a manager has under the name, but not in an update of other settings", async () => {
+    const name = `${registry.host}/later:1`;
+    const digest = (): string => JSON.parse(at("service", "inspect", "later"))[0].spec.task.container.imageDigest;
+    await load("node1", "localhost/busybox:1");
+    at("image", "tag", "localhost/busybox:1", name);
+    at("service", "create", "-d", "--name", "later", "--replicas", "0", "--no-resolve-image", name);
+    const loaded = digest();
+    expect(loaded).to.match(/^sha256:/);
+    const { images } = await ensureImages();
+    const { archive } = images.find((each) => each.name === "localhost/web:1")!;
+    const copy = ["skopeo", "copy", "-q", "--dest-tls-verify=false", `docker-archive:${archive}`, `docker://${name}`];
+    run("ip", ["netns", "exec", cluster.node("node1").netns, ...copy]);
+    docker("service", "update", "-d", "--env-add", "A=1", "later");
+    expect(digest()).to.equal(loaded);
+    docker("service", "update", "-d", "--image", name, "later");
+    expect(digest()).not.to.equal(loaded);
+    at("image", "rm", name, "localhost/busybox:1");
+  });
+
+  it("a deployment fails while the registry is away, unless it asks only for changed images", async () => {
     docker(...deploy);
     await eventually("the task runs", 60_000, () => running().length === 1);
     const tasks = running();
@@ -74,10 +93,14 @@ describe("versions of images", function () {
     );
     expect(ofTsctl.Spec.TaskTemplate.Placement.Platforms).to.have.length(1);
     registry.close();
-    expect(docker(...deploy)).to.contain("failed to look for a newer version");
-    docker("service", "update", "-d", "--image", image, "s_app");
-    expect(running()).to.deep.equal(tasks);
-    expect(at(...deploy)).to.contain("failed to look for a newer version");
+    const update = ["service", "update", "-d", "--image", image, "s_app"];
+    for (const args of [deploy, update]) {
+      expect(run(debianDocker(), [...dockerHost(), ...args], 1)).to.contain("--resolve-image changed");
+      expect(refused(cluster, "node1", ...args)).to.contain("--resolve-image changed");
+    }
+    docker(...deploy, "--resolve-image", "changed");
+    at(...deploy, "--resolve-image", "changed");
+    docker("service", "update", "-d", "--label-add", "a=b", "s_app");
     expect(running()).to.deep.equal(tasks);
   });
 
@@ -99,7 +122,7 @@ describe("versions of images", function () {
 
   it("docker run gets its image from another node", async () => {
     await load("node2", "localhost/busybox:1");
-    const run = (): string => docker("run", "--rm", "localhost/busybox:1", "echo", "hello");
-    expect(await eventually("the image is known", 15_000, run)).to.contain("hello");
+    const echo = (): string => docker("run", "--rm", "localhost/busybox:1", "echo", "hello");
+    expect(await eventually("the image is known", 15_000, echo)).to.contain("hello");
   });
 });

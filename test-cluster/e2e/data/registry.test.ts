@@ -79,6 +79,12 @@ describe("images in a cluster", () => {
     expect(refused(cluster, "node1", "service", "create", "nginx:none")).to.match(/no node has the image nginx:none/);
   });
 
+  it("a refusal of the registry does not leave a service with the image that a node has", () => {
+    onNode("node1", "logout", registry.host);
+    const refusal = refused(cluster, "node1", "service", "create", "--name", "stale", image);
+    expect(refusal).to.contain(`tsctl login -u USER ${registry.host}`).and.contain("--no-resolve-image");
+  });
+
   const login = (node: string): string[] => [
     ...["bin/tsctl", "--host", `unix:${cluster.node(node).socket}`, "login", "-u", "joe", "--password-stdin"],
     registry.host,
