@@ -36,6 +36,55 @@ export const subjectsOf = ({ field, before, after }: SpecChange): string[] => {
   return [before, after].filter((text) => text !== "").map((text) => keyIn(type?.key, text));
 };
 
+/** The fields whose values are always shown. Others, such as commands, may contain passwords, and so may a new setting. */
+const PUBLIC = new Set([
+  ...["image", "pull_policy", "--platform", "--max-concurrent", "depends_on", "secrets", "configs"],
+  ...["networks", "ports", "virtual IP", "hostname", "extra_hosts", "dns", "dns_opt", "dns_search"],
+  ...["x-ports", "x-load-balancing", "x-drain-timeout", "x-silent-node-timeout", "x-limit-ingress", "x-limit-egress"],
+  ...["x-canary", "x-autoscale", "x-request-log", "x-avoid", "x-on-unhealthy"],
+  ...[
+    "user",
+    "group_add",
+    "working_dir",
+    "tty",
+    "init",
+    "read_only",
+    "stop_signal",
+    "stop_grace_period",
+    "logging.driver",
+  ],
+  ...["privileged", "cap_add", "cap_drop", "devices", "device_cgroup_rules", "security_opt", "sysctls", "ulimits"],
+  ...[
+    "pid",
+    "ipc",
+    "uts",
+    "cgroup",
+    "userns_mode",
+    "memswap_limit",
+    "mem_swappiness",
+    "oom_score_adj",
+    "cpu_shares",
+    "cpuset",
+  ],
+  ...["driver", "internal", "attachable", "enable_ipv4", "enable_ipv6", "driver_opts"],
+]);
+const PUBLIC_GROUPS = /^(deploy\.(?!labels)|healthcheck\.(?!test)|x-policy\.|blkio_config\.|ipam\.)/;
+
+/** Of these fields, the beginning of a text is shown. */
+const PRIVATE_ENDS: ReadonlyMap<string, RegExp> = new Map([
+  ...["environment", "labels", "deploy.labels", "logging.options"].map((field) => [field, /(?<==).*/s] as const),
+  ["volumes", /(?<=volume-(?:opt|label)=).*/s],
+  ["x-backup", /(?<=, before ).*/s],
+]);
+
+/** The change without the values that may contain passwords. */
+export const withoutValues = (change: SpecChange): SpecChange => {
+  const { field, before, after } = change;
+  if (PUBLIC.has(field) || PUBLIC_GROUPS.test(field)) return change;
+  const hide = (text: string): string => text.replace(PRIVATE_ENDS.get(field) ?? /.+/s, "(hidden)");
+  return { field, before: hide(before), after: hide(after) };
+};
+
 /** The spec, in which secrets have only their names. */
 export const withoutSecretVersions = (spec: ServiceSpec): ServiceSpec => {
   const container = spec.task?.container;

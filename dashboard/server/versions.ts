@@ -7,22 +7,14 @@ import type { SettingChange, Version } from "#dashboard/model/answers.ts";
 import type { Event } from "#proto/gen/control.ts";
 import type { ServiceSpec } from "#proto/gen/types.ts";
 import { authorText } from "#proto/model/user.ts";
-import { type NetworkNames, serviceChanges } from "#specs/spec-changes.ts";
+import { type NetworkNames, serviceChanges, withoutValues } from "#specs/spec-changes.ts";
 
 const MAX_CHANGES = 100;
 const MAX_VERSIONS = 10;
 
-/** The values of these settings are always shown. Others, such as commands and the options of volumes, may contain passwords. */
-const PUBLIC = /^(image|networks|ports|secrets|configs|depends_on|deploy\.(?!labels).+|healthcheck\.(?!test).+)$/;
-/** Of these, the keys are. */
-const MAPPINGS = ["environment", "labels", "deploy.labels"];
-
-const withoutValues = ({ field, before, after }: SettingChange): SettingChange => {
-  const shown = (text: string): string => {
-    if (text === "" || PUBLIC.test(field)) return text;
-    return MAPPINGS.includes(field) ? `${text.split("=", 1)[0]}=(hidden)` : "(hidden)";
-  };
-  return { field, before: shown(before), after: shown(after), isHidden: !PUBLIC.test(field) };
+const shownChange = (change: SettingChange): SettingChange => {
+  const shown = withoutValues(change);
+  return { ...shown, isHidden: !sameData(shown, change) };
 };
 
 type Options = { readonly networkName: NetworkNames; readonly hidesValues: boolean; readonly signal: AbortSignal };
@@ -67,6 +59,6 @@ export const readVersions = async (control: Control, id: string, options: Option
     versions.splice(0, isRepeated ? 1 : 0, last);
   }
   return hidesValues
-    ? versions.map((version) => ({ ...version, changes: version.changes.map(withoutValues) }))
+    ? versions.map((version) => ({ ...version, changes: version.changes.map(shownChange) }))
     : versions;
 };

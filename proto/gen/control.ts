@@ -53,6 +53,7 @@ import {
   TaskReason,
   TaskSpec,
   TaskState,
+  Ulimit,
   User,
   VolumeLoss,
   VolumeMove,
@@ -1190,7 +1191,24 @@ export interface DeployStackRequest {
     | undefined;
   /** for the history */
   message?: string | undefined;
-  firstFiles?: FirstFiles | undefined;
+  firstFiles?:
+    | FirstFiles
+    | undefined;
+  /** only counts in plans */
+  builds?: PlannedBuilds | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** What the client will build before it deploys. A plan checks the user's rights to them, and does not look for their images. */
+export interface PlannedBuilds {
+  items: PlannedBuild[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface PlannedBuild {
+  names: string[];
+  network: string;
+  ulimits: Ulimit[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -14325,6 +14343,9 @@ export const DeployStackRequest: MessageFns<DeployStackRequest> = {
     if (message.firstFiles !== undefined) {
       FirstFiles.encode(message.firstFiles, writer.uint32(74).fork()).join();
     }
+    if (message.builds !== undefined) {
+      PlannedBuilds.encode(message.builds, writer.uint32(82).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -14429,6 +14450,14 @@ export const DeployStackRequest: MessageFns<DeployStackRequest> = {
             message.firstFiles = FirstFiles.decode(reader, reader.uint32());
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.builds = PlannedBuilds.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -14472,6 +14501,183 @@ export const DeployStackRequest: MessageFns<DeployStackRequest> = {
     message.firstFiles = (object.firstFiles !== undefined && object.firstFiles !== null)
       ? FirstFiles.fromPartial(object.firstFiles)
       : undefined;
+    message.builds = (object.builds !== undefined && object.builds !== null)
+      ? PlannedBuilds.fromPartial(object.builds)
+      : undefined;
+    return message;
+  },
+};
+
+function createBasePlannedBuilds(): PlannedBuilds {
+  return { items: [] };
+}
+
+export const PlannedBuilds: MessageFns<PlannedBuilds> = {
+  encode(message: PlannedBuilds, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.items) {
+      PlannedBuild.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PlannedBuilds {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePlannedBuilds();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.items.push(PlannedBuild.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PlannedBuilds>): PlannedBuilds {
+    return PlannedBuilds.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PlannedBuilds>): PlannedBuilds {
+    const message = createBasePlannedBuilds();
+    message.items = object.items?.map((e) => PlannedBuild.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBasePlannedBuild(): PlannedBuild {
+  return { names: [], network: "", ulimits: [] };
+}
+
+export const PlannedBuild: MessageFns<PlannedBuild> = {
+  encode(message: PlannedBuild, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.names) {
+      writer.uint32(10).string(v!);
+    }
+    if (message.network !== "") {
+      writer.uint32(18).string(message.network);
+    }
+    for (const v of message.ulimits) {
+      Ulimit.encode(v!, writer.uint32(26).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PlannedBuild {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePlannedBuild();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.names.push(reader.string());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.network = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.ulimits.push(Ulimit.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PlannedBuild>): PlannedBuild {
+    return PlannedBuild.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PlannedBuild>): PlannedBuild {
+    const message = createBasePlannedBuild();
+    message.names = object.names?.map((e) => e) || [];
+    message.network = object.network ?? "";
+    message.ulimits = object.ulimits?.map((e) => Ulimit.fromPartial(e)) || [];
     return message;
   },
 };

@@ -34,13 +34,22 @@ type Built = { readonly service: string; readonly digest: string };
 const sharedNameWarning = (service: string, image: string, last: Built): string =>
   `Service ${service} gets its own build, but the name ${image} now means that of ${last.service}, which a deployment without --build would use. Give each service an image name of its own`;
 
+export const readBuilds = (cli: Cli, stack: Stack): readonly ServiceBuild[] => {
+  const { builds, warnings } = stackBuilds(stack, { env: stack.env, readFile: readLocalFile });
+  for (const warning of warnings) cli.err.write(`${warning}\n`);
+  return builds;
+};
+
 /**
  * Returns the services, pinned to the new images: other nodes and registries may have older ones with the same names. The files of
  * all builds are checked before the first one begins.
  */
-export const buildStack = async (cli: Cli, stack: Stack, isQuiet: boolean): Promise<ServiceSpec[]> => {
-  const { builds, warnings } = stackBuilds(stack, { env: stack.env, readFile: readLocalFile });
-  for (const warning of warnings) cli.err.write(`${warning}\n`);
+export const buildStack = async (
+  cli: Cli,
+  stack: Stack,
+  builds: readonly ServiceBuild[],
+  isQuiet: boolean,
+): Promise<ServiceSpec[]> => {
   const prepared = new Map<ServiceBuild, Build>();
   for (const build of builds) prepared.set(build, await prepare(cli, build).catch(failureOf(build)));
   const [byService, byImage] = [new Map<string, Built>(), new Map<string, Built>()];

@@ -1,14 +1,17 @@
 import { type Command, Option } from "commander";
-import { TswarmError, validationError } from "#base/errors.ts";
-import { type DeployStackResponse, ResolveImage } from "#proto/gen/control.ts";
+import { type Issue, TswarmError, validationError } from "#base/errors.ts";
+import { type DeployStackRequest, type DeployStackResponse, PlannedBuilds, ResolveImage } from "#proto/gen/control.ts";
 import { checkReleaseMessage } from "#proto/model/release.ts";
 import type { Places } from "#specs/stack/locate.ts";
 import type { NetworkTest } from "#specs/stack/network-tests.ts";
+import type { Stack } from "#specs/stack/parse.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { type RegistryAuthFlag, registryAuth, registryAuthOption } from "#tsctl/flags/registry-auth.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 import type { StackSpecs } from "#tsctl/policy/impact.ts";
 import { type Shipped, shippedOf } from "#tsctl/stack/describe-shipped.ts";
 import { readStack, type StackFileOptions } from "#tsctl/stack/read.ts";
+import type { ServiceBuild } from "#tsctl/stack/read-builds.ts";
 
 const RESOLVE_IMAGE = {
   always: ResolveImage.RESOLVE_ALWAYS,
@@ -34,18 +37,93 @@ export const registryOptions = (command: Command): Command =>
       .default("always"),
   );
 
-/** Changes the remedy for missing images that the file can build. */
-const adviseBuild = (error: TswarmError, { services }: Places): TswarmError => {
-  const fields = new Set(services.flatMap(({ isBuilt }, i) => (isBuilt ? `services[${i}].task.container.image` : [])));
-  if (!error.issues.some(({ field }) => fields.has(field))) return error;
-  const remedy = "Build it with `tsctl stack deploy --build`";
-  const issues = error.issues.map((issue) => (fields.has(issue.field) ? { ...issue, remedy } : issue));
+/** Whether the issue is about an image that the file can build. */
+const isBuildable = ({ field }: Issue, { services }: Places): boolean =>
+  services.some(({ isBuilt }, i) => isBuilt && field === `services[${i}].task.container.image`);
+
+const adviseBuild = (error: TswarmError, places: Places): TswarmError => {
+  if (!error.issues.some((issue) => isBuildable(issue, places))) return error;
+  const advised = (issue: Issue): Issue => ({
+    ...issue,
+    remedy: `Build it with \`tsctl stack deploy --build\`. Otherwise: ${issue.remedy}`,
+  });
+  const issues = error.issues.map((issue) => (isBuildable(issue, places) ? advised(issue) : issue));
   return validationError(error.code, "The stack", issues);
 };
 
+type Answered = DeployStackResponse & { readonly builds?: readonly string[] };
+
+/** Errors of the managers name lines of the files. */
+const locatedIn =
+  (places: Places) =>
+  async (error: unknown): Promise<never> => {
+    const { locateInFile } = await import("#specs/stack/locate.ts");
+    throw error instanceof TswarmError ? locateInFile(adviseBuild(error, places), places) : error;
+  };
+
+const withBuilds = (request: DeployStackRequest, builds: readonly ServiceBuild[]): DeployStackRequest => ({
+  ...request,
+  builds: PlannedBuilds.fromPartial({ items: builds.map(({ start }) => start) }),
+});
+
+/** If an image is missing that the file can build, the plan is that of a deployment with `--build`. It builds nothing. */
+const planStack = async (
+  cli: Cli,
+  stack: Stack,
+  request: DeployStackRequest,
+  options: StackRequestOptions,
+): Promise<Answered> => {
+  const control = await cli.control();
+  if (!options.build)
+    try {
+      return await control.planStack(request);
+    } catch (error) {
+      const issue = TswarmError.from(error).issues.find((each) => isBuildable(each, stack.places));
+      if (issue === undefined) throw error;
+      warn(cli, `this plan needs --build, because ${issue.reason}`);
+    }
+  const builds = (await import("#tsctl/stack/build.ts")).readBuilds(cli, stack);
+  const plan = await control.planStack(withBuilds(request, builds));
+  return { ...plan, builds: [...new Set(builds.map(({ start }) => start.names[0]!))] };
+};
+
+/** Images are built and files are sent only for a deployment that the managers would accept. */
+const deployStack = async (
+  cli: Cli,
+  stack: Stack,
+  given: DeployStackRequest,
+  options: StackRequestOptions,
+): Promise<Answered> => {
+  const control = await cli.control();
+  const failure = locatedIn(stack.places);
+  let request = given;
+  if (options.build) {
+    const { buildStack, readBuilds } = await import("#tsctl/stack/build.ts");
+    const builds = readBuilds(cli, stack);
+    await control.planStack(withBuilds(given, builds)).catch((error) => {
+      // During an upgrade, the leader may not know planned builds.
+      return TswarmError.from(error).code === "unsupported" ? undefined : failure(error);
+    });
+    request = { ...given, services: await buildStack(cli, stack, builds, options.quiet ?? false) };
+  }
+  const { newVolumes } = request.firstFiles ? await control.planStack(request).catch(failure) : {};
+  // They must be there before any task could miss them.
+  if (newVolumes !== undefined && Object.keys(newVolumes.nodeIds).length > 0)
+    await (await import("#tsctl/stack/send-first-files.ts")).sendFirstFiles(
+      cli,
+      streamedOf(stack),
+      newVolumes.nodeIds,
+      options,
+    );
+  return { ...(await control.deployStack(request).catch(failure)), ...(newVolumes && { newVolumes }) };
+};
+
+const streamedOf = ({ shipments }: Stack): Stack["shipments"] =>
+  shipments.filter(({ streamed }) => streamed !== undefined);
+
 /**
- * Sends the stack of the user's files to the managers. Their errors name lines of the files. With the option `test`, also
- * returns the tests in the files, which are checked before.
+ * Sends the stack of the user's files to the managers. With the option `test`, also returns the tests in the files, which are
+ * checked before. A plan also has `builds`, the images that its deployment must build, if it needs `--build`.
  * @param name the name of the stack. By default, the files contain it
  */
 export const sendStack = async (
@@ -54,7 +132,7 @@ export const sendStack = async (
   name: string | undefined,
   options: StackRequestOptions,
 ): Promise<
-  DeployStackResponse & {
+  Answered & {
     readonly stack: string;
     readonly tests: readonly NetworkTest[];
     readonly specs: StackSpecs;
@@ -65,14 +143,10 @@ export const sendStack = async (
   const stack = await readStack(cli, options, { name: name ?? "", needsName: true }, async (draft) =>
     (await import("#tsctl/stack/deployed.ts")).deployedFor(cli, draft),
   );
-  const { networks, files, places, merged } = stack;
+  const { networks, services, files, places, merged } = stack;
   const tests = options.test ? (await import("#specs/stack/network-tests.ts")).networkTestsIn(merged) : [];
-  const control = await cli.control();
-  const services = options.build
-    ? await (await import("#tsctl/stack/build.ts")).buildStack(cli, stack, options.quiet ?? false)
-    : stack.services;
   const images = services.map(({ task }) => task?.container?.image ?? "");
-  const streamed = stack.shipments.filter((shipment) => shipment.streamed !== undefined);
+  const streamed = streamedOf(stack);
   const request = {
     ...{ name: stack.name, networks, services, files },
     prune: options.prune ?? false,
@@ -82,24 +156,17 @@ export const sendStack = async (
     registryAuth: await registryAuth(cli, options, images),
     ...(streamed.length > 0 && { firstFiles: { volumes: streamed.map(({ volume }) => volume!.source) } }),
   };
-  const call = (chosen: typeof method): Promise<DeployStackResponse> =>
-    control[chosen](request).catch(async (error) => {
-      const { locateInFile } = await import("#specs/stack/locate.ts");
-      throw error instanceof TswarmError ? locateInFile(adviseBuild(error, places), places) : error;
-    });
-  // Files are sent only for a deployment that the managers would accept, and before any task could miss them.
-  const plan = method === "planStack" || streamed.length > 0 ? await call("planStack") : undefined;
-  const newVolumes = plan?.newVolumes?.nodeIds ?? {};
-  if (method === "deployStack" && Object.keys(newVolumes).length > 0)
-    await (await import("#tsctl/stack/send-first-files.ts")).sendFirstFiles(cli, streamed, newVolumes, options);
-  const response = method === "planStack" ? plan! : await call(method);
+  const response =
+    method === "planStack"
+      ? await planStack(cli, stack, request, options).catch(locatedIn(places))
+      : await deployStack(cli, stack, request, options);
   for (const warning of response.warnings ?? []) cli.err.write(`warning: ${warning}\n`);
   return {
     ...response,
     stack: stack.name,
     tests,
-    specs: { ...stack, services },
-    shipped: stack.shipments.map((shipment) => shippedOf(shipment, newVolumes)),
+    specs: stack,
+    shipped: stack.shipments.map((shipment) => shippedOf(shipment, response.newVolumes?.nodeIds ?? {})),
   };
 };
 

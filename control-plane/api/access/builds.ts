@@ -1,6 +1,7 @@
 // Limits the calls about the node of the manager to which a user is connected. A deployer may build images there.
 import { type Issue, issueOf } from "#base/errors.ts";
 import { canonicalName, imagesOn } from "#control-plane/state/node-images.ts";
+import type { PlannedBuild } from "#proto/gen/control.ts";
 import { type BuildStart, InfoResponse, type NodeLocalDefinition } from "#proto/gen/node.ts";
 import { ServiceSpec } from "#proto/gen/types.ts";
 import { objectName, stackOf } from "#proto/model/object-names.ts";
@@ -45,15 +46,19 @@ const networkIssues = ({ scope }: Asking, network: string): Issue[] => {
   return [issueOf("network", reason, remedy)];
 };
 
+export const buildIssues = (asking: Asking, { names, network, ulimits }: PlannedBuild): Issue[] => {
+  const spec = ServiceSpec.fromPartial({ task: { container: { ulimits } } });
+  return [
+    ...names.flatMap((name) => nameIssues(asking, name)),
+    ...networkIssues(asking, network),
+    ...settingIssues("ServiceSpec", spec, { scope: asking.scope, name: "", stack: "" }),
+  ];
+};
+
 const limitBuild = (asking: Asking, start: BuildStart): BuildStart => {
   const { scope, state } = asking;
   if (start.stack) requireStack(asking, start.stack);
-  const spec = ServiceSpec.fromPartial({ task: { container: { ulimits: start.ulimits } } });
-  refuseIssues("The build", [
-    ...start.names.flatMap((name) => nameIssues(asking, name)),
-    ...networkIssues(asking, start.network),
-    ...settingIssues("ServiceSpec", spec, { scope, name: "", stack: "" }),
-  ]);
+  refuseIssues("The build", buildIssues(asking, start));
   const names = state
     .managers()
     .flatMap((node) => imagesOn(state, node).flatMap((image) => image.names))

@@ -9,19 +9,21 @@ import type { ControlDefinition, DeployStackRequest } from "#proto/gen/control.t
 import { ServiceSpec, type SharedFile } from "#proto/gen/types.ts";
 import { objectName, stackOf } from "#proto/model/object-names.ts";
 import { fileIssues, networkIssues, refuseIssues, serviceIssues, within } from "./admit.ts";
+import { buildIssues } from "./builds.ts";
 import { ownService } from "./reads.ts";
 import { needsStack, refusal } from "./refusal.ts";
 import { type Asking, idToRemove, type Limits, requireStack, requireVolume, resolveOwn } from "./rules.ts";
 import { settingIssues } from "./settings.ts";
 
 const checkStack = (request: DeployStackRequest, asking: Asking): DeployStackRequest => {
-  const { name, networks, files, services } = request;
+  const { name, networks, files, services, builds } = request;
   const { scope } = asking;
   requireStack(asking, name);
   refuseIssues("The stack", [
     ...networks.flatMap((spec, i) => within(`networks[${i}].`, networkIssues(scope, spec, name))),
     ...files.flatMap((spec, i) => within(`files[${i}].`, fileIssues(scope, spec, name))),
     ...services.flatMap((spec, i) => within(`services[${i}].`, serviceIssues(scope, spec, name))),
+    ...(builds?.items ?? []).flatMap((build) => within("build.", buildIssues(asking, build))),
   ]);
   return request;
 };

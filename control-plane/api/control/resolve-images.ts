@@ -20,7 +20,7 @@ import {
   type RegistryAuth,
   type ServiceSpec,
 } from "#proto/gen/types.ts";
-import { isLocalImage, namesRegistry, registryOf } from "#proto/model/image.ts";
+import { familiarName, isLocalImage, namesRegistry, registryOf } from "#proto/model/image.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { type UsedImage, usedImages, withDigests, withoutDigest } from "#proto/model/used-images.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
@@ -56,6 +56,8 @@ export type ResolveOptions = {
   /** Of the services that get the images. */
   readonly stack?: string | undefined;
   readonly limits?: ImageLimits | undefined;
+  /** As in `RegistryAnswers`. */
+  readonly unbuilt?: ReadonlySet<string>;
 };
 
 /** `resolveImages` for a call. By default the leader's node asks the registries. */
@@ -73,7 +75,7 @@ export const resolveImages = async (
   state: ReadTx,
   broker: Pick<Broker, "ask">,
   containers: readonly (ContainerSpec | undefined)[],
-  { nodeId, runsOn, isOff = false, auths = [], limits, stack }: ResolveOptions,
+  { nodeId, runsOn, isOff = false, auths = [], limits, stack, unbuilt = new Set() }: ResolveOptions,
 ): Promise<RegistryAnswers> => {
   const isAsked = ({ image, imageDigest, pullPolicy }: UsedImage): boolean => {
     if (imageDigest !== "" || image === "" || isLocalImage(image) || pullPolicy === PullPolicy.PULL_NEVER) return false;
@@ -87,7 +89,9 @@ export const resolveImages = async (
     if (!isOffLimits(image, limits)) return given ?? stored?.spec?.data ?? Buffer.alloc(0);
     return withoutStoredCredentials(given ?? (stored && limits!.ownsLogin(stored) ? stored.spec!.data : undefined));
   };
-  const used = containers.flatMap((container) => (container === undefined ? [] : usedImages(container)));
+  const used = containers
+    .flatMap((container) => (container === undefined ? [] : usedImages(container)))
+    .filter(({ image }) => !unbuilt.has(familiarName(image)));
   const byImage = new Map(used.filter(isAsked).map((image) => [image.image, authFor(image)]));
   const platforms = new Map<string, Platform[]>();
   const ask = async (image: string, auth: Buffer): Promise<string | TswarmError> => {
@@ -106,7 +110,13 @@ export const resolveImages = async (
   for (const { image, imageDigest } of used)
     if (imageDigest === "" && !byImage.has(image) && !loaded.has(image) && isLoadedName(state, image, stack))
       loaded.add(image);
-  return Object.assign(new Map(await Promise.all(answers)), { platforms, loaded, stack, ...(limits && { limits }) });
+  return Object.assign(new Map(await Promise.all(answers)), {
+    platforms,
+    loaded,
+    stack,
+    unbuilt,
+    ...(limits && { limits }),
+  });
 };
 
 /**

@@ -23,7 +23,7 @@ import {
   type SharedFile,
   type TaggedImage,
 } from "#proto/gen/types.ts";
-import { isLocalImage, pinOf } from "#proto/model/image.ts";
+import { familiarName, isLocalImage, pinOf } from "#proto/model/image.ts";
 import { isManager } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { type UsedImage, usedImages, withoutDigest } from "#proto/model/used-images.ts";
@@ -357,7 +357,7 @@ const namesOf = (nodes: readonly Node[]): string => someOf(nodes.map(nodeName).s
 const warningsOf = (tx: ReadTx, { image, imageDigest, pullPolicy }: UsedImage, answers: RegistryAnswers): string[] => {
   const warnings: string[] = [];
   const answer = answers.get(image) ?? answers.get(withoutDigest(image));
-  if (imageDigest === answer) return warnings;
+  if (imageDigest === answer || answers.unbuilt?.has(familiarName(image))) return warnings;
   const hasPinned = (node: Node): boolean => hasCopy(tx, node, imageDigest);
   // A node with a join key has registered but not opened a session yet, so its images are unknown.
   const nodes = [...tx.all("node")].filter(({ joinKey }) => joinKey === "");

@@ -40,6 +40,17 @@ describe("a stack from source", () => {
     deploy = ["stack", "deploy", "-c", join(dir, "compose.yaml")];
   });
 
+  it("has a plan before anything is built, also with a folder that becomes a volume", async () => {
+    mkdirSync(join(dir, "uploads"));
+    writeFileSync(join(dir, "uploads/photo"), Buffer.alloc(4 << 20, "x"));
+    const volumes = [{ type: "bind", source: "./uploads", target: "/uploads", "x-ship": "copy" }];
+    writeFileSync(join(dir, "more.json"), JSON.stringify({ services: { web: { volumes } } }));
+    const files = ["-c", join(dir, "compose.yaml"), "-c", join(dir, "more.json")];
+    const command = startTsctl(cluster.node("node1").socket, ["stack", "plan", "--observe", "0", ...files]);
+    expect(await command.exit, command.text()).to.equal(1);
+    expect(command.text()).to.match(/is the new volume.*build image source-web.*create service source_web/s);
+  });
+
   it("is built on one node and runs on another", () => {
     expect(refused(cluster, "node1", ...deploy)).to.contain("stack deploy --build");
     at(...deploy, "--build");

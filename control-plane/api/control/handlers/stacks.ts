@@ -38,12 +38,14 @@ import { createRoom } from "#control-plane/scheduler/replacement.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { MAX_PROPOSAL_BYTES } from "#control-plane/store/log/limits.ts";
 import { type DeployStackRequest, type DeployStackResponse, ResolveImage } from "#proto/gen/control.ts";
-import type { Release, ServiceSpec } from "#proto/gen/types.ts";
+import { PullPolicy, type Release, type Service, type ServiceSpec } from "#proto/gen/types.ts";
+import { familiarName } from "#proto/model/image.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { checkReleaseMessage } from "#proto/model/release.ts";
 import { undoneWarnings } from "#proto/model/undone-migration.ts";
 import { ROOT } from "#proto/model/user.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
+import { withValue } from "#specs/settings/spec-path.ts";
 import { limitsOf } from "./limits.ts";
 import { newSubnetWarnings } from "./networks.ts";
 import { warningsFor } from "./opening-warnings.ts";
@@ -60,6 +62,17 @@ type Prepared = {
 };
 
 const withoutContent = (release: Release): Release => ({ ...release, services: [], networks: [], configs: {} });
+
+/** The scheduler finds no node for an image that has yet to be built. */
+const withAvailableImages = (service: Service): Service => {
+  const container = {
+    ...service.spec!.task!.container!,
+    image: "",
+    imageDigest: "",
+    pullPolicy: PullPolicy.PULL_MISSING,
+  };
+  return { ...service, spec: withValue(service.spec!, "task.container", container) };
+};
 
 export const stackHandlers = (
   { state, read, writeInSteps }: StateAccess,
@@ -122,8 +135,10 @@ export const stackHandlers = (
     ];
     const response = { ...plan, warnings: all, ...(restored && { restoredRelease: restored.number }) };
     const { firstFiles } = request;
-    if (isPlan)
-      return firstFiles ? { ...response, newVolumes: placeNewVolumes(tx, ctx, written, firstFiles) } : response;
+    if (isPlan) {
+      const placed = request.builds ? written.map(withAvailableImages) : written;
+      return firstFiles ? { ...response, newVolumes: placeNewVolumes(tx, ctx, placed, firstFiles) } : response;
+    }
     if (firstFiles) requireFirstFiles(tx, written, firstFiles);
     if (restored === undefined) recordDeployment(tx, stack, request.services, specs);
     declareVolumes(tx, stack, specs, restored !== undefined);
@@ -147,7 +162,9 @@ export const stackHandlers = (
     const keepsDigests = resolveImage === ResolveImage.RESOLVE_CHANGED;
     const known = request.services.map((spec) => withKnownImage(state, spec, keepsDigests));
     const containers = known.map(({ task }) => task?.container);
+    const builds = isPlan ? (request.builds?.items ?? []) : [];
     const answers = await resolve(call, containers, {
+      unbuilt: new Set(builds.flatMap(({ names }) => names.map(familiarName))),
       isOff: resolveImage === ResolveImage.RESOLVE_NEVER,
       auths,
       stack: request.name,
