@@ -6,21 +6,22 @@ import { printUrls } from "#tsctl/route/urls.ts";
 import type { FollowOptions } from "#tsctl/service/follow.ts";
 import { followOptions } from "#tsctl/service/options.ts";
 import { describeAction } from "#tsctl/stack/describe-action.ts";
-import { CHANGES, describePlanned } from "#tsctl/stack/describe-plan.ts";
+import { CHANGES, describePlanned, showValuesOption, type ValueOptions } from "#tsctl/stack/describe-plan.ts";
 import { followDeployment } from "#tsctl/stack/follow-deployment.ts";
 import { messageOption } from "#tsctl/stack/request.ts";
 import { refuseSplitSecrets } from "#tsctl/stack/secret-values.ts";
 import { timeoutOption } from "#tsctl/waiting.ts";
 
-type Options = FollowOptions & {
-  to?: number;
-  plan?: true;
-  prune?: true;
-  detach?: true;
-  message?: string;
-  imagesOnly?: true;
-  allSettings?: true;
-};
+type Options = FollowOptions &
+  ValueOptions & {
+    to?: number;
+    plan?: true;
+    prune?: true;
+    detach?: true;
+    message?: string;
+    imagesOnly?: true;
+    allSettings?: true;
+  };
 
 const parseRelease = (written: string): number => {
   if (/^[1-9]\d{0,14}$/.test(written)) return Number(written);
@@ -46,6 +47,7 @@ export const stackRollback: Verb = (noun, cli) =>
       ]),
     )
     .option("--all-settings", "bring back the variables of services with data too")
+    .addOption(showValuesOption())
     .option("--prune", "remove services that are not in that release")
     .addHelpText(
       "after",
@@ -73,7 +75,7 @@ Examples:
       warn(cli, ...warnings);
       if (plan) {
         const changed = actions.filter(({ action }) => action !== "unchanged");
-        cli.out.write(changed.map(describePlanned).join("") || "No changes\n");
+        cli.out.write(changed.map((action) => describePlanned(action, options)).join("") || "No changes\n");
         if (changed.length > 0) cli.exit(CHANGES);
         return;
       }
