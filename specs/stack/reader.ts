@@ -97,8 +97,8 @@ const isEmpty = (value: Value): boolean =>
   (value.node.kind === "list" && value.node.items.length === 0) ||
   (value.node.kind === "mapping" && value.node.entries.size === 0);
 
-/** Describes a value for messages. */
-const describe = ({ node }: Value): string => (node.kind === "text" ? JSON.stringify(node.text) : `a ${node.kind}`);
+/** Describes a value for messages. It quotes no text, which may contain a password. */
+const describe = ({ node }: Value): string => (node.kind === "text" ? "a string" : `a ${node.kind}`);
 
 /** The entries of a mapping whose keys are chosen by the user. Empty if the mapping is missing. */
 export const entries = (value: Value | undefined): [string, Value][] => {
@@ -273,7 +273,7 @@ export const pairs = (mapping: Value | undefined, inherit: (key: string) => stri
       // As from `${DEBUG:+VERBOSE=1}`.
       if (line === "") continue;
       const [key, value] = splitPair(line);
-      if (key === "") addIssue(item, `"${line}" has no name`, 'Write it like "NAME=value"');
+      if (key === "") addIssue(item, "has no name", 'Write it like "NAME=value"');
       else put(item, key, line.includes("=") ? value : inherit(key));
     }
   } else for (const [key, value] of entries(mapping)) put(value, key, isNothing(value) ? inherit(key) : text(value));
