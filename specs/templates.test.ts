@@ -15,6 +15,13 @@ const specOf = (container: DeepPartial<ContainerSpec>): ServiceSpec =>
     replicas: 1,
     task: { container: { image: "localhost/db:1", ...container } },
   });
+/** Errors in the templates of variables give no reason, so the tests of reasons use the options of a volume. */
+const mountWith = (driverOpts: Record<string, string>) => ({
+  type: "volume",
+  source: "a",
+  target: "/a",
+  driverOpts: { type: "nfs", device: ":/a", ...driverOpts },
+});
 const refusals = (container: DeepPartial<ContainerSpec>, kind?: "container"): string[] => {
   try {
     checkServiceSpec(specOf(container), kind);
@@ -47,7 +54,9 @@ describe("templates of a service", () => {
       checkServiceSpec(
         ServiceSpec.fromPartial({
           annotations: { name: "web", labels: { large: "x".repeat(60_000) } },
-          task: { container: { image: "web", env: { A: `{{$a := .Service.Labels.large}}${template}` } } },
+          task: {
+            container: { image: "web", mounts: [mountWith({ o: `{{$a := .Service.Labels.large}}${template}` })] },
+          },
         }),
       );
     expect(check("{{if lt $a $a}}{{end}}")).to.not.throw();
@@ -67,7 +76,7 @@ describe("templates of a service", () => {
 
   it("are refused when the service is created if they are invalid", () => {
     const advice =
-      'two braces begin a template. If they are meant for the program, write {{"{{"}} instead. The template is invalid: ';
+      'two braces begin a template. If they are meant for the program, write {{"{{"}} instead. The template is invalid at ';
     expect(
       refusals({
         hostname: "{{.Task.Number}}",
@@ -79,9 +88,9 @@ describe("templates of a service", () => {
       }),
     ).to.deep.equal([
       "task.container.hostname: character 8: there is no field .Number",
-      `task.container.env.A: ${advice}character 1: it is not closed: }} is missing`,
-      `task.container.env.B: ${advice}character 3: printf: an argument is not a number`,
-      `task.container.env.C: ${advice}character 18: there is no field .rack`,
+      `task.container.env.A: ${advice}character 1`,
+      `task.container.env.B: ${advice}character 3`,
+      `task.container.env.C: ${advice}character 18`,
       "task.container.mounts[0].source: character 9: there is no function slot. Use and, or, not, eq, ne, lt, le, gt, ge, index, len, slice, print, printf, println, join",
       "task.container.mounts[1].driverOpts.device: character 5: there is no function slot. Use and, or, not, eq, ne, lt, le, gt, ge, index, len, slice, print, printf, println, join",
     ]);
@@ -106,10 +115,10 @@ describe("templates of a service", () => {
 
   it("can't keep a manager busy", () => {
     const labels = Object.fromEntries(Array.from({ length: 1_000 }, (_, i) => [`l${i}`, ""]));
-    const env = Object.fromEntries(
-      Array.from({ length: 1_000 }, (_, i) => [`V${i}`, "{{range $.Service.Labels}}{{end}}"]),
+    const options = Object.fromEntries(
+      Array.from({ length: 900 }, (_, i) => [`V${i}`, "{{range $.Service.Labels}}{{end}}"]),
     );
-    const spec = { ...specOf({ env }), annotations: { name: "web", labels } };
+    const spec = { ...specOf({ mounts: [mountWith(options)] }), annotations: { name: "web", labels } };
     expect(() => checkServiceSpec(spec)).to.throw("it has too many steps");
     // Each call has a stack of its own size, so what was accepted before must not end the leader's loop.
     expect(refusals({ env: { A: `{{${"(".repeat(10_000)}1${")".repeat(10_000)}}}` } })[0]).to.contain(

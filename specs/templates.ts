@@ -108,14 +108,14 @@ export const expandText = (
 export const expandTemplates = (
   { hostname, env, mounts }: ContainerSpec,
   scope: TemplateScope,
-  fail?: (field: string, reason: string) => void,
+  fail?: (field: string, reason: string, position?: string) => void,
 ): ExpandedTemplates | undefined => {
   const ofMounts = mounts.flatMap(({ source, target, driverOpts }) => [source, target, ...Object.values(driverOpts)]);
   const texts = [hostname, ...Object.values(env), ...ofMounts];
   if (!texts.some((text) => text.includes("{{"))) return undefined;
   const budget = newBudget();
   const expand = (field: string, text: string): string =>
-    expandText(text, scope, (reason) => fail?.(field, reason), budget);
+    expandText(text, scope, (reason, position) => fail?.(field, reason, position), budget);
   const expandAll = (field: string, values: Record<string, string>): Record<string, string> =>
     Object.fromEntries(Object.entries(values).map(([name, value]) => [name, expand(`${field}.${name}`, value)]));
   return {
@@ -179,10 +179,11 @@ const LONGEST = 253;
 export const checkTemplates = (issues: Issues, spec: ServiceSpec): ContainerSpec => {
   const container = spec.task!.container!;
   let failed = false;
-  const fail = (field: string, reason: string): void => {
+  const fail = (field: string, reason: string, position?: string): void => {
     failed = true;
-    const advice = field.startsWith("env.") ? `${LITERAL_BRACES}. The template is invalid: ` : "";
-    issues.add(`task.container.${field}`, advice + reason, TEMPLATE_REMEDY);
+    // The reason may quote a password.
+    const ofVariable = `${LITERAL_BRACES}. The template is invalid${position ? ` at ${position}` : `: ${reason}`}`;
+    issues.add(`task.container.${field}`, field.startsWith("env.") ? ofVariable : reason, TEMPLATE_REMEDY);
   };
   const shortest = expandTemplates(container, scopeOf(spec, 1), fail);
   if (shortest === undefined) return container;

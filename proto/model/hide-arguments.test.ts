@@ -31,6 +31,13 @@ describe("a status without arguments", () => {
           expect(JSON.stringify(hide(container, error))).not.to.include("hunter");
     });
 
+  it("has the names of variables in place of the values that a command has printed", () => {
+    const env = { PASSWORD: "correct$&horse", URL: "db://u:correct$&horse@db", PORT: "80" };
+    const status = hide({ env }, `80: ${env.URL} refuses ${env.PASSWORD}`);
+    expect(status.error).to.equal("80: $URL refuses $PASSWORD");
+    expect(JSON.stringify(status)).not.to.include("horse");
+  });
+
   it("still names the program", () => {
     expect(hide({ args: ["/bin/tool -v"] }, errorFor("/bin/tool -v")).error).to.equal(errorFor("/bin/tool …"));
     expect(hide({ args: ["/bin/tool", "-v"] }, errorFor("/bin/tool")).error).to.equal(errorFor("/bin/tool"));
