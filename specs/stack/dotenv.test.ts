@@ -30,9 +30,8 @@ for (const [path, keys] of [
     for (const line of ['A="one', 'A="one"two', "some words", "set A=one", "=1", ";A=1", "A=${B", "A=${N:?need}"])
       it(`is refused with ${line}`, () => expect(() => load(`# c\nK="a\nb"\n${line}\n`)).to.throw(`${path}, line 4: `));
 
-    it("causes a warning about a missing variable", () => {
-      expect(load("A=${NOPE}/x").warnings).to.deep.equal(["Variables that are not set are empty: NOPE"]);
-    });
+    it("is refused with a variable that is not set", () =>
+      expect(() => load("A=${NOPE}/x")).to.throw(`${path}, line 1: variable NOPE is not set`));
 
     it("can't double a value without end", () => {
       const lines = Array.from({ length: 39 }, (_, i) => `A${i + 1}=$A${i}$A${i}`);

@@ -1,5 +1,5 @@
 // Reads files with variables: `.env`, whose variables replace those in stack files, and the files of `env_file`.
-// Reference: Compose, "Syntax for environment files". The flag --env-file has Docker's simpler format
+// Reference: Compose, "Syntax for environment files". The flag --env-file of containers has Docker's simpler format
 // (specs/container/env-file.ts).
 import { fieldError } from "#base/errors.ts";
 import { ownValue } from "#base/own-value.ts";
@@ -98,7 +98,7 @@ export const readDotenv = (
       fail: (reason, remedy) => {
         throw fieldError("invalid", place, reason, remedy);
       },
-      unset: (missing) => unset.add(missing),
+      unset: ({ name: missing, ...problem }) => unset.getOrInsert(missing, { field: place, ...problem }),
     };
     const value =
       written === undefined || isLiteral ? (written ?? ownValue(env, name)) : expand(written, lookUp, report);

@@ -2,6 +2,7 @@
 // ${NAME:?message}, ${NAME?message}, ${NAME:+other}, ${NAME+other}. $$ is a literal dollar, and so is one that starts
 // no variable. Reference: Compose Specification, 12-interpolation.
 
+import type { Problem } from "#base/errors.ts";
 import { ownValue } from "#base/own-value.ts";
 import { MAX_TEXT_FILE_BYTES } from "#base/text/decode-text.ts";
 
@@ -26,11 +27,19 @@ const closing = (text: string, from: number): number => {
   return text.lastIndexOf("}");
 };
 
+export type Unset = Problem & { readonly name: string };
+
+export const notSet = (name: string): Unset => ({
+  name,
+  reason: `variable ${name} is not set`,
+  remedy: `Set it, or write \${${name}:-} if it may be empty`,
+});
+
 export type Report = {
   /** Called for each problem. */
   readonly fail: (reason: string, remedy: string) => void;
-  /** Called for each variable that is not set and has no default. */
-  readonly unset: (name: string) => void;
+  /** Called for each variable that lacks a value and has no default. */
+  readonly unset: (variable: Unset) => void;
 };
 
 /** Whether the text contains a dollar that starts neither a variable nor `$$`. */
@@ -59,18 +68,16 @@ const substitute = (expression: string, variables: Variables, report: Report, de
     case "+":
       return present ? interpolate(rest, variables, report, depth) : "";
     case "?":
-      if (!present) report.fail(`variable ${name} is required${rest === "" ? "" : `: ${rest}`}`, `Set ${name}`);
+      if (!present)
+        report.unset({ name, reason: `variable ${name} is required${rest && `: ${rest}`}`, remedy: `Set ${name}` });
       return value ?? "";
     default:
-      if (value === undefined) report.unset(name);
+      if (value === undefined) report.unset(notSet(name));
       return value ?? "";
   }
 };
 
-/**
- * Replaces all variables in a value. Unset variables are empty. Reports malformed and missing required
- * variables.
- */
+/** Replaces all variables in a value. The result is only valid if nothing was reported. */
 export const interpolate = (text: string, variables: Variables, report: Report, depth = 0): string => {
   const refuse = (reason: string, remedy: string): string => {
     report.fail(reason, remedy);

@@ -312,12 +312,6 @@ G=file`,
       C: "a$A2",
     });
   });
-
-  it("are mentioned if they are missing", () => {
-    const { warnings } = load({ "a.yaml": service("image: i\nuser: $U\nhostname: ${H:-h}\nlabels: { a: $L }") });
-    expect(warnings).to.deep.equal(["Variables that are not set are empty: L, U"]);
-    expect(() => load({ "a.yaml": service("image: i:$TAG") })).to.throw("Variables that are not set are empty: TAG");
-  });
 });
 
 describe("the merged stack file", () => {

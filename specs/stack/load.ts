@@ -2,9 +2,9 @@
 // are resolved, variables are replaced, and paths are absolute.
 
 import { fieldError } from "#base/errors.ts";
-import { decodeText, MAX_TEXT_FILE_BYTES } from "#base/text/decode-text.ts";
+import { decodeText } from "#base/text/decode-text.ts";
 import { MAX_DEPTH } from "#specs/stack/budget.ts";
-import { readDotenv } from "#specs/stack/dotenv.ts";
+import { withDotenv, withEnvFiles } from "#specs/stack/environment.ts";
 import type { Variables } from "#specs/stack/interpolate.ts";
 import { EXTENDS, INCLUDE } from "#specs/stack/keys.ts";
 import { merge } from "#specs/stack/merge.ts";
@@ -17,7 +17,6 @@ import {
   fields,
   isNothing,
   items,
-  noFindings,
   text,
   textOrItems,
   type Value,
@@ -51,33 +50,6 @@ export const MAX_INCLUDED = 1_000;
 export const MAX_EXTENDED = 50;
 
 const EMPTY: MapNode = { kind: "mapping", entries: new Map() };
-
-/** Most folders have no `.env`. In some it is a folder, for Python's packages. */
-const NO_FILE: readonly (string | undefined)[] = ["ENOENT", "ENOTDIR", "EISDIR", undefined];
-
-/** The user's environment with the variables of `.env` in the folder, which have less weight. */
-export const withDotenv = (
-  { env, directory, readFile }: Pick<Scope, "env" | "directory" | "readFile">,
-  found: Findings = noFindings(),
-): Variables => {
-  if (directory === undefined) return env;
-  const path = `${directory}/.env`;
-  let bytes: Buffer;
-  try {
-    bytes = readFile(path);
-  } catch (error) {
-    if (NO_FILE.includes((error as { readonly code?: string }).code)) return env;
-    throw fieldError("invalid", path, (error as Error).message, "Correct or remove it");
-  }
-  let content: string;
-  try {
-    content = decodeText(bytes);
-  } catch (error) {
-    const remedy = bytes.length > MAX_TEXT_FILE_BYTES ? "Make it smaller" : "Save it as UTF-8";
-    throw fieldError("invalid", path, (error as Error).message, remedy);
-  }
-  return { ...Object.fromEntries(readDotenv(path, content, env, found)), ...env };
-};
 
 /** Reads a file that is named by `at`. Adds an issue there if that is not possible. */
 const read = (at: Value, path: string, { readFile }: Pick<Scope, "readFile">): string | undefined => {
@@ -154,13 +126,11 @@ const extend = (service: Value, source: Source, extending: readonly string[]): C
 /** Variables for an included file: those of its `env_file` or `.env`, which have less weight than others. */
 const variablesFor = (envFile: Value | undefined, directory: string, scope: Scope): Variables => {
   if (isNothing(envFile)) return withDotenv({ ...scope, directory }, scope.found);
-  const known: Record<string, string> = {};
-  for (const at of textOrItems(envFile)) {
-    const path = fileIn(scope)(text(at));
-    const values = readDotenv(path, read(at, path, scope) ?? "", scope.env, scope.found, known);
-    for (const [name, value] of values) known[name] = value;
-  }
-  return { ...known, ...scope.env };
+  const files = textOrItems(envFile).map((at) => {
+    const name = fileIn(scope)(text(at));
+    return { name, text: read(at, name, scope) ?? "" };
+  });
+  return withEnvFiles(scope.env, files, scope.found);
 };
 
 /** The merged files of one entry of `include`. */

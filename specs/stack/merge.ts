@@ -7,6 +7,7 @@ import { parseShortRanges } from "#specs/network/port-text.ts";
 import { routeDefaults } from "#specs/route/defaults.ts";
 import { isRouteText, parseRoute } from "#specs/route/text.ts";
 import type { Child, ListNode, MapNode, Node, TextNode } from "#specs/stack/node.ts";
+import { isUnresolved } from "#specs/stack/variables.ts";
 
 const isNull = (node: Node): boolean => node.kind === "text" && node.isNull;
 
@@ -30,7 +31,8 @@ const asMapping = (node: Node, split: (item: TextNode) => readonly [string, Text
   return { kind: "mapping", entries: new Map(entries) };
 };
 
-const nothing = (item: TextNode): TextNode => ({ ...item, text: "", isNull: true });
+/** An item whose variables could not be replaced must be read, to be refused. */
+const nothing = (item: TextNode): TextNode => (isUnresolved(item) ? item : { ...item, text: "", isNull: true });
 
 /** Splits "NAME=value". A name alone has no value. */
 const pair = (item: TextNode): readonly [string, TextNode] => {
@@ -43,8 +45,8 @@ const hostsAsList = (node: Node): Node => {
   if (node.kind !== "mapping") return node;
   const items = [...node.entries].flatMap(([name, child]) =>
     asList(child.node, child).items.map((address): Child => {
-      const text = `${name}=${address.node.kind === "text" ? address.node.text : ""}`;
-      return { ...address, node: { kind: "text", text, isNull: false } };
+      if (address.node.kind !== "text") return address;
+      return { ...address, node: { ...address.node, text: `${name}=${address.node.text}`, isNull: false } };
     }),
   );
   return { kind: "list", items };

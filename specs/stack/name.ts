@@ -1,4 +1,4 @@
-// The name of a stack: that of the command, of the file, or of the folder.
+// The name of a stack: that of the command, of the environment, of the file, or of the folder.
 
 import { fieldError } from "#base/errors.ts";
 import type { Budget } from "#specs/stack/budget.ts";
@@ -26,10 +26,17 @@ const folderName = (directory = ""): string =>
 const pick = (written: string, { name, needsName = false, directory }: Naming): string =>
   name || written || (needsName ? "" : folderName(directory));
 
+/** The variable COMPOSE_PROJECT_NAME has less weight than the command, and more than the file. */
+export const namingWith = (naming: Naming, env: Variables): Naming => ({
+  ...naming,
+  name: naming.name || (env.COMPOSE_PROJECT_NAME ?? ""),
+});
+
 /** @param root the merged files */
 export const stackName = (root: Value, naming: Naming): string => {
-  const stack = pick(text(valueAt(root, "name")), naming);
-  if (NAME.test(stack)) return stack;
+  const stack = naming.name || pick(text(valueAt(root, "name")), naming);
+  // The name may lack variables, which are reported together later.
+  if (NAME.test(stack) || root.found.unset.size > 0) return stack;
   if (stack === "")
     throw fieldError("invalid", "name", "the stack has no name", 'Add it to the command, or as "name:" to the file');
   const remedy = 'Use letters, digits, "-" and "_", beginning with a letter or digit';

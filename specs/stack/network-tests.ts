@@ -4,7 +4,8 @@ import { fieldError, TswarmError } from "#base/errors.ts";
 import { type NamedFault, parseFault } from "#specs/network/fault.ts";
 import { parseRouteUrl } from "#specs/network/route-url.ts";
 import { parseTarget, TARGET_EXAMPLES, type Target } from "#specs/network/target.ts";
-import { loadStack, type StackText, withDotenv } from "#specs/stack/load.ts";
+import { type EnvSources, envFileOf, projectVariables } from "#specs/stack/environment.ts";
+import { loadStack, type StackText } from "#specs/stack/load.ts";
 import { FAULT, TEST } from "#specs/stack/network-test-keys.ts";
 import type { Node } from "#specs/stack/node.ts";
 import { type StackOptions, throwIfFound } from "#specs/stack/parse.ts";
@@ -146,8 +147,8 @@ const readTest = (at: Value): NetworkTest => {
   };
 };
 
-const readTests = (file: Node): readonly NetworkTest[] => {
-  const found = noFindings();
+const readTests = (file: Node, envFile?: string): readonly NetworkTest[] => {
+  const found = noFindings(envFile);
   const root: Value = { path: "", file: "", line: 1, column: 1, node: file, found };
   const tests = items(valueAt(root, "x-tests")).map(readTest);
   throwIfFound(found);
@@ -157,8 +158,8 @@ const readTests = (file: Node): readonly NetworkTest[] => {
 /**
  * Returns the tests in a parsed file. Throws `invalid` with an issue for each problem, and if there are no tests.
  */
-export const networkTestsIn = (file: Node): readonly NetworkTest[] => {
-  const tests = readTests(file);
+export const networkTestsIn = (file: Node, envFile?: string): readonly NetworkTest[] => {
+  const tests = readTests(file, envFile);
   if (tests.length === 0)
     throw fieldError("invalid", "x-tests", "the file has no tests", "See docs/reference/network-tests.md");
   return tests;
@@ -182,14 +183,16 @@ export const networkTestWarnings = (file: Node): string[] => {
 export const usableNetworkTests = (file: Node): readonly NetworkTest[] =>
   networkTestWarnings(file).length === 0 ? readTests(file) : [];
 
-/** Reads the tests in stack files, which need no services, and the name of the stack if a file has one. */
+/** Reads the tests in stack files, and the name of their stack if it has one. The variables of services need not be set. */
 export const parseNetworkTests = (
   files: readonly StackText[],
-  { env: shell, directory, readFile }: Required<Pick<StackOptions, "env" | "directory" | "readFile">>,
+  options: Required<Pick<StackOptions, "name" | "env" | "directory" | "readFile">> & EnvSources,
 ): { readonly stack: string; readonly tests: readonly NetworkTest[] } => {
-  const found = noFindings();
-  const env = withDotenv({ env: shell, directory, readFile });
+  const { directory, readFile } = options;
+  const found = noFindings(envFileOf(options));
+  const env = projectVariables(options, found);
   const root = loadStack(files, { env, directory, readFile, found });
+  const stack = options.name || env.COMPOSE_PROJECT_NAME || text(valueAt(root, "name"));
   throwIfFound(found);
-  return { stack: text(valueAt(root, "name")), tests: networkTestsIn(root.node) };
+  return { stack, tests: networkTestsIn(root.node, found.envFile) };
 };

@@ -2,13 +2,14 @@
 
 import type { Scalar } from "yaml";
 import type { Problem } from "#base/errors.ts";
+import type { Unset } from "#specs/stack/interpolate.ts";
 import type { Place } from "#specs/stack/place.ts";
 
 /** Tags of Compose: the value replaces that of earlier files (`!override`), or removes it (`!reset`). */
 type Tagged = { readonly tag?: "!override" | "!reset" };
 /**
  * `isNull`: the value is missing, `~` or `null`. Such a value is still a string if only a string makes sense.
- * `problem` and `unset` are set when the variables in the text are replaced (variables.ts).
+ * `problem` and `unset` say why the variables in the text could not be replaced (variables.ts). The text is then as written.
  */
 export type TextNode = Tagged & {
   readonly kind: "text";
@@ -18,7 +19,7 @@ export type TextNode = Tagged & {
   readonly style?: Scalar.Type;
   readonly problem?: Problem;
   /** The variables in the text that are not set. */
-  readonly unset?: readonly string[];
+  readonly unset?: readonly Unset[];
   /** The text as it was written, if a relative path in it was made absolute (paths.ts). */
   readonly relative?: string;
 };

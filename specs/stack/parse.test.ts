@@ -665,10 +665,10 @@ devices: ["/dev/sda:/dev/disk:r", { source: /dev/fuse }, { source: /dev/a, targe
 
   it("names images that have to be built as Compose does", () => {
     const text =
-      "services: { A: { build: ., image: $UNSET }, b: { build: b, image: mine }, c: { build: b, image: mine }, d: { image: i } }";
+      "services: { A: { build: ., image: '${UNSET:-}' }, b: { build: b, image: mine }, c: { build: b, image: mine }, d: { image: i } }";
     const { services, warnings } = parseStack(text, { name: "Shop" });
     expect(services.map(({ task }) => task!.container!.image)).to.deep.equal(["shop-a", "mine", "mine", "i"]);
-    expect(warnings).to.deep.equal(["Variables that are not set are empty: UNSET"]);
+    expect(warnings).to.deep.equal([]);
     expect(refusals("services: { a: {} }")).to.deep.equal(["services.a.image, line 1: is missing"]);
   });
 

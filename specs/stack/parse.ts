@@ -1,5 +1,5 @@
 // Converts Compose files to the specs of a stack. Unsupported keys are errors, which are reported together with their
-// paths and lines. Keys that Docker Swarm ignores cause a warning. Reference: Compose file version 3.
+// paths and lines. Harmless keys without an effect cause a warning. Reference: Compose file version 3.
 
 import { firstOf, type Issue, TswarmError, throwIfInvalid } from "#base/errors.ts";
 import type { NetworkSpec, ServiceSpec, SharedFileSpec } from "#proto/gen/types.ts";
@@ -8,13 +8,14 @@ import { checkServiceSpec } from "#specs/service.ts";
 import { withBackups } from "#specs/stack/backup.ts";
 import { bridgeWarnings, withSameNodeLabels } from "#specs/stack/bridges.ts";
 import { withReadLimit } from "#specs/stack/budget.ts";
+import { type EnvSources, envFileOf, projectVariables } from "#specs/stack/environment.ts";
 import { checkExtensions } from "#specs/stack/extensions/check.ts";
 import type { Variables } from "#specs/stack/interpolate.ts";
 import type { Keys } from "#specs/stack/key-set.ts";
 import { FILE } from "#specs/stack/keys.ts";
-import { loadStack, type StackText, withDotenv } from "#specs/stack/load.ts";
+import { loadStack, type StackText } from "#specs/stack/load.ts";
 import { locateInFile, type Places } from "#specs/stack/locate.ts";
-import { type Naming, stackName, withStackName } from "#specs/stack/name.ts";
+import { type Naming, namingWith, stackName, withStackName } from "#specs/stack/name.ts";
 import { stackNetwork } from "#specs/stack/network.ts";
 import type { Node } from "#specs/stack/node.ts";
 import { selectServices } from "#specs/stack/profiles.ts";
@@ -66,7 +67,7 @@ const knownKeys = ({ name, supported }: Keys<string>): string =>
  * Validates the specs as the managers do, after the problems of the file. Only checks that need the cluster state are
  * left to them.
  */
-const checkSpecs = (places: Places, networks: readonly NetworkSpec[], hint: string): void => {
+const checkSpecs = (places: Places, networks: readonly NetworkSpec[]): void => {
   let count = 0;
   const issuesOf = (field: string, check: () => unknown): readonly Issue[] => {
     if (count >= MAX_FOUND) return [];
@@ -84,17 +85,18 @@ const checkSpecs = (places: Places, networks: readonly NetworkSpec[], hint: stri
     ...networks.flatMap((spec, i) => issuesOf(`networks[${i}]`, () => checkNetworkSpec(spec))),
   ];
   if (issues.length === 0) return;
-  throwIfInvalid("The stack file", locateInFile(new TswarmError("invalid", "", { issues }), places).issues, hint);
+  throwIfInvalid("The stack file", locateInFile(new TswarmError("invalid", "", { issues }), places).issues);
 };
 
-export type StackOptions = Naming & {
-  /** Values for variables in the file and for `environment` keys without a value. */
-  readonly env?: Variables;
-  /** Reads a file that the stack file refers to. Throws if that is not possible. */
-  readonly readFile?: (path: string) => Buffer;
-  /** The active profiles. If there are none, those of the variable COMPOSE_PROFILES. */
-  readonly profiles?: readonly string[];
-};
+export type StackOptions = Naming &
+  EnvSources & {
+    /** Values for variables in the file and for `environment` keys without a value. */
+    readonly env?: Variables;
+    /** Reads a file that the stack file refers to. Throws if that is not possible. */
+    readonly readFile?: (path: string) => Buffer;
+    /** The active profiles. If there are none, those of the variable COMPOSE_PROFILES. */
+    readonly profiles?: readonly string[];
+  };
 
 const noFiles = (): never => {
   throw new Error("other files can't be read here");
@@ -118,7 +120,11 @@ const networksOf = (root: Value, stack: string): KeyedNetwork[] => {
 const listed = (what: string, names: ReadonlySet<string>): string[] =>
   names.size === 0 ? [] : [`${what}: ${firstOf([...names].sort(), "more", MAX_FOUND).join(", ")}`];
 
-const describeUnset = ({ unset }: Findings): string[] => listed("Variables that are not set are empty", unset);
+/** At the top, because later lines of the file may use them. */
+const linesToAdd = ({ unset, envFile }: Findings): string[] => {
+  const lines = [...unset.keys()].map((name) => `${name}=`);
+  return lines.length === 0 ? [] : [`Add these lines at the top of ${envFile}, each with its value:`, ...lines];
+};
 
 /** @param others the sources of the bind mounts that are not shipped */
 const describeHomePaths = (others: readonly Source[]): string[] => {
@@ -134,9 +140,9 @@ export const throwIfFound = (found: Findings): void => {
   const issues = [...found.issues.values()]
     .sort((a, b) => Number(a.file > b.file) - Number(a.file < b.file) || a.line - b.line)
     .map(({ issue }) => issue);
-  const hints = [...[...found.refusedIn].map(knownKeys), ...describeUnset(found)];
+  const hints = [...[...found.refusedIn].map(knownKeys), ...linesToAdd(found)];
   if (issues.length === MAX_FOUND) hints.unshift(`The check has stopped after ${MAX_FOUND} problems.`);
-  throwIfInvalid("The stack file", issues, hints.join("\n"));
+  throwIfInvalid("The stack file", [...found.unset.values(), ...issues], hints.join("\n"));
 };
 
 /** Merges stack files without replacing their variables. Only their structure is checked. */
@@ -144,10 +150,10 @@ export const mergeStackFiles = (files: readonly StackText[], options: StackOptio
   const { env: shell = {}, directory } = options;
   const readFile = withReadLimit(options.readFile ?? noFiles);
   const found = noFindings();
-  const env = withDotenv({ env: shell, directory, readFile });
+  const env = projectVariables({ ...options, env: shell, directory, readFile }, noFindings());
   const root = loadStack(files, { env, directory, readFile, found, keepsVariables: true });
   throwIfFound(found);
-  return { name: stackName(root, options), merged: root.node };
+  return { name: stackName(root, namingWith(options, env)), merged: root.node };
 };
 
 /** A stack whose relative bind mounts are still as in the file. What they become depends on the cluster. */
@@ -168,8 +174,10 @@ export type Draft = Pick<Stack, "name" | "env" | "directory"> & {
 export const draftStack = (texts: readonly StackText[], options: StackOptions): Draft => {
   const { env: shell = {}, directory, profiles = [] } = options;
   const readFile = withReadLimit(options.readFile ?? noFiles);
-  const found = noFindings();
-  const env = withStackName(withDotenv({ env: shell, directory, readFile }, found), texts, options, found.budget);
+  const found = noFindings(envFileOf(options));
+  const variables = projectVariables({ ...options, env: shell, directory, readFile }, found);
+  const naming = namingWith(options, variables);
+  const env = withStackName(variables, texts, naming, found.budget);
   const scope = { env, directory, readFile };
   const loaded = loadStack(texts, { ...scope, found });
   const active = profiles.length > 0 ? profiles : (env.COMPOSE_PROFILES ?? "").split(",").map((word) => word.trim());
@@ -177,7 +185,7 @@ export const draftStack = (texts: readonly StackText[], options: StackOptions): 
   const top = fields(root, FILE);
   // These warnings come first, because a long list is cut.
   checkExtensions(root);
-  const stack = stackName(root, options);
+  const stack = stackName(root, naming);
   const networks = networksOf(root, stack);
   const names = new Map(networks.map((network) => [network.key, network.name]));
   const volumes = new Map(entries(top.volumes).map(([key, at]) => [key, stackVolume(key, at, stack)]));
@@ -241,7 +249,7 @@ export const finishStack = (draft: Draft, project: Project, deployed = NOTHING):
     made.map(({ spec }) => spec!),
     serviceSpecs,
   );
-  checkSpecs(places, networkSpecs, describeUnset(found).join());
+  checkSpecs(places, networkSpecs);
   const fileSpecs = shared.map(({ spec }) => spec!);
   const byKind = Object.groupBy(fileSpecs, ({ secret }) => (secret ? "secrets" : "configs"));
   const ofNames = sameNameWarnings({ services: serviceSpecs, networks: networkSpecs, ...byKind });
@@ -253,7 +261,6 @@ export const finishStack = (draft: Draft, project: Project, deployed = NOTHING):
     shipments,
     warnings: [
       ...listed("Ignoring unsupported options", found.ignored),
-      ...describeUnset(found),
       ...firstOf([...ofNames, ...found.warnings], "more warnings"),
       ...describeHomePaths(sources.others),
       ...firstOf(shippingWarnings(shipments, sources.others, directory ?? "/"), "more warnings"),

@@ -14,6 +14,7 @@ import {
 } from "#specs/quantities.ts";
 import { Budget } from "#specs/stack/budget.ts";
 import { closestName } from "#specs/stack/closest.ts";
+import type { Unset } from "#specs/stack/interpolate.ts";
 import type { Keys } from "#specs/stack/key-set.ts";
 import type { Child } from "#specs/stack/node.ts";
 import { placeText } from "#specs/stack/place.ts";
@@ -27,18 +28,21 @@ export type Findings = {
   readonly ignored: Set<string>;
   /** The mappings that contain unknown keys without a similar known one. */
   readonly refusedIn: Set<Keys<string>>;
-  /** Variables that are not set, although a value of the file contains them. */
-  readonly unset: Set<string>;
+  /** The first use of each variable that is not set, by its name. */
+  readonly unset: Map<string, Issue>;
+  /** Where the user sets variables. */
+  readonly envFile: string;
   /** Other warnings. */
   readonly warnings: Set<string>;
 };
 
-export const noFindings = (): Findings => ({
+export const noFindings = (envFile = ".env"): Findings => ({
   budget: new Budget(),
   issues: new Map(),
   ignored: new Set(),
   refusedIn: new Set(),
-  unset: new Set(),
+  unset: new Map(),
+  envFile,
   warnings: new Set(),
 });
 
@@ -47,12 +51,18 @@ export type Value = Child & { readonly path: string; readonly found: Findings };
 /** Further problems are not collected. */
 export const MAX_FOUND = 100;
 
-/** Adds an issue for the value. */
+const fieldOf = (value: Value): string => (value.path === "" ? placeText(value) : `${value.path}, ${placeText(value)}`);
+
+export const addUnset = (at: Value, { name, ...problem }: Unset): void => {
+  at.found.unset.getOrInsert(name, { field: fieldOf(at), ...problem });
+};
+
+/** Adds an issue for the value. If it has variables that are not set, they are its only problem. */
 export const addIssue = (value: Value, reason: string, remedy: string): void => {
-  if (value.found.issues.has(value.path) || value.found.issues.size >= MAX_FOUND) return;
-  const { path, file, line } = value;
-  const field = path === "" ? placeText(value) : `${path}, ${placeText(value)}`;
-  value.found.issues.set(path, { file, line, issue: { field, reason, remedy } });
+  const { path, file, line, node, found } = value;
+  if (node.kind === "text" && node.unset) for (const variable of node.unset) addUnset(value, variable);
+  else if (!found.issues.has(path) && found.issues.size < MAX_FOUND)
+    found.issues.set(path, { file, line, issue: { field: fieldOf(value), reason, remedy } });
 };
 
 /** The item that a parser has made of a value, with its place. For a problem, adds an issue and returns none. */
@@ -164,7 +174,7 @@ export const text = (value: Value | undefined): string => {
   }
   const { text: written, problem, unset = [] } = value.node;
   if (problem !== undefined) addIssue(value, problem.reason, problem.remedy);
-  for (const name of unset) value.found.unset.add(name);
+  for (const variable of unset) addUnset(value, variable);
   return written;
 };
 

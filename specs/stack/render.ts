@@ -2,6 +2,7 @@
 import { Document, Pair, Scalar, YAMLMap, YAMLSeq } from "yaml";
 import type { Child, Node, TextNode } from "#specs/stack/node.ts";
 import { withRelativeMounts } from "#specs/stack/paths.ts";
+import { isUnresolved } from "#specs/stack/variables.ts";
 
 /** Texts that would be read as a missing value without quotes. */
 const NEEDS_QUOTES = /^(~|null|)$/i;
@@ -11,8 +12,11 @@ type Write = (text: string) => string;
 const escapeDollars: Write = (text) => text.replaceAll("$", "$$$$");
 const asWritten: Write = (text) => text;
 
-const scalar = ({ text, isNull, style }: TextNode, write: Write): Scalar => {
-  const result = new Scalar(isNull ? "~" : write(text));
+const scalar = (node: TextNode, write: Write): Scalar => {
+  const { text, isNull, style } = node;
+  // A value that only builds or tests use keeps its variables, so that they are still refused.
+  const written = isUnresolved(node) ? text : write(text);
+  const result = new Scalar(isNull ? "~" : written);
   if (!isNull && NEEDS_QUOTES.test(text)) result.type = "QUOTE_DOUBLE";
   else if (style !== undefined) result.type = style;
   return result;

@@ -4,9 +4,11 @@ import { type FileReference, SharedFileSpec } from "#proto/gen/types.ts";
 import { fileReference, parseMode, READ_BY_ALL } from "#specs/container/file-references.ts";
 import type { Placed, StackScope } from "#specs/settings/setting.ts";
 import { externalName } from "#specs/stack/external.ts";
+import { notSet } from "#specs/stack/interpolate.ts";
 import { SHARED_FILE, USED_FILE } from "#specs/stack/keys.ts";
 import {
   addIssue,
+  addUnset,
   count,
   fields,
   isNothing,
@@ -31,8 +33,9 @@ const readData = (value: Value, scope: Files): Buffer => {
   const nothing = Buffer.alloc(0);
   if (!isNothing(content)) return Buffer.from(text(content));
   if (!isNothing(environment)) {
-    const data = ownValue(scope.env, text(environment));
-    if (data === undefined) addIssue(environment, `variable ${text(environment)} is not set`, "Set it");
+    const name = text(environment);
+    const data = ownValue(scope.env, name);
+    if (data === undefined) addUnset(environment, { ...notSet(name), remedy: "Set it" });
     return Buffer.from(data ?? "");
   }
   if (isNothing(file)) {

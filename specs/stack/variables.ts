@@ -1,19 +1,22 @@
 // Replaces the variables in a stack file, before files are merged: `ports` of two files are compared by their values.
 import { ownValue } from "#base/own-value.ts";
-import { interpolate, type Variables } from "#specs/stack/interpolate.ts";
+import { interpolate, type Unset, type Variables } from "#specs/stack/interpolate.ts";
 import type { Child, Node, TextNode } from "#specs/stack/node.ts";
+
+export const isUnresolved = ({ problem, unset }: TextNode): boolean => problem !== undefined || unset !== undefined;
 
 const withValues = (node: TextNode, variables: Variables): TextNode => {
   if (!node.text.includes("$")) return node;
-  const unset: string[] = [];
+  const unset: Unset[] = [];
   let problem: TextNode["problem"];
   const text = interpolate(node.text, variables, {
     fail: (reason, remedy) => {
       problem ??= { reason, remedy };
     },
-    unset: (name) => unset.push(name),
+    unset: (variable) => unset.push(variable),
   });
-  return { ...node, ...(problem === undefined ? { text } : { problem }), ...(unset.length === 0 ? {} : { unset }) };
+  if (problem !== undefined) return { ...node, problem };
+  return unset.length > 0 ? { ...node, unset } : { ...node, text };
 };
 
 /**

@@ -4,24 +4,25 @@ import { Option } from "commander";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { FORMATS, type Format } from "#tsctl/net/report.ts";
 import { collect } from "#tsctl/output/list.ts";
-import { readLocalFile } from "#tsctl/read-limited.ts";
-import { folderOf, readStackFiles } from "#tsctl/stack/read.ts";
+import { envFileOption, openStack, type StackFileOptions } from "#tsctl/stack/read.ts";
 
-type Options = { readonly file: readonly string[]; readonly stack?: string; readonly format?: Format };
+type Options = Pick<StackFileOptions, "envFile"> & {
+  readonly file: readonly string[];
+  readonly stack?: string;
+  readonly format?: Format;
+};
 
-const run = async (cli: Cli, { file, stack, format = "table" }: Options): Promise<void> => {
+const run = async (cli: Cli, { file, stack = "", format = "table", ...options }: Options): Promise<void> => {
   const { parseNetworkTests } = await import("#specs/stack/network-tests.ts");
-  const files = await readStackFiles(cli, file);
-  const parsed = parseNetworkTests(files, { env: cli.env, directory: folderOf(file), readFile: readLocalFile });
+  const parsed = parseNetworkTests(...(await openStack(cli, { ...options, composeFile: file }, { name: stack })));
   const { runNetworkTests } = await import("#tsctl/net/run-tests.ts");
-  const results = await runNetworkTests(cli, parsed.tests, stack ?? parsed.stack);
+  const results = await runNetworkTests(cli, parsed.tests, parsed.stack);
   cli.out.write(FORMATS[format](results));
   if (results.some(({ ok }) => !ok)) cli.exit(1);
 };
 
 export const netTest: Verb = (noun, cli) =>
-  noun
-    .command("test")
+  envFileOption(noun.command("test"))
     .description("Check which connections the network allows, with the x-tests of a stack file")
     .requiredOption("-f, --file <file>", 'file with x-tests, "-" for standard input; several are merged', collect)
     .option("--stack <stack>", "stack whose names precede others (default: the name in the file)")

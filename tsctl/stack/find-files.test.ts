@@ -1,6 +1,6 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { expect } from "chai";
 import { findStackFiles } from "./find-files.ts";
 
@@ -31,6 +31,6 @@ describe("the stack files of a command without -c", () => {
 
   it("are those of COMPOSE_FILE if it is set", () => {
     create("compose.yaml");
-    expect(findStackFiles(folder, { COMPOSE_FILE: "a.yml:/b.yml" })).to.deep.equal([join(folder, "a.yml"), "/b.yml"]);
+    expect(findStackFiles(folder, { COMPOSE_FILE: "a.yml:/b.yml" })).to.deep.equal([resolve("a.yml"), "/b.yml"]);
   });
 });

@@ -1,6 +1,6 @@
 import { dirname, relative, resolve } from "node:path";
 import type { Command } from "commander";
-import { TswarmError } from "#base/errors.ts";
+import { fieldError, TswarmError } from "#base/errors.ts";
 import { decodeText } from "#base/text/decode-text.ts";
 import type { StackText } from "#specs/stack/load.ts";
 import type { Draft, Stack, StackOptions } from "#specs/stack/parse.ts";
@@ -8,61 +8,91 @@ import type { Deployed } from "#specs/stack/shipping/decide.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { collect } from "#tsctl/output/list.ts";
 import { readLocalFile } from "#tsctl/read-limited.ts";
-import { findStackFiles } from "#tsctl/stack/find-files.ts";
+import { existingFolder, findEnvFiles, findStackFiles } from "#tsctl/stack/find-files.ts";
 
-export type StackFileOptions = { composeFile?: readonly string[]; profile?: readonly string[] };
+export type StackFileOptions = {
+  readonly composeFile?: readonly string[];
+  readonly envFile?: readonly string[];
+  readonly profile?: readonly string[];
+  readonly projectDirectory?: string;
+};
 
-/** Adds the options for stack files, which `deploy` and `config` have in common. */
+export const envFileOption = (command: Command): Command =>
+  command.option("--env-file <file>", "read variables from this file instead of .env (repeatable)", collect);
+
+/** In Compose, `-f` names the file. As the format of `stack plan`, it would plan another one. */
+const refuseFileAsFormat = (command: Command): void => {
+  const { format = "" } = command.opts<{ format?: string }>();
+  if (/^[^{]*\.ya?ml$/.test(format)) throw fieldError("invalid", "-f", "it means --format", `Write -c ${format}`);
+};
+
+/** Adds the options for stack files, which `deploy`, `plan` and `config` have in common. */
 export const stackFileOptions = (command: Command): Command =>
-  command
+  envFileOption(command)
     .option(
       "-c, --compose-file <file>",
       'stack file, "-" for standard input; several are merged (default: compose.yaml)',
       collect,
     )
-    .option("--profile <name>", "also use services with this profile (repeatable)", collect);
+    .option("--profile <name>", "also use services with this profile (repeatable)", collect)
+    .option("--project-directory <folder>", "folder of .env and of relative paths (default: that of the first file)")
+    .hook("preAction", refuseFileAsFormat);
 
 /**
  * The folder to which paths in stack files are relative. As in Docker, it is that of the first file. Files from a pipe,
  * such as `-`, /dev/stdin and `<(envsubst < stack.yaml)`, have none. For these it is the current folder.
  */
-export const folderOf = ([first = "-"]: readonly string[]): string =>
+const folderOf = ([first = "-"]: readonly string[]): string =>
   first.startsWith("/dev/") ? resolve() : dirname(resolve(first));
 
-/** Reads the files of the option `-c`. Several have names, for messages. */
-export const readStackFiles = async (cli: Cli, paths: readonly string[]): Promise<StackText[]> => {
+/** Each file is read only once, because it may be a pipe. */
+const readTexts = async (cli: Cli, what: string, paths: readonly string[]): Promise<StackText[]> => {
   const files: StackText[] = [];
   for (const path of paths) {
     const read = cli.read(path).then(decodeText);
     const text = await read.catch((error: Error) => {
-      throw new TswarmError("not_found", `can't read the stack file ${path}: ${error.message}`);
+      throw new TswarmError("not_found", `can't read the ${what} ${path}: ${error.message}`);
     });
-    files.push({ name: paths.length === 1 ? "" : path, text });
+    files.push({ name: path, text });
   }
   return files;
 };
 
 type Naming = Pick<StackOptions, "name" | "needsName">;
 
-/** Without `-c`, the files and the name of the stack are those that Compose uses in the current folder. */
-const findProject = async (cli: Cli, { name }: Naming): Promise<Naming & { readonly paths: readonly string[] }> => {
-  const { withDotenv } = await import("#specs/stack/load.ts");
-  const here = withDotenv({ env: cli.env, directory: resolve(), readFile: readLocalFile });
-  const paths = findStackFiles(resolve(), here).map((path) => relative("", path));
+/** Without `-c`, the files are those that Compose would find from the folder. */
+const findProject = async (cli: Cli, start: string, envFiles: StackOptions["envFiles"]): Promise<string[]> => {
+  const { projectVariables } = await import("#specs/stack/environment.ts");
+  const { noFindings } = await import("#specs/stack/reader.ts");
+  const env = projectVariables({ env: cli.env, directory: start, envFiles, readFile: readLocalFile }, noFindings());
+  const paths = findStackFiles(start, env).map((path) => relative("", path));
   cli.err.write(`Using ${paths.join(", ")}\n`);
-  const env = withDotenv({ env: here, directory: folderOf(paths), readFile: readLocalFile });
-  return { paths, name: name || (env.COMPOSE_PROJECT_NAME ?? "") };
+  return paths;
 };
 
 /** Reads the stack files of a command. Returns them with the options for parsing them. */
 export const openStack = async (
   cli: Cli,
-  { composeFile, profile = [] }: StackFileOptions,
-  given: Naming,
-): Promise<[StackText[], StackOptions]> => {
-  const { paths, ...naming } = composeFile ? { ...given, paths: composeFile } : await findProject(cli, given);
-  const options = { ...naming, env: cli.env, directory: folderOf(paths), readFile: readLocalFile, profiles: profile };
-  return [await readStackFiles(cli, paths), options];
+  { composeFile, envFile, profile = [], projectDirectory }: StackFileOptions,
+  naming: Naming,
+): Promise<[StackText[], StackOptions & Required<Pick<StackOptions, "env" | "directory" | "readFile">>]> => {
+  const chosen = projectDirectory === undefined ? undefined : existingFolder(projectDirectory);
+  const envPaths = envFile ?? findEnvFiles(cli.env);
+  const envFiles = envPaths && (await readTexts(cli, "file of variables", envPaths));
+  const start = chosen ?? resolve();
+  const paths = composeFile ?? (await findProject(cli, start, envFiles));
+  const files = await readTexts(cli, "stack file", paths);
+  const options = {
+    ...naming,
+    ...(composeFile === undefined && { start, needsName: false }),
+    env: cli.env,
+    envFiles,
+    directory: chosen ?? folderOf(paths),
+    readFile: readLocalFile,
+    profiles: profile,
+  };
+  // Messages name the file only if there are several.
+  return [files.length === 1 ? [{ ...files[0]!, name: "" }] : files, options];
 };
 
 /** Reads and merges stack files and converts them to specs. Prints warnings to stderr. */
