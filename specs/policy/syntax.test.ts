@@ -62,7 +62,7 @@ describe("x-policy", () => {
 
   it("is never ignored silently", () => {
     for (const line of ["x-polcy: {}", "x-network-policy: {}", "deploy: { x-policy: {} }"])
-      expect(stackWith(line).warnings.join()).to.contain("is ignored");
+      expect(() => stackWith(line)).to.throw("Write x-policy");
     expect(() => stackWith("", "{ external: true, x-policy: { default: deny } }")).to.throw("external network");
   });
 });

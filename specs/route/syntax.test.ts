@@ -137,6 +137,6 @@ describe("x-ports", () => {
   }))
     it(`refuses ${written}`, () => expect(() => stack(written)).to.throw(message));
 
-  it("warns about the other extensions of Uncloud", () =>
-    expect(stack("a.org:80", "    x-caddy: Caddyfile").warnings.join()).to.contain("x-caddy is ignored"));
+  it("refuses the other extensions of Uncloud", () =>
+    expect(() => stack("a.org:80", "    x-caddy: Caddyfile")).to.throw("reads no Caddyfile"));
 });

@@ -8,27 +8,13 @@ import type { Scalar } from "./setting.ts";
 
 const KINDS = ["CMD", "CMD-SHELL", "NONE"];
 
-/** Many stack files have the command itself as a list. Docker accepts that, but does not check the container then. */
-const listedTest = (value: stack.Value): string[] => {
-  const words = stack.texts(value);
-  if (words[0] === undefined || KINDS.includes(words[0])) return words;
-  value.found.warnings.add(
-    `${value.path} is ignored as in Docker, because it begins with "${words[0]}". Begin the list with CMD`,
-  );
-  return ["NONE"];
-};
-
 /** In stack files, a command line for the shell or the list itself. */
 export const healthTest: Scalar<string[]> = {
   shape: "scalar",
   placeholder: "<command>",
   json: "texts",
   fromFlag: (_, __, written) => (written === "" ? [] : ["CMD-SHELL", written]),
-  fromStack: (value) => {
-    if (value.node.kind !== "text") return listedTest(value);
-    const line = stack.text(value);
-    return line === "" ? [] : ["CMD-SHELL", line];
-  },
+  fromStack: (value) => (value.node.kind === "text" ? ["CMD-SHELL", stack.text(value)] : stack.texts(value)),
   render: ([kind, ...words]) => {
     if (kind === "NONE") return "none";
     return kind === "CMD" ? joinCommand(words) : words.join(" ");

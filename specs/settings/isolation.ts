@@ -2,26 +2,27 @@
 
 import type { CodedText } from "#base/coded-text.ts";
 import type { Problem } from "#base/errors.ts";
+import { decodeText } from "#base/text/decode-text.ts";
 import { isNot } from "#proto/model/reasons.ts";
 import { checkDeviceRules } from "#specs/container/devices.ts";
 import { checkRuntimeAnnotations } from "#specs/container/runtime-annotations.ts";
-import { profileProblem, seccompValue } from "#specs/container/seccomp-profile.ts";
+import { isOwnProfile, profileOption, profileProblem, seccompValue } from "#specs/container/seccomp-profile.ts";
 import { USERNS_MODES } from "#specs/container/user-namespace.ts";
 import type { Issues } from "#specs/issues.ts";
 import { checkExposed } from "#specs/network/exposed-ports.ts";
-import { text as textOf } from "#specs/stack/reader.ts";
+import { addIssue, items, text as textOf, type Value } from "#specs/stack/reader.ts";
 import { mapping, texts } from "./lists.ts";
 import { count, size, text, toggle } from "./scalars.ts";
-import { type List, type Scalar, type Setting, setting } from "./setting.ts";
+import { type List, type Scalar, type Setting, type StackScope, setting } from "./setting.ts";
 
-/** In stack files, the namespaces of other services are ignored, because their tasks may be on other nodes. */
+/** Stack files can't name the namespaces of other services, because their tasks may be on other nodes. */
 const namespace: Scalar<string> = {
   ...text("<mode>"),
   fromStack: (written) => {
     const mode = textOf(written);
-    if (!/^(service|container):/.test(mode)) return mode;
-    written.found.ignored.add(`${written.path.split(".").at(-1)} ${mode}`);
-    return undefined;
+    if (/^(service|container):/.test(mode))
+      addIssue(written, "services can't share a namespace", "Remove it, and run both programs in one container");
+    return mode;
   },
 };
 
@@ -34,22 +35,10 @@ const mode =
     issues.check(isKnown, field, isNot(written, "a mode"), `Use ${choices.join(", ")}`);
   };
 
-const PODMAN_USERNS = /^(keep-id(:.+)?|nomap|private|(ns|container):.+)$/;
-
-/** Podman's other modes, and its options of "auto", are ignored with a warning. The check refuses the rest. */
 const userNamespace: Scalar<string> = {
   ...text("<mode>"),
   choices: USERNS_MODES,
-  fromStack: (written) => {
-    const mode = textOf(written);
-    if (mode.startsWith("auto:")) {
-      written.found.ignored.add(`userns_mode option ${mode.slice("auto:".length)}`);
-      return "auto";
-    }
-    if (!PODMAN_USERNS.test(mode)) return mode || undefined;
-    written.found.ignored.add(`userns_mode ${mode}`);
-    return undefined;
-  },
+  fromStack: (written) => textOf(written) || undefined,
 };
 
 const CPU_LIST = /^\d+(-\d+)?(,\d+(-\d+)?)*$/;
@@ -70,21 +59,22 @@ const securityProblem = (option: string): Problem<string | CodedText> | undefine
   return { reason: isNot(option, "supported"), remedy };
 };
 
-/** Own seccomp profiles, options that only Docker or Podman have, and what an unset variable leaves. */
-const IGNORED_SECURITY_OPT =
-  /^(seccomp|credentialspec|mask|unmask|proc-opts)[:=].|^writable-cgroups([:=]|$)|^([\w-]+[:=])?$/;
+/** Replaces the path of a seccomp profile by its content. */
+const withProfile = (at: Value, { readFile }: StackScope): string => {
+  const option = textOf(at);
+  const path = seccompValue(option);
+  if (path === undefined || !isOwnProfile(path)) return option;
+  try {
+    return profileOption(decodeText(readFile(path)));
+  } catch (error) {
+    addIssue(at, `can't read "${path}": ${(error as Error).message}`, "Create the file, or correct the path");
+    return option;
+  }
+};
 
-/** In stack files, some options are ignored with a warning. The check refuses unknown ones. */
 const securityOptions: List<string[], string> = {
   ...texts("<option>"),
-  fromStack: (written, scope) =>
-    texts("<option>")
-      .fromStack(written, scope)
-      .filter(({ item, at }) => {
-        if (SECURITY_OPT.test(item) || !IGNORED_SECURITY_OPT.test(item)) return true;
-        at!.found.ignored.add(`security_opt ${item}`);
-        return false;
-      }),
+  fromStack: (written, scope) => items(written).map((at) => ({ item: withProfile(at, scope), at })),
 };
 
 export const isolation: readonly Setting[] = [

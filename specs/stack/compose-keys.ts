@@ -1,11 +1,11 @@
 // Keys that only Docker Compose knows, and that change other settings: `network_mode`, `mac_address`, `platform`,
-// `runtime`, `use_api_socket` and `cpu_quota`.
+// `runtime`, `isolation`, `use_api_socket` and `cpu_quota`.
+import type { Problem } from "#base/errors.ts";
 import { Mount, NetworkAttachmentConfig } from "#proto/gen/types.ts";
 import { imageArchitecture } from "#proto/model/platforms.ts";
 import { quotaToNanoCpus } from "#specs/quantities.ts";
 import type { Placed } from "#specs/settings/setting.ts";
-import { closestName } from "#specs/stack/closest.ts";
-import { addIssue, count, flag, integer, text, type Value } from "#specs/stack/reader.ts";
+import { addIssue, count, flag, integer, isEmpty, text, type Value } from "#specs/stack/reader.ts";
 import type { LookUp } from "#specs/stack/service/service-keys.ts";
 import type { StackService } from "#specs/stack/service/stack-service.ts";
 
@@ -30,8 +30,28 @@ export const quotaCpus = (at: LookUp): number => {
   return quota <= 0 ? 0 : quotaToNanoCpus(quota, count(at("cpu_period"), 0));
 };
 
-/** Such as "service:vpn". */
-const OTHER_NETWORK = /^(?:service|container):/;
+/** Names for what all containers have. */
+const RUNTIMES = ["", "crun", "runc", "io.containerd.runc.v2"];
+
+const checkRuntime = (runtime: Value | undefined): void => {
+  if (RUNTIMES.includes(text(runtime))) return;
+  const remedy = text(runtime) === "nvidia" ? "Remove it, and write gpus: all" : "Remove it";
+  addIssue(runtime!, "all containers run with crun", remedy);
+};
+
+const networkModeProblem = (mode: string, networks: Value | undefined): Problem | undefined => {
+  if (/^(?:service|container):/.test(mode))
+    return {
+      reason: "services can't share a network namespace",
+      remedy: "Run both programs in one container. Or remove it, and the service makes its own connections",
+    };
+  if (mode !== "host" && mode !== "none")
+    return {
+      reason: `is "${mode}"`,
+      remedy: "Write host or none. Or remove it, and choose with `networks` whom the service reaches",
+    };
+  return isEmpty(networks) ? undefined : { reason: "conflicts with networks", remedy: "Remove one of them" };
+};
 
 /**
  * Applies the keys to the lists.
@@ -44,32 +64,27 @@ export const withComposeKeys = (
 ): StackService["lists"] => {
   const lists = new Map(given);
   lists.set(CONSTRAINTS, [...(given.get(CONSTRAINTS) ?? []), ...platformConstraint(at("platform"))]);
-  // Compose leaves out an empty server, as from an unset variable.
+  // Compose leaves out an empty server.
   lists.set(
     DNS,
     given.get(DNS)!.filter(({ item }) => item !== ""),
   );
-  const runtime = text(at("runtime"));
-  if (runtime !== "" && runtime !== "runc")
-    at("runtime")!.found.ignored.add(`runtime ${runtime}${runtime === "nvidia" ? " (for GPUs, write gpus: all)" : ""}`);
+  checkRuntime(at("runtime"));
+  if (!["", "default"].includes(text(at("isolation"))))
+    addIssue(at("isolation")!, "is only for containers of Windows", "Remove it");
   if (flag(at("use_api_socket"))) {
     const socket = Mount.fromPartial({ type: "bind", source: API_SOCKET, target: API_SOCKET });
     lists.set(MOUNTS, [...(given.get(MOUNTS) ?? []), { item: socket, at: at("use_api_socket") }]);
   }
   const mode = text(at("network_mode"));
-  if (mode === "host" || mode === "none") {
+  if (mode !== "") {
+    const problem = networkModeProblem(mode, at("networks"));
+    if (problem !== undefined) addIssue(at("network_mode")!, problem.reason, problem.remedy);
     lists.set(NETWORKS, [{ item: NetworkAttachmentConfig.fromPartial({ target: mode }), at: at("network_mode") }]);
     // Without a network of its own, the container has no ports to publish.
     if (given.get(PORTS)!.length > 0) at(PORTS)!.found.ignored.add("ports with network_mode");
     return lists.set(PORTS, []);
   }
-  if (OTHER_NETWORK.test(mode))
-    at("network_mode")!.found.warnings.add(
-      `Containers can't use the network of others (network_mode ${mode}). They have their own connections and localhost`,
-    );
-  else if (closestName(mode.toLowerCase(), ["none"]) !== undefined)
-    addIssue(at("network_mode")!, `is "${mode}"`, "Write none, or remove it");
-  else if (!["", "bridge", "default"].includes(mode)) at("network_mode")!.found.ignored.add("network_mode");
   const mac = text(at("mac_address"));
   const networks = given.get(NETWORKS) as Placed<NetworkAttachmentConfig>[];
   return lists.set(

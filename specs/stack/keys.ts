@@ -83,7 +83,7 @@ export const ROUTE = keys("x-ports", ROUTE_KEYS);
 export const ATTACHMENT = keys(
   "networks of a service",
   ["aliases", "ipv4_address", "ipv6_address", "mac_address", "interface_name", "gw_priority", "driver_opts"],
-  { ignored: ["link_local_ips", "priority"] },
+  { ignored: ["priority"], refused: { link_local_ips: "Remove it, and use ipv4_address or ipv6_address" } },
 );
 
 export const NETWORK = keys("a network", [

@@ -15,26 +15,16 @@ describe("values that restrict a service", () => {
     ["volumes: ['/a:/b:readonly']", "", /volumes\[0\].*:ro/s],
     ["volumes: ['/a:/b:or,z']", "", /is not a mount/],
     ["tmpfs: '/run:mdoe=700'", "", /mode=/],
-    ["network_mode: non", "", /network_mode.*Write none/s],
-    ["network_mode: None", "", /Write none/],
+    ["network_mode: non", "", /network_mode.*Write host or none/s],
+    ["network_mode: None", "", /Write host or none/],
     ["", bridge("bridge.enable_ic"), /Known are.*enable_icc/],
   ] as const)
     it(`are refused if misspelled: ${service}${network}`, () => expect(() => parse(service, network)).to.throw(error));
 
   for (const [service, network] of [
-    ["userns_mode: keep-id", ""],
-    ["userns_mode: 'keep-id:uid=1000'", ""],
-    ["userns_mode: 'auto:size=1024'", ""],
-    ["security_opt: [unmask=ALL]", ""],
-    ["volumes: ['/a:/b:ro,U,noexec']", ""],
-    ["tmpfs: '/run:defaults,mode=700'", ""],
-    ["volumes: ['/a:/b:relatime,nofail,cache,delegate']", ""],
-    ["tmpfs: '/run:nr_inodes=1M,mode=0,lazytime,nodiratime'", ""],
-    ["security_opt: ['apparmor:', 'seccomp=']", ""],
     ["", bridge("bridge.enable_ipv6")],
-    ["", bridge("bridge.enable_ip6_masquerade")],
-    ["", bridge("bridge.host_binding_ipv6")],
-    ["network_mode: slirp4netns", ""],
+    ["", "driver_opts: { com.docker.network.bridge.enable_icc: 'true', com.docker.network.bridge.name: br0 }"],
+    ["", "driver_opts: { com.docker.network.bridge.host_binding_ipv4: 0.0.0.0 }"],
     ["", bridge("driver.overlay.vxlanid_list")],
   ] as const)
     it(`are ignored if other programs know them: ${service}${network}`, () =>

@@ -49,11 +49,6 @@ describe("networks of a stack file", () => {
     });
   });
 
-  it("have driver overlay instead of a plugin, and ignore the options of plugins", () => {
-    const plugin = "{ driver: 'weaveworks/net-plugin:2.5', driver_opts: { works.weave.multicast: on } }";
-    expect(parse(plugin)).to.deep.include({ driver: "overlay", options: {} });
-  });
-
   it("are encrypted if they have the option, whatever its value is, as in Docker", () => {
     const read = (value: string) => {
       const yaml = `services: { a: { image: i, networks: [n] } }\nnetworks: { n: { driver_opts: { encrypted: ${value} } } }`;

@@ -1,5 +1,6 @@
 // Reads an entry of `networks:`, which describes a network of the stack or names an existing one.
 
+import { ownValue } from "#base/own-value.ts";
 import { SHORT_OPTIONS } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { ENCRYPTED } from "#net/model/option-values.ts";
@@ -47,9 +48,13 @@ const ipam = (value: Value | undefined) => {
 /** An option of Docker that means the same as the key `enable_ipv6`. */
 const ENABLE_IPV6 = "com.docker.network.enable_ipv6";
 
+/** Options of bridges that limit who reaches whom, or choose the source address, with other values than their defaults. */
+const RESTRICTING =
+  /(icc|masquerade)=(?!(1|t|true)$)|host.(binding.)?ipv[46]=(?!(0\.0\.0\.0|::)$)|gateway.mode.ipv[46]=(?!nat$)|inhibit_ipv4=(?!(0|f|false)$)/i;
+
 /**
- * Reads `driver_opts`. As in Docker, options that the driver does not have are ignored, such as a bridge's on an overlay.
- * Typing errors are refused later.
+ * Reads `driver_opts`. As in Docker, options that the driver does not have are ignored, unless they restrict the network: in
+ * Compose, a network without a driver is a bridge. Typing errors are refused later.
  */
 const driverOptions = (value: Value | undefined, driver: string): Record<string, string> => {
   const known = driverProperties(driver).options ?? {};
@@ -59,7 +64,13 @@ const driverOptions = (value: Value | undefined, driver: string): Record<string,
       ? !isMisspelled(name, Object.keys(known))
       : isUnlike(name, [...Object.keys(known), ...Object.keys(SHORT_OPTIONS)]));
   const given = Object.entries(pairs(value)).filter(([name]) => name !== ENABLE_IPV6);
-  for (const [name] of given) if (isForeign(name)) value!.found.ignored.add(name);
+  for (const [name, written] of given.filter(([name]) => isForeign(name))) {
+    const remedy = ownValue(driverProperties("bridge").options, ownValue(SHORT_OPTIONS, name) ?? name)
+      ? "Write driver: bridge, or remove the option"
+      : "Remove it";
+    if (!RESTRICTING.test(`${name}=${written}`)) value!.found.ignored.add(name);
+    else addIssue(valueAt(value, name) ?? value!, `driver ${driver} has no such option`, remedy);
+  }
   const options = Object.fromEntries(given.filter(([name]) => !isForeign(name)));
   if (/^(0|f|false|no|off)$/i.test(options[ENCRYPTED] ?? "")) {
     // Docker only looks whether the option exists.
@@ -83,14 +94,6 @@ const isMisspelled = (name: string, known: readonly string[]): boolean => {
 const isUnlike = (name: string, known: readonly string[]): boolean =>
   closestName(name.split("@", 1)[0]!, known) === undefined;
 
-/** Plugins such as weaveworks/net-plugin:latest_release connect the nodes, as an overlay does. */
-const driverOf = (key: string, value: Value | undefined): string => {
-  const written = text(value) || "overlay";
-  if (!/[/:]/.test(written)) return written;
-  value!.found.warnings.add(`Network ${key} has driver overlay, because there are no plugins such as ${written}`);
-  return "overlay";
-};
-
 /** `value` is undefined for the default network if the file does not describe it. */
 export const stackNetwork = (key: string, value: Value | undefined, stack: string): StackNetwork => {
   const given = fields(value, NETWORK);
@@ -104,7 +107,7 @@ export const stackNetwork = (key: string, value: Value | undefined, stack: strin
     return { name: external, spec: undefined };
   }
   const name = text(given.name) || `${stack}_${key}`;
-  const driver = driverOf(key, given.driver);
+  const driver = text(given.driver) || "overlay";
   const addresses = ipam(given.ipam);
   const wantsIpv6 =
     addresses.ipam.some(({ subnet }) => subnet.includes(":")) ||

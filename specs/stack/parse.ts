@@ -183,7 +183,6 @@ export const draftStack = (texts: readonly StackText[], options: StackOptions): 
   const active = profiles.length > 0 ? profiles : (env.COMPOSE_PROFILES ?? "").split(",").map((word) => word.trim());
   const root = selectServices(loaded, active);
   const top = fields(root, FILE);
-  // These warnings come first, because a long list is cut.
   checkExtensions(root);
   const stack = stackName(root, naming);
   const networks = networksOf(root, stack);

@@ -1,4 +1,5 @@
 // Converts the relative paths in a stack file to absolute ones, because files from several folders can be merged.
+import { isOwnProfile, seccompValue } from "#specs/container/seccomp-profile.ts";
 import type { Variables } from "#specs/stack/interpolate.ts";
 import type { Child, Node } from "#specs/stack/node.ts";
 
@@ -86,6 +87,10 @@ export const withAbsolutePaths = (root: Node, folder: Folder): Node => {
     const type = node.entries.get("type")?.node;
     return changeNodes(node, ["source"], type?.kind === "text" && type.text === "bind" ? bindSource : source);
   };
+  const profile = inText((text) => {
+    const path = seccompValue(text);
+    return path !== undefined && isOwnProfile(path) ? `seccomp=${pathOf(path)}` : text;
+  });
   const places: readonly [string, Change][] = [
     ["services.*.build", context],
     ["services.*.build.context", context],
@@ -95,6 +100,7 @@ export const withAbsolutePaths = (root: Node, folder: Folder): Node => {
     ["services.*.env_file.*.path", file],
     ["services.*.label_file", file],
     ["services.*.label_file.*", file],
+    ["services.*.security_opt.*", profile],
     ["volumes.*.driver_opts.device", source],
     ["secrets.*.file", file],
     ["configs.*.file", file],

@@ -102,7 +102,7 @@ export const isNothing = (v: Value | undefined): v is undefined =>
 export const isBlank = ({ node }: Value): boolean => node.kind === "text" && (node.isNull || node.text.trim() === "");
 
 /** Whether there is no value, or an empty list or mapping. */
-const isEmpty = (value: Value): boolean =>
+export const isEmpty = (value: Value | undefined): boolean =>
   isNothing(value) ||
   (value.node.kind === "list" && value.node.items.length === 0) ||
   (value.node.kind === "mapping" && value.node.entries.size === 0);
@@ -144,7 +144,7 @@ export const fields = <K extends string>(mapping: Value | undefined, keys: Keys<
   const found: Partial<Record<K, Value>> = {};
   for (const [key, value] of entries(mapping)) {
     if (Object.hasOwn(keys.supported, key)) found[key as K] = value;
-    else if (key.startsWith("x-") || (isEmpty(value) && isUnsupported(key, keys))) continue;
+    else if (key.startsWith("x-") || ((isEmpty(value) || isBlank(value)) && isUnsupported(key, keys))) continue;
     else if (keys.ignored?.includes(key)) value.found.ignored.add(key);
     else refuse(value, key, keys);
   }
@@ -198,8 +198,16 @@ export const FLAGS: Readonly<Record<string, boolean>> = {
   off: false,
 };
 
+/** The text of a number, boolean or address. Compose refuses an empty one, which would remove a limit. Extensions have their own rules. */
+export const filledText = (value: Value | undefined): string => {
+  const written = text(value);
+  if (written === "" && !isNothing(value) && !/(^|\.)x-/.test(value.path))
+    addIssue(value, "is empty", "Give it a value, or remove it");
+  return written;
+};
+
 export const flag = (value: Value | undefined): boolean => {
-  const given = text(value);
+  const given = filledText(value);
   if (value === undefined || given === "") return false;
   const isOn = ownValue(FLAGS, given.toLowerCase());
   if (isOn === undefined) addIssue(value, `is "${given}", not true or false`, "Write true or false");
@@ -211,7 +219,7 @@ const YAML_NUMBER = /^(?:\+?[1-9][\d_]*(?:\.\d*)?(?:e\+?\d+)?|0x[\da-f]+)$/i;
 
 /** The text of a value, in plain digits if it is a whole number. */
 const numberText = (value: Value | undefined): string => {
-  const written = text(value);
+  const written = filledText(value);
   const number = YAML_NUMBER.test(written) ? Number(written.replaceAll("_", "")) : Number.NaN;
   return Number.isSafeInteger(number) ? String(number) : written;
 };

@@ -84,6 +84,9 @@ export const fileMode = (value: Value | undefined, most = 0o777): number | undef
   return undefined;
 };
 
+/** In Compose it is a string, which may be empty. */
+const ownerId = (value: Value | undefined): number => (text(value) === "" ? 0 : count(value, 0));
+
 /** Reads the list of a service. An entry is a key of the file, or a mapping. */
 export const usedFiles =
   (kind: "secrets" | "configs") =>
@@ -98,8 +101,8 @@ export const usedFiles =
       const item = {
         ...fileReference(name ?? key),
         target: text(given.target).replace(/^(\.\/)+/, "") || key,
-        uid: count(given.uid, 0),
-        gid: count(given.gid, 0),
+        uid: ownerId(given.uid),
+        gid: ownerId(given.gid),
         mode: fileMode(given.mode) ?? READ_BY_ALL,
         signal: text(given["x-signal"]),
       };

@@ -20,7 +20,7 @@ export const unlessSwitchedOff = (value: Value | undefined): Value | undefined =
   if (node.kind !== "text" || node.problem !== undefined) return value;
   const key = path.slice(path.lastIndexOf(".") + 1);
   if (key === "x-request-log" && node.text === "off") return value;
-  // Empty values have a warning of their own.
+  // extensions/check.ts reports empty values.
   if (WITH_OPTIONS.includes(key)) return isFalse(value) || isBlank(value) ? undefined : value;
   return isFalse(value) && WITH_TEXT.includes(key) ? undefined : value;
 };

@@ -7,7 +7,7 @@ import { driverProblem } from "#specs/container/volume-options.ts";
 import { externalName } from "#specs/stack/external.ts";
 import { VOLUME } from "#specs/stack/keys.ts";
 import { stackBackup } from "#specs/stack/read-backup.ts";
-import { addIssue, fields, pairs, text, type Value } from "#specs/stack/reader.ts";
+import { addIssue, fields, pairs, text, type Value, valueAt } from "#specs/stack/reader.ts";
 
 /** `name`: the name on the nodes. The volume is created on each node where a task uses it. */
 export type StackVolume = Pick<Mount, "driverOpts" | "labels"> & {
@@ -29,8 +29,8 @@ export const stackVolume = (key: string, value: Value | undefined, stack: string
     return { name: external, driverOpts: {}, labels: {}, backup: stackBackup(external, given["x-backup"]) };
   const name = text(given.name) || `${stack}_${key}`;
   const { size, ...driverOpts } = pairs(given.driver_opts);
-  // In Docker it needs a filesystem with quotas.
-  if (size !== undefined) value!.found.ignored.add("size of volumes");
+  if (size !== undefined)
+    addIssue(valueAt(given.driver_opts, "size") ?? given.driver_opts!, "volumes have no limit of size", "Remove it");
   const backup = stackBackup(name, given["x-backup"]);
   const isOnNode = isLocalVolume(Mount.fromPartial({ type: "volume", source: name, driverOpts }));
   if (backup !== undefined && !backup.isExcluded && !isOnNode)

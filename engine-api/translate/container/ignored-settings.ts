@@ -1,5 +1,6 @@
-// Settings that are accepted, because Docker's clients and files have them, but have no effect. Each causes a warning.
+// Settings that Docker's clients and files have, but that have no effect. Each causes a warning, or is refused in a service.
 
+import { throwIfInvalid } from "#base/errors.ts";
 import type { Fields } from "#engine-api/translate/fields.ts";
 import { isEmpty } from "#engine-api/translate/omit-empty.ts";
 import { SETTINGS } from "#specs/settings/table.ts";
@@ -49,13 +50,18 @@ const SERVICE: readonly Ignored[] = [
   ["TaskTemplate.NetworkAttachmentSpec", "services only run containers"],
   ["TaskTemplate.Resources.SwapBytes", "it is newer than API 1.44", () => true],
   ["TaskTemplate.Resources.MemorySwappiness", "it is newer than API 1.44", (value) => value !== -1],
-  [`${SPEC}.Isolation`, ONLY_WINDOWS, except("default")],
-  [`${SPEC}.Configs[].Runtime`, ONLY_WINDOWS, () => true],
   [`${SPEC}.Mounts[].Consistency`, CONSISTENT, except("default", "consistent")],
-  ...["Config", "File", "Registry"].map((name): Ignored => [`${SPEC}.Privileges.CredentialSpec.${name}`, ONLY_WINDOWS]),
   ...["User", "Role", "Type", "Level"].map(
     (name): Ignored => [`${SPEC}.Privileges.SELinuxContext.${name}`, NO_SELINUX],
   ),
+];
+
+/** Without these, a service would lose its isolation or its identity. Stack files can't have them either. */
+const REFUSED_IN_SERVICE: readonly Ignored[] = [
+  [`${SPEC}.Isolation`, ONLY_WINDOWS, except("default")],
+  ...["Config", "File", "Registry"].map((name): Ignored => [`${SPEC}.Privileges.CredentialSpec.${name}`, ONLY_WINDOWS]),
+  [`${SPEC}.Configs[].Runtime`, ONLY_WINDOWS, () => true],
+  [`${SPEC}.Hosts`, 'lines have the form "ADDRESS NAME"', hasItem(/^\S+$/)],
 ];
 
 /** A field has an effect as soon as it has a row in the table of settings. */
@@ -63,9 +69,8 @@ const WITH_ROWS = new Set(SETTINGS.flatMap(({ api }) => [api?.container, api?.ta
 
 const noEffect = (what: string, reason: string): string => `${what} has no effect: ${reason}`;
 
-const warningsOf = (body: Fields, table: readonly Ignored[]): string[] =>
+const foundIn = (body: Fields, table: readonly Ignored[]): { field: string; reason: string }[] =>
   table.flatMap(([path, reason, applies = isSet]) => {
-    if (WITH_ROWS.has(path)) return [];
     const names = path.split(".");
     const last = names.pop()!;
     let parents = [body];
@@ -74,8 +79,13 @@ const warningsOf = (body: Fields, table: readonly Ignored[]): string[] =>
         name.endsWith("[]") ? parent.objects(name.slice(0, -2)) : parent.object(name),
       );
     const parent = parents.find((each) => each.has(last) && applies(each.value(last)));
-    return parent === undefined ? [] : [noEffect(parent.path(last), reason)];
+    return parent === undefined ? [] : [{ field: parent.path(last), reason }];
   });
+
+const warningsOf = (body: Fields, table: readonly Ignored[]): string[] => {
+  const withoutRows = table.filter(([path]) => !WITH_ROWS.has(path));
+  return foundIn(body, withoutRows).map(({ field, reason }) => noEffect(field, reason));
+};
 
 /** The warnings for the body of `POST /containers/create`. */
 export const createWarnings = (body: Fields, hasAppArmor = false): string[] => {
@@ -102,16 +112,11 @@ export const updateWarnings = (body: Fields): string[] => {
   return warningsOf(body, hasPolicy ? UPDATE : [...UPDATE, retries]);
 };
 
-/** The warnings for the body of a request that creates or updates a service. */
-export const serviceWarnings = (body: Fields): string[] => {
-  const warnings = warningsOf(body, SERVICE);
-  const host = body
-    .object("TaskTemplate")
-    .object("ContainerSpec")
-    .texts("Hosts")
-    .find((line) => !/\s/.test(line));
-  if (host !== undefined) warnings.push(noEffect(`"${host}" in ${SPEC}.Hosts`, 'lines have the form "ADDRESS NAME"'));
-  return warnings;
+/** Checks the body of a request that creates or updates a service. Returns its warnings, or throws `invalid`. */
+export const checkServiceBody = (body: Fields): string[] => {
+  const issues = foundIn(body, REFUSED_IN_SERVICE).map((found) => ({ ...found, remedy: "Correct or remove it" }));
+  throwIfInvalid("The service", issues);
+  return warningsOf(body, SERVICE);
 };
 
 /** The warnings for the body of `POST /networks/create`. @param scope that of the new network */

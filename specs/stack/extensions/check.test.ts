@@ -17,7 +17,7 @@ describe("misplaced and misspelled keys", () => {
     ["x-routes: []", "", "x-ports,"],
     ["x-userns: auto", "", "userns_mode,"],
   ] as const)
-    it(`warn about ${service}${top}`, () => expect(warningsOf(service, top)).to.contain(`is ignored. Write ${key}`));
+    it(`are refused: ${service}${top}`, () => expect(() => warningsOf(service, top)).to.throw(`ignored. Write ${key}`));
 
   it("don't include anchors, labels and the keys of other programs", () => {
     expect(warningsOf("x-policy: *p", "x-policy: &p { allow_from: [] }")).to.equal("");

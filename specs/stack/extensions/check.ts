@@ -1,8 +1,8 @@
 // Unknown `x-` keys are skipped, and empty values mean the default. So a slip would silently leave a service open, or a volume
-// without backups. These are warnings, because other tools may use the same keys.
+// without backups. Such slips are refused.
 
 import { ownValue } from "#base/own-value.ts";
-import { entries, FLAGS, isBlank, items, type Value } from "#specs/stack/reader.ts";
+import { addIssue, entries, FLAGS, isBlank, items, type Value } from "#specs/stack/reader.ts";
 import { meantKey } from "./meant-key.ts";
 import { EXTENSIONS, type Extension, pathBelow } from "./table.ts";
 
@@ -25,21 +25,23 @@ const RISKS: readonly (readonly [path: RegExp, effect: string])[] = [
 
 const keysOf = (value: Value): [string, Value][] => (value.node.kind === "mapping" ? entries(value) : []);
 
-const warnOfBlank = (at: Value, path: string): void => {
-  const effect = RISKS.find(([pattern]) => pattern.test(path))?.[1] ?? "the default applies";
-  at.found.warnings.add(`${at.path} is empty, so ${effect}. Give it a value, or remove it`);
+const checkBlank = (at: Value, path: string): void => {
+  const risk = RISKS.find(([pattern]) => pattern.test(path))?.[1];
+  const remedy = "Give it a value, or remove it";
+  if (risk !== undefined) addIssue(at, `is empty, so ${risk}`, remedy);
+  else at.found.warnings.add(`${at.path} is empty, so the default applies. ${remedy}`);
 };
 
-const warnIfSimilar = (key: string, at: Value, near: readonly Extension[]): void => {
+const refuseIfSimilar = (key: string, at: Value, near: readonly Extension[]): void => {
   const isOff = at.node.kind === "text" && ownValue(FLAGS, at.node.text.toLowerCase()) === false;
   const subkeys = keysOf(at).map(([subkey]) => subkey);
   const meant = isOff ? undefined : meantKey(key, subkeys, near);
-  if (meant !== undefined) at.found.warnings.add(`${at.path} is ignored. Write ${meant}`);
+  if (meant !== undefined) addIssue(at, "would be ignored", `Write ${meant}. If the key is your own, rename it`);
 };
 
 /** @param around the extension of which the value is a part */
 const checkValue = (value: Value, path: string, around: Extension | undefined): void => {
-  if (around !== undefined && isBlank(value)) warnOfBlank(value, path);
+  if (around !== undefined && isBlank(value)) checkBlank(value, path);
   else if (value.node.kind === "list") for (const item of items(value)) checkValue(item, path, around);
   else if (NAMED.test(path)) checkObjects(value, path);
   else checkMapping(value, path, around);
@@ -49,7 +51,7 @@ const checkValue = (value: Value, path: string, around: Extension | undefined): 
 const checkObjects = (objects: Value, path: string): void => {
   for (const [name, at] of keysOf(objects)) {
     if (BY_PATH.has(`${path}.*.${name}`) && !at.definesAnchor)
-      at.found.warnings.add(`${at.path} is one of the ${path}, and no setting. Indent it further`);
+      addIssue(at, `is one of the ${path}, and no setting`, "Indent it further");
     checkValue(at, `${path}.*`, undefined);
   }
 };
@@ -62,9 +64,9 @@ const checkMapping = (mapping: Value, path: string, around: Extension | undefine
     const extension = BY_PATH.get(below);
     if (DATA.test(key)) continue;
     if (extension !== undefined || !key.startsWith("x-")) checkValue(at, below, extension ?? around);
-    else if (path !== "" || !at.definesAnchor) warnIfSimilar(key, at, around ? [around] : beside);
+    else if (path !== "" || !at.definesAnchor) refuseIfSimilar(key, at, around ? [around] : beside);
   }
 };
 
-/** Warns of our `x-` keys and their subkeys if they are misplaced, misspelled or empty. */
+/** Refuses our `x-` keys and their subkeys if they are misplaced, misspelled, or empty at a risk. */
 export const checkExtensions = (root: Value): void => checkMapping(root, "", undefined);

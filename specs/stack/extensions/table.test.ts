@@ -60,7 +60,11 @@ const answerTo = (paths, value) => {
     const keys = path.replaceAll("*", "a").split(".");
     keys.slice(0, -1).reduce((outer, key) => unwrap(outer[key]), file)[keys.at(-1)] = value;
   }
-  const asPaths = (text) => text.replaceAll("[0]", "").replace(/\.a\b/g, ".*");
+  const asPaths = (text) =>
+    text
+      .replaceAll("[0]", "")
+      .replace(/\.a\b/g, ".*")
+      .replace(/, line 1, column \d+/g, "");
   try {
     const { warnings, merged } = parseStack(JSON.stringify(file), { name: "s", env: { EMPTY: "" } });
     return asPaths([...warnings, ...networkTestWarnings(merged)].join("\n"));
@@ -72,7 +76,7 @@ const answerTo = (paths, value) => {
 
 const expectIgnored = (paths, remedy = "") => {
   const answer = answerTo(paths, "1");
-  for (const path of paths) expect(answer).to.include(`${path} is ignored. Write ${remedy}`);
+  for (const path of paths) expect(answer).to.include(`${path}: would be ignored. Write ${remedy}`);
 };
 
 describe("the table of extensions", () => {
@@ -95,15 +99,15 @@ describe("the table of extensions", () => {
     describe(path, () => {
       const optionPaths = options.map((option) => `${path}.${option}`);
 
-      it("gets a warning at every other level", () => {
+      it("is refused at every other level", () => {
         const wrong = LEVELS.map((level) => pathBelow(level, key)).filter(
           (other) => !EXTENSIONS.some((each) => each.path === other),
         );
-        // Only 20 warnings are shown.
+        // Only 20 problems are shown.
         while (wrong.length > 0) expectIgnored(wrong.splice(0, 20));
       });
 
-      it("gets a warning if it is misspelled", () => {
+      it("is refused if it is misspelled", () => {
         const slips = [`${path}s`, path.slice(0, -1), path.replace(/(.)(.)$/, "$2$1")];
         const variants = [`x-${key.slice(2).toUpperCase()}`, `x-tswarm-${key.slice(2)}`];
         expectIgnored([...slips.filter((slip) => slip !== path), ...variants.map((to) => path.replace(key, to))], key);
@@ -127,9 +131,11 @@ describe("the table of extensions", () => {
         });
     });
 
-  it("says what an empty value risks, and accepts it", () => {
-    expect(answerTo(["volumes.*.x-backup.keep.daily"], "$EMPTY")).to.match(/^volumes.*this rule keeps no snapshot/);
-    expect(answerTo(["services.*.x-canary.promote"], null)).to.match(/^services.*promoted automatically/);
+  it("says what an empty value risks, and refuses it", () => {
+    expect(answerTo(["volumes.*.x-backup.keep.daily"], "$EMPTY")).to.match(
+      /^refused: volumes.*this rule keeps no snapshot/,
+    );
+    expect(answerTo(["services.*.x-canary.promote"], null)).to.match(/^refused: services.*promoted automatically/);
   });
 
   it("notices too little indentation", () => {

@@ -1,16 +1,10 @@
 // Reads `volumes:` and `tmpfs:` of a service, in the short and the long syntax of Compose.
 
+import type { Problem } from "#base/errors.ts";
 import { Mount } from "#proto/gen/types.ts";
 import { RECURSIVE_MODES, recursiveMode } from "#specs/container/bind-mounts.ts";
-import {
-  areTmpfsOptions,
-  MOUNT_TYPES,
-  PROPAGATIONS,
-  parseShortMount,
-  parseTmpfs,
-} from "#specs/container/mount-text.ts";
+import { MOUNT_TYPES, PROPAGATIONS, parseShortMount, parseTmpfs } from "#specs/container/mount-text.ts";
 import type { Placed, StackScope } from "#specs/settings/setting.ts";
-import { closestName } from "#specs/stack/closest.ts";
 import { BIND, MOUNT, MOUNTED_IMAGE, MOUNTED_VOLUME, TMPFS } from "#specs/stack/keys.ts";
 import { lastOfEach } from "#specs/stack/lists.ts";
 import {
@@ -78,31 +72,11 @@ const named = ({ item, at }: Placed<Mount>, { volumes: defined }: StackScope): P
   return { item, at };
 };
 
-/** Options that restrict a mount. Their misspellings are not ignored like other unknown options, but refused. */
-const RESTRICTING = ["readonly", "nocopy", "size", "mode"];
-
-const isMisspelled = (option: string): boolean => {
-  const name = option.split("=", 1)[0]!;
-  return (
-    /^(or|r|readonly)$/i.test(option) || (!RESTRICTING.includes(name) && closestName(name, RESTRICTING) !== undefined)
-  );
-};
-
-const isMountOption = (option: string): boolean =>
-  /^(ro|rw|nocopy|z|cached|delegated|consistent|r?(private|shared|slave))$/i.test(option);
-const isTmpfsOption = (option: string): boolean => /^(size=.*|ro|rw)$/.test(option) || areTmpfsOptions(option);
-
-/** The short syntax without options that have no effect here, such as `huge=always`. */
-const withoutIgnored = (at: Value, pattern: RegExp, isKnown: (option: string) => boolean): string => {
-  const written = text(at);
-  const [, start, options] = pattern.exec(written) ?? [];
-  if (start === undefined || options === undefined) return written;
-  const [known = [], others = []] = [true, false].map((wanted) =>
-    options.split(",").filter((option) => (isKnown(option) || isMisspelled(option)) === wanted),
-  );
-  for (const option of others) at.found.ignored.add(`mount option ${option}`);
-  return [start, ...(known.length === 0 ? [] : [known.join(",")])].join(":");
-};
+/** An empty source, as from `${DATA:-}:/data`, would become a volume without a name. Compose refuses it too. */
+const shortMount = (written: string): Mount | Problem =>
+  written.startsWith(":")
+    ? { reason: `"${written}" has an empty source`, remedy: "Write a volume or a path before the colon" }
+    : parseShortMount(written);
 
 /** The source of a mount as it is written, if it is relative to the file or to the home directory. */
 export const writtenSource = (mount: Value): string | undefined => {
@@ -112,9 +86,7 @@ export const writtenSource = (mount: Value): string | undefined => {
 
 export const volumes = (value: Value | undefined, scope: StackScope): Placed<Mount>[] => {
   const mounts = items(value).flatMap((at) =>
-    at.node.kind === "mapping"
-      ? [{ item: longMount(at), at }]
-      : placedItem(at, parseShortMount(withoutIgnored(at, /^([^:]*:[^:]*):([A-Za-z,]+)$/, isMountOption))),
+    at.node.kind === "mapping" ? [{ item: longMount(at), at }] : placedItem(at, shortMount(text(at))),
   );
   return lastOfEach(
     mounts.map((mount) => named(mount, scope)),
@@ -124,6 +96,6 @@ export const volumes = (value: Value | undefined, scope: StackScope): Placed<Mou
 
 export const tmpfsMounts = (v: Value | undefined): Placed<Mount>[] =>
   lastOfEach(
-    textOrItems(v).flatMap((at) => placedItem(at, parseTmpfs(withoutIgnored(at, /^([^:]*):(.+)$/, isTmpfsOption)))),
+    textOrItems(v).flatMap((at) => placedItem(at, parseTmpfs(text(at)))),
     ({ target }) => target,
   );

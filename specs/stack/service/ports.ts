@@ -1,7 +1,6 @@
 // Reads `ports:` of a service, in the short and the long syntax of Compose.
 
 import type { Problem } from "#base/errors.ts";
-import { ownValue } from "#base/own-value.ts";
 import type { PortConfig } from "#proto/gen/types.ts";
 import { MAX_ENTRIES } from "#specs/all-fields.ts";
 import { pairRanges, parsePortRange, parseShortPort, TOO_MANY_PORTS } from "#specs/network/port-text.ts";
@@ -10,7 +9,7 @@ import { isRouteText } from "#specs/route/text.ts";
 import type { Placed } from "#specs/settings/setting.ts";
 import { PORT } from "#specs/stack/keys.ts";
 import { lastOfEach } from "#specs/stack/lists.ts";
-import { addIssue, fields, items, missing, text, type Value, valueAt } from "#specs/stack/reader.ts";
+import { addIssue, fields, filledText, items, missing, oneOf, text, type Value, valueAt } from "#specs/stack/reader.ts";
 
 const range = (value: Value | undefined) => {
   const written = text(value);
@@ -20,15 +19,6 @@ const range = (value: Value | undefined) => {
   return read;
 };
 
-/** As in Docker, unknown words have the meaning of the default. */
-const choose = <T>(value: Value | undefined, choices: Readonly<Record<string, T>>, preset: string): T => {
-  const written = text(value) || preset;
-  const found = ownValue(choices, written.toLowerCase());
-  if (found === undefined)
-    value!.found.warnings.add(`${value!.path} is ${preset} as in Docker, because "${written}" does not exist`);
-  return found ?? choices[preset]!;
-};
-
 const longPort = (value: Value): PortConfig[] | Problem => {
   const given = fields(value, PORT);
   if (text(given.target) === "") addIssue(missing(value, "target"), "is missing", "Specify the port in the container");
@@ -36,9 +26,9 @@ const longPort = (value: Value): PortConfig[] | Problem => {
   const published = range(given.published);
   const rest = {
     name: text(given.name),
-    protocol: choose(given.protocol, PROTOCOLS, "tcp"),
-    mode: choose(given.mode, MODES, "ingress"),
-    hostIp: text(given.host_ip),
+    protocol: oneOf(given.protocol, PROTOCOLS, PROTOCOLS.tcp!),
+    mode: oneOf(given.mode, MODES, MODES.ingress!),
+    hostIp: filledText(given.host_ip),
   };
   if (target === undefined) return [];
   return pairRanges(published, target, rest, "the ranges of published and target");

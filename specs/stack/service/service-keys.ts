@@ -38,6 +38,7 @@ const OWN_KEYS = [
   "domainname",
   "env_file",
   "extends",
+  "isolation",
   "label_file",
   "links",
   "mac_address",
@@ -51,29 +52,32 @@ const OWN_KEYS = [
   "volumes_from",
 ];
 
+const NO_REAL_TIME = "Remove it, and use cpus or cpu_shares";
+
 /** The keys of each mapping, by its path relative to the service. */
 export const SERVICE_KEYS: Readonly<Record<string, Keys<string>>> = {
   "": keys("a service", [...keysBelow(""), ...OWN_KEYS, ...Object.values(SHORT_KEYS)], {
     ignored: [
       "annotations",
       "attach",
-      "cgroup_parent",
-      "cgroupns_mode",
       "cpu_count",
       "cpu_percent",
-      "cpu_rt_period",
-      "cpu_rt_runtime",
-      "credential_spec",
       "develop",
       "expose",
-      "external_links",
-      "isolation",
       "oom_kill_disable",
       "pull_refresh_after",
-      "storage_opt",
     ],
     refused: {
+      cgroup_parent: "Remove it, and set limits in deploy.resources",
+      cgroupns_mode: "Write cgroup instead",
+      cpu_rt_period: NO_REAL_TIME,
+      cpu_rt_runtime: NO_REAL_TIME,
+      credential_spec: "Remove it: it is only for containers of Windows",
+      external_links: "Remove it. Attach both services to one network, and give the other one `aliases` there",
       models: "Run the model in a service",
+      pre_start:
+        "Move it to a service with `deploy: { mode: replicated-job }`, and name that job in depends_on with `condition: service_completed_successfully`",
+      storage_opt: "Remove it: the files of a container have no limit of size",
       provider: "Run the program in a container",
     },
   }),

@@ -4,7 +4,6 @@
 import { EndpointMode, PullPolicy, RestartCondition, ServiceSpec, type TaskSpec } from "#proto/gen/types.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
 import { DOMAIN_SYSCTL } from "#specs/container/container.ts";
-import { isLogDriver } from "#specs/container/logging.ts";
 import { presetReplicas, restartPolicy } from "#specs/policies.ts";
 import type { Placed, StackScope } from "#specs/settings/setting.ts";
 import { GROUPS, valueAt, withValue } from "#specs/settings/spec-path.ts";
@@ -33,25 +32,6 @@ const shortRestart = (value: Value | undefined): TaskSpec["restart"] => {
   if (always !== undefined) return restartPolicy({});
   if (never !== undefined) return restartPolicy({ condition: RestartCondition.RESTART_NONE });
   return restartPolicy({ condition: RestartCondition.RESTART_ON_FAILURE, maxAttempts: Number(attempts) });
-};
-
-/**
- * Docker has more log drivers, and others as plugins. A service with one of them uses the default instead, with a
- * warning: its log stays on the nodes.
- */
-const withKnownLogDriver = (spec: ServiceSpec, at: LookUp): ServiceSpec => {
-  const driver = spec.task?.container?.logging?.driver ?? "";
-  if (driver === "" || isLogDriver(driver)) return spec;
-  at("logging.driver")!.found.ignored.add(`logging.driver ${driver}`);
-  return withValue(spec, "task.container.logging", undefined);
-};
-
-/** Docker Swarm ignores `memswap_limit`, so there are files that have it without a memory limit. */
-const withUsefulSwapLimit = (spec: ServiceSpec, at: LookUp): ServiceSpec => {
-  const isUseful = (spec.task?.limits?.memoryBytes ?? 0) > 0 || (spec.task?.container?.memorySwapBytes ?? 0) <= 0;
-  if (isUseful) return spec;
-  at("memswap_limit")!.found.ignored.add("memswap_limit without mem_limit");
-  return withValue(spec, "task.container.memorySwapBytes", 0);
 };
 
 /**
@@ -120,7 +100,6 @@ export const stackService = (value: Value, scope: StackScope, relations: Relatio
     dependsOn: [...dependsOn],
   });
   let spec = withScalars(withLists(withGroups(base, at), lists), at);
-  spec = withUsefulSwapLimit(withKnownLogDriver(spec, at), at);
   const domain = text(at("domainname"));
   if (domain !== "")
     spec = withValue(spec, "task.container.sysctls", { [DOMAIN_SYSCTL]: domain, ...spec.task!.container!.sysctls });
