@@ -7,7 +7,7 @@ import type { Api, Call, Route } from "#engine-api/http/route.ts";
 import { takeFailedLookup } from "#engine-api/routes/distribution.ts";
 import { requireExternalVolumes } from "#engine-api/routes/external-volumes.ts";
 import { jsonList } from "#engine-api/routes/json-list.ts";
-import { serviceWarnings } from "#engine-api/translate/container/ignored-settings.ts";
+import { checkServiceBody } from "#engine-api/translate/container/ignored-settings.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { registryAuth } from "#engine-api/translate/image/registry-auth.ts";
 import { repeatsImage, updatedService } from "#engine-api/translate/service-update.ts";
@@ -118,6 +118,7 @@ export const serviceRoutes: readonly Route[] = [
     path: "/services/create",
     async handle(call, { control }) {
       const body = await call.body();
+      const ignored = checkServiceBody(fieldsOf(body));
       const cluster = await readCluster({ control });
       const spec = withTaskDefaults(keepingForms(serviceFromDocker(body), body), cluster.spec!);
       await requireExternalVolumes({ control }, body, spec);
@@ -131,7 +132,7 @@ export const serviceRoutes: readonly Route[] = [
       };
       const { service, warnings } = await control.createService(request);
       createdOver.set(call.request.socket, [...ids, service!.id].slice(-MOST_DEPLOYED));
-      const Warnings = [...serviceWarnings(fieldsOf(body)), ...warnings];
+      const Warnings = [...ignored, ...warnings];
       return { status: 201, body: { ID: service!.id, ...(Warnings.length > 0 && { Warnings }) } };
     },
   },
@@ -141,6 +142,7 @@ export const serviceRoutes: readonly Route[] = [
     async handle(call, api) {
       const { id, spec: stored } = await findService(api, call.params.id!);
       const body = await call.body();
+      const ignored = checkServiceBody(fieldsOf(body));
       const cluster = await readCluster(api);
       const sent = serviceFromDocker(body);
       const mustResolve = takeFailedLookup(call, sent.task?.container?.image);
@@ -157,7 +159,7 @@ export const serviceRoutes: readonly Route[] = [
         ...(mustResolve ? { mustResolve } : { noResolveImage: repeatsImage(stored!, sent) }),
       };
       const { warnings } = await withObject("service", id, () => api.control.updateService(request));
-      const Warnings = [...serviceWarnings(fieldsOf(body)), ...warnings];
+      const Warnings = [...ignored, ...warnings];
       return { body: { Warnings: Warnings.length > 0 ? Warnings : null } };
     },
   },

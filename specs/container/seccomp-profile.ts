@@ -36,6 +36,9 @@ export const seccompValue = (option: string): string | undefined => /^seccomp[:=
 /** Whether the value of a seccomp option is a profile, or the path of one in a flag. */
 export const isOwnProfile = (value: string): boolean => value !== "builtin" && value !== "unconfined";
 
+/** The security option for the text of a profile. JSON has no line breaks in strings, so this only removes the indentation. */
+export const profileOption = (text: string): string => `seccomp=${text.replace(/\r?\n\s*/g, " ").trim()}`;
+
 const ACTIONS = "KILL KILL_PROCESS KILL_THREAD TRAP ERRNO TRACE ALLOW LOG".split(" ").map((name) => `SCMP_ACT_${name}`);
 const OPERATORS = "NE LT LE EQ GE GT MASKED_EQ".split(" ").map((name) => `SCMP_CMP_${name}`);
 const FLAGS = "TSYNC LOG SPEC_ALLOW".split(" ").map((name) => `SECCOMP_FILTER_FLAG_${name}`);

@@ -8,7 +8,7 @@ import type { InspectImageResponse } from "#proto/gen/node.ts";
 import { type ContainerSpec, PullPolicy, type Task } from "#proto/gen/types.ts";
 import { namedVolumes } from "#proto/model/container-volumes.ts";
 import { nodeName } from "#proto/model/object-names.ts";
-import { isOwnProfile, seccompValue } from "#specs/container/seccomp-profile.ts";
+import { isOwnProfile, profileOption, seccompValue } from "#specs/container/seccomp-profile.ts";
 import { type RunFlags, runRequest } from "#specs/flags/container.ts";
 import { publishOthers } from "#specs/network/exposed-ports.ts";
 import type { Cli } from "#tsctl/cli.ts";
@@ -24,8 +24,7 @@ import { warn, writeLine } from "#tsctl/output/control-characters.ts";
 const withProfile = async (cli: Cli, option: string): Promise<string> => {
   const path = seccompValue(option);
   if (path === undefined || !isOwnProfile(path)) return option;
-  // JSON has no line breaks in strings, so this only removes the indentation.
-  return `seccomp=${(await readTextOf(cli, "--security-opt", path)).replace(/\r?\n\s*/g, " ").trim()}`;
+  return profileOption(await readTextOf(cli, "--security-opt", path));
 };
 
 /** Reads the files that the flags name, and converts the flags. Throws `invalid` naming every wrong flag. */

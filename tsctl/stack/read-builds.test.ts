@@ -24,6 +24,7 @@ services:
       ulimits: { nofile: 99 }
       platforms: [linux/arm64]
       cache_from: [team/web]
+      provenance: false
   base: { build: base }
   db: { image: db }
 secrets: { token: { file: t } }`);
@@ -44,6 +45,9 @@ secrets: { token: { file: t } }`);
     ["https://git.example/a.git", "a URL as the context is not supported"],
     ["{ additional_contexts: [a=b] }", "is not supported"],
     ["{ privileged: true }", "is not supported"],
+    ["{ provenance: mode=max }", "is not supported"],
+    ["{ sbom: true }", "is not supported"],
+    ["{ args: [A=$NOPE] }", "variable NOPE is not set"],
     ["{ dockerfile: a, dockerfile_inline: b }", "conflicts with dockerfile"],
     ["{ secrets: [none] }", 'secret "none" is external or not defined'],
     ["{ targt: a }", "is unknown. Write target"],

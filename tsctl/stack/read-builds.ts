@@ -27,6 +27,7 @@ import {
 } from "#specs/stack/reader.ts";
 import type { StackService } from "#specs/stack/service/stack-service.ts";
 import { stackFile } from "#specs/stack/shared-files.ts";
+import { isFalse } from "#specs/stack/switched-off.ts";
 
 const ELSEWHERE = "Remove it, or build the image with another builder";
 
@@ -50,9 +51,11 @@ const BUILD = keys(
     "pull",
     "platforms",
     "privileged",
+    "provenance",
+    "sbom",
   ],
   {
-    ignored: ["cache_from", "cache_to", "isolation", "provenance", "sbom"],
+    ignored: ["cache_from", "cache_to", "isolation"],
     refused: {
       additional_contexts: "Put the files into the context, or into an image",
       entitlements: ELSEWHERE,
@@ -108,7 +111,8 @@ const serviceBuild = ({ spec, at: written }: StackService, root: Value, scope: S
     addIssue(given.context ?? at, "a URL as the context is not supported", "Download it, and name its folder");
   if (!isNothing(given.dockerfile) && !isNothing(given.dockerfile_inline))
     addIssue(given.dockerfile_inline, "conflicts with dockerfile", "Remove one of them");
-  if (flag(given.privileged)) addIssue(given.privileged!, "is not supported", ELSEWHERE);
+  for (const option of [given.privileged, given.provenance, given.sbom])
+    if (!isNothing(option) && !isFalse(option)) addIssue(option, "is not supported", ELSEWHERE);
   const { image } = spec.task!.container!;
   if (image.includes("@")) addIssue(at, `the image ${image} has a digest`, "Remove the digest, or `build`");
   const network = text(given.network);
@@ -152,14 +156,12 @@ export const stackBuilds = (
   { places, merged }: Pick<Stack, "places" | "merged">,
   scope: Scope,
 ): { readonly builds: readonly ServiceBuild[]; readonly warnings: readonly string[] } => {
-  const found = noFindings();
+  const found = noFindings(places.services[0]?.at.found.envFile);
   const root: Value = { node: merged, file: "", line: 1, column: 1, path: "", found };
   const built = inBuildOrder(places.services).filter(({ isBuilt }) => isBuilt);
   const builds = built.map((service) => serviceBuild(service, root, scope));
   throwIfFound(found);
   const warnings = [...found.warnings];
   if (found.ignored.size > 0) warnings.push(`Ignoring unsupported options of builds: ${[...found.ignored].join(", ")}`);
-  if (found.unset.size > 0)
-    warnings.push(`Variables of builds that are not set are empty: ${[...found.unset].join(", ")}`);
   return { builds, warnings };
 };
