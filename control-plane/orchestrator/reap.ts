@@ -3,12 +3,11 @@
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Service, type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
 import { isGone } from "#proto/model/node.ts";
-import { isInProgress } from "#proto/model/service.ts";
+import { isRollingOut } from "#proto/model/service.ts";
 import { byAge, hasEnded, isAssigned, isWanted } from "#proto/model/task.ts";
 import { errorFields, taskError } from "#proto/model/task-error.ts";
 import { changeTask } from "./apply.ts";
 import type { TaskPass, View } from "./pass.ts";
-import { updateStateOf } from "./rollout/status.ts";
 import { isFinal, runsOnce } from "./slot.ts";
 import { amend, type SlotPlan } from "./steps.ts";
 
@@ -62,8 +61,7 @@ export function* reapHistory({ tx, service, slots }: View): Iterable<SlotPlan> {
  * Whether each slot must keep an ended task. That is so during updates, because the updater reads failures
  * from it, and with the restart condition `none`, because it shows that the slot has had its task.
  */
-const needsHistory = (service: Service): boolean =>
-  isInProgress(updateStateOf(service)) || runsOnce(service.spec?.task);
+const needsHistory = (service: Service): boolean => isRollingOut(service) || runsOnce(service.spec?.task);
 
 /** Whether a task is history that its service can do without. */
 export const isDispensable = (tx: ReadTx, task: Task): boolean => {

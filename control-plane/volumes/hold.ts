@@ -8,11 +8,10 @@ import {
   stopForVolume,
   type VolumeWork,
 } from "#control-plane/orchestrator/reasons/volume.ts";
-import { updateStateOf } from "#control-plane/orchestrator/rollout/status.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { BudgetWait, Service, Task } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
-import { isInProgress } from "#proto/model/service.ts";
+import { isRollingOut } from "#proto/model/service.ts";
 import { isLive, isWorking } from "#proto/model/task.ts";
 
 /** The tasks of services that must stop together, and what for. */
@@ -47,7 +46,7 @@ const updateDelay = (tx: ReadTx, now: number, hold: Hold, service: Service): Del
 
 /** Whether work on a volume waits for the service's update. An update with a stranded task waits for the work instead. */
 export const awaitsUpdate = (service: Service, stranded: readonly Task[] = []): boolean =>
-  isInProgress(updateStateOf(service)) && !stranded.some(({ serviceId }) => serviceId === service.id);
+  isRollingOut(service) && !stranded.some(({ serviceId }) => serviceId === service.id);
 
 /** Undefined if the tasks may stop now. */
 export const delayOf = (tx: ReadTx, now: number, hold: Hold): Delay | undefined => {

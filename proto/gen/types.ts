@@ -1446,6 +1446,10 @@ export interface UpdateStatus {
   canary?:
     | CanaryStatus
     | undefined;
+  /** no longer written */
+  suspectSecret?:
+    | string
+    | undefined;
   /**
    * Present if it was paused only because a replacement had no node or address: the message with which it continues by itself.
    * It stays while the update continues.
@@ -1648,6 +1652,7 @@ export interface Service {
     | undefined;
   /** present until its dependencies have let `spec` pass */
   awaited?: AwaitedChanges | undefined;
+  abandonedMigrations?: AbandonedMigrations | undefined;
   data?:
     | ReplicaData
     | undefined;
@@ -1692,21 +1697,25 @@ export interface Rotation {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** The changes of dependencies for which a new version has waited, by the names of these services. */
+/** The names of the dependencies whose changes a new version waits for. */
 export interface AwaitedChanges {
-  /** those that were given up: by a "rollback", a "scale" to 0 or a "removal" */
-  causes: { [key: string]: string };
   pending: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-export interface AwaitedChanges_CausesEntry {
+/** Those of them that were given up: by a "rollback", a "scale" to 0 or a "removal". */
+export interface AbandonedMigrations {
+  causes: { [key: string]: string };
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface AbandonedMigrations_CausesEntry {
   key: string;
   value: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** Former shapes of the two messages above. */
+/** Only control-plane/state/migrations/012-rollouts.ts reads these. */
 export interface TriedSecrets {
   ids: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -13846,6 +13855,9 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
     if (message.canary !== undefined) {
       CanaryStatus.encode(message.canary, writer.uint32(50).fork()).join();
     }
+    if (message.suspectSecret !== undefined) {
+      writer.uint32(58).string(message.suspectSecret);
+    }
     if (message.resumeMessage !== undefined) {
       writer.uint32(66).string(message.resumeMessage);
     }
@@ -13930,6 +13942,14 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
             message.canary = CanaryStatus.decode(reader, reader.uint32());
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.suspectSecret = reader.string();
+            continue;
+          }
           case 8: {
             if (tag !== 66) {
               break;
@@ -13999,6 +14019,7 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
     message.canary = (object.canary !== undefined && object.canary !== null)
       ? CanaryStatus.fromPartial(object.canary)
       : undefined;
+    message.suspectSecret = object.suspectSecret ?? undefined;
     message.resumeMessage = object.resumeMessage ?? undefined;
     message.stable = (object.stable !== undefined && object.stable !== null)
       ? StableRevision.fromPartial(object.stable)
@@ -15189,7 +15210,10 @@ export const Service: MessageFns<Service> = {
       AwaitedCopies.encode(message.awaitedCopies, writer.uint32(562).fork()).join();
     }
     if (message.awaited !== undefined) {
-      AwaitedChanges.encode(message.awaited, writer.uint32(578).fork()).join();
+      AwaitedChanges.encode(message.awaited, writer.uint32(634).fork()).join();
+    }
+    if (message.abandonedMigrations !== undefined) {
+      AbandonedMigrations.encode(message.abandonedMigrations, writer.uint32(578).fork()).join();
     }
     if (message.data !== undefined) {
       ReplicaData.encode(message.data, writer.uint32(610).fork()).join();
@@ -15432,12 +15456,20 @@ export const Service: MessageFns<Service> = {
             message.awaitedCopies = AwaitedCopies.decode(reader, reader.uint32());
             continue;
           }
+          case 79: {
+            if (tag !== 634) {
+              break;
+            }
+
+            message.awaited = AwaitedChanges.decode(reader, reader.uint32());
+            continue;
+          }
           case 72: {
             if (tag !== 578) {
               break;
             }
 
-            message.awaited = AwaitedChanges.decode(reader, reader.uint32());
+            message.abandonedMigrations = AbandonedMigrations.decode(reader, reader.uint32());
             continue;
           }
           case 76: {
@@ -15600,6 +15632,9 @@ export const Service: MessageFns<Service> = {
       : undefined;
     message.awaited = (object.awaited !== undefined && object.awaited !== null)
       ? AwaitedChanges.fromPartial(object.awaited)
+      : undefined;
+    message.abandonedMigrations = (object.abandonedMigrations !== undefined && object.abandonedMigrations !== null)
+      ? AbandonedMigrations.fromPartial(object.abandonedMigrations)
       : undefined;
     message.data = (object.data !== undefined && object.data !== null)
       ? ReplicaData.fromPartial(object.data)
@@ -15829,16 +15864,13 @@ export const Rotation: MessageFns<Rotation> = {
 };
 
 function createBaseAwaitedChanges(): AwaitedChanges {
-  return { causes: {}, pending: [] };
+  return { pending: [] };
 }
 
 export const AwaitedChanges: MessageFns<AwaitedChanges> = {
   encode(message: AwaitedChanges, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    globalThis.Object.entries(message.causes).forEach(([key, value]: [string, string]) => {
-      AwaitedChanges_CausesEntry.encode({ key: key as any, value }, writer.uint32(10).fork()).join();
-    });
     for (const v of message.pending) {
-      writer.uint32(18).string(v!);
+      writer.uint32(10).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -15866,17 +15898,6 @@ export const AwaitedChanges: MessageFns<AwaitedChanges> = {
         switch (tag >>> 3) {
           case 1: {
             if (tag !== 10) {
-              break;
-            }
-
-            const entry1 = AwaitedChanges_CausesEntry.decode(reader, reader.uint32());
-            if (entry1.value !== undefined) {
-              message.causes[entry1.key] = entry1.value;
-            }
-            continue;
-          }
-          case 2: {
-            if (tag !== 18) {
               break;
             }
 
@@ -15912,6 +15933,84 @@ export const AwaitedChanges: MessageFns<AwaitedChanges> = {
   },
   fromPartial(object: DeepPartial<AwaitedChanges>): AwaitedChanges {
     const message = createBaseAwaitedChanges();
+    message.pending = object.pending?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseAbandonedMigrations(): AbandonedMigrations {
+  return { causes: {} };
+}
+
+export const AbandonedMigrations: MessageFns<AbandonedMigrations> = {
+  encode(message: AbandonedMigrations, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    globalThis.Object.entries(message.causes).forEach(([key, value]: [string, string]) => {
+      AbandonedMigrations_CausesEntry.encode({ key: key as any, value }, writer.uint32(10).fork()).join();
+    });
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AbandonedMigrations {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAbandonedMigrations();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            const entry1 = AbandonedMigrations_CausesEntry.decode(reader, reader.uint32());
+            if (entry1.value !== undefined) {
+              message.causes[entry1.key] = entry1.value;
+            }
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<AbandonedMigrations>): AbandonedMigrations {
+    return AbandonedMigrations.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<AbandonedMigrations>): AbandonedMigrations {
+    const message = createBaseAbandonedMigrations();
     message.causes = (globalThis.Object.entries(object.causes ?? {}) as [string, string][]).reduce(
       (acc: { [key: string]: string }, [key, value]: [string, string]) => {
         if (value !== undefined) {
@@ -15921,17 +16020,16 @@ export const AwaitedChanges: MessageFns<AwaitedChanges> = {
       },
       {},
     );
-    message.pending = object.pending?.map((e) => e) || [];
     return message;
   },
 };
 
-function createBaseAwaitedChanges_CausesEntry(): AwaitedChanges_CausesEntry {
+function createBaseAbandonedMigrations_CausesEntry(): AbandonedMigrations_CausesEntry {
   return { key: "", value: "" };
 }
 
-export const AwaitedChanges_CausesEntry: MessageFns<AwaitedChanges_CausesEntry> = {
-  encode(message: AwaitedChanges_CausesEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+export const AbandonedMigrations_CausesEntry: MessageFns<AbandonedMigrations_CausesEntry> = {
+  encode(message: AbandonedMigrations_CausesEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.key !== "") {
       writer.uint32(10).string(message.key);
     }
@@ -15949,7 +16047,7 @@ export const AwaitedChanges_CausesEntry: MessageFns<AwaitedChanges_CausesEntry> 
     return writer;
   },
 
-  decode(input: BinaryReader | Uint8Array, length?: number): AwaitedChanges_CausesEntry {
+  decode(input: BinaryReader | Uint8Array, length?: number): AbandonedMigrations_CausesEntry {
     const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
     const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
     if (previousRecursionDepth >= 100) {
@@ -15958,7 +16056,7 @@ export const AwaitedChanges_CausesEntry: MessageFns<AwaitedChanges_CausesEntry> 
     (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
     try {
       const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseAwaitedChanges_CausesEntry();
+      const message = createBaseAbandonedMigrations_CausesEntry();
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
@@ -16002,11 +16100,11 @@ export const AwaitedChanges_CausesEntry: MessageFns<AwaitedChanges_CausesEntry> 
     }
   },
 
-  create(base?: DeepPartial<AwaitedChanges_CausesEntry>): AwaitedChanges_CausesEntry {
-    return AwaitedChanges_CausesEntry.fromPartial(base ?? {});
+  create(base?: DeepPartial<AbandonedMigrations_CausesEntry>): AbandonedMigrations_CausesEntry {
+    return AbandonedMigrations_CausesEntry.fromPartial(base ?? {});
   },
-  fromPartial(object: DeepPartial<AwaitedChanges_CausesEntry>): AwaitedChanges_CausesEntry {
-    const message = createBaseAwaitedChanges_CausesEntry();
+  fromPartial(object: DeepPartial<AbandonedMigrations_CausesEntry>): AbandonedMigrations_CausesEntry {
+    const message = createBaseAbandonedMigrations_CausesEntry();
     message.key = object.key ?? "";
     message.value = object.value ?? "";
     return message;

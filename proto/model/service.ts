@@ -64,6 +64,13 @@ export const shownStatusOf = ({ updateStatus, rotation }: Service): UpdateStatus
   return isLast ? rotation.status : updateStatus;
 };
 
+/** An update, a rollback or a rotation is in progress. */
+export const isRollingOut = ({ updateStatus, rotation }: Service): boolean =>
+  [updateStatus, rotation?.status].some((status) => status !== undefined && isInProgress(status.state));
+
+/** One of them is in progress or paused. */
+export const hasUnfinishedRollout = (service: Service): boolean => isUnfinished(shownStatusOf(service));
+
 export const showsRotation = (service: Service): boolean =>
   service.rotation !== undefined && shownStatusOf(service) === service.rotation.status;
 

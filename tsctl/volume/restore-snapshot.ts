@@ -6,7 +6,7 @@ import { RestartCondition, RestorePhase, type Service, type VolumeRestore } from
 import { BY_TIME, isUnfinished, seriesText } from "#proto/model/backup.ts";
 import { isLost } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
-import { isInProgress, isJob, isPaused } from "#proto/model/service.ts";
+import { isJob, isPaused, isRollingOut } from "#proto/model/service.ts";
 import { undoneBy, undoneWarnings } from "#proto/model/undone-migration.ts";
 import { followRestores } from "#tsctl/backup/follow-restores.ts";
 import { snapshotText } from "#tsctl/backup/snapshot-time.ts";
@@ -83,9 +83,7 @@ export const restoreSnapshot = async (cli: Cli, name: string, options: SnapshotO
   for (const { service, rollout } of services)
     if (migrations.includes(service!) && service!.runs === undefined && rollout!.completed < rollout!.desired)
       warn(cli, unfinishedText(objectName(service!), rollout!.phase));
-  const updated = restarted.filter(
-    ({ updateStatus, blocked }) => updateStatus && isInProgress(updateStatus.state) && !blocked,
-  );
+  const updated = restarted.filter((service) => isRollingOut(service) && !service.blocked);
   for (const service of updated) {
     const [user, { waitsFor }] = [objectName(service), service];
     const wait = waitsFor

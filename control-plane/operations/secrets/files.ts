@@ -10,7 +10,6 @@ import { refuseBackupSecret } from "#control-plane/operations/cluster/backup-set
 import { byIdPrefix, checkVersion, pick, store } from "#control-plane/operations/references.ts";
 import { checkAcmeRotation, refuseAcmeSecret } from "#control-plane/operations/routes/acme.ts";
 import { moveRouteSecrets } from "#control-plane/operations/routes/certificates.ts";
-import { isUpdating } from "#control-plane/orchestrator/rollout/status.ts";
 import { ownVersionOf, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import { kindOfFile } from "#control-plane/state/keys.ts";
 import type { FileKind, ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
@@ -28,7 +27,7 @@ import { coded, noSuch } from "#proto/model/reasons.ts";
 import { recreateSecretCommand } from "#proto/model/recreate-secret.ts";
 import { specsOf, stableSpecOf } from "#proto/model/revision.ts";
 import { secretIdsOf } from "#proto/model/route.ts";
-import { isJob, isUnfinished } from "#proto/model/service.ts";
+import { hasUnfinishedRollout, isJob, isUnfinished } from "#proto/model/service.ts";
 import { isLive } from "#proto/model/task.ts";
 import { Issues } from "#specs/issues.ts";
 import { checkName } from "#specs/names.ts";
@@ -259,8 +258,7 @@ export const deleteRetiredFiles = (tx: Tx): void => {
   const unused = retired.filter(({ id }) => !used.has(id));
   if (unused.length === 0) return;
   const mayLag = (service: Service): boolean =>
-    isUpdating(service) ||
-    isUnfinished(service.rotation?.status) ||
+    hasUnfinishedRollout(service) ||
     isJob(service.spec) ||
     withPresentSecrets(tx, service.spec?.task) !== service.spec?.task;
   const tasks = [...tx.all("service")].filter(mayLag).flatMap(({ id }) => tx.tasksOfService(id));

@@ -24,7 +24,7 @@ import { volumeWarnings } from "#control-plane/operations/volumes/volume-warning
 import { rescheduled } from "#control-plane/orchestrator/jobs/job-runs.ts";
 import { mayCompleteAfter, mayCompleteWith } from "#control-plane/orchestrator/jobs/one-shot.ts";
 import { discountEarlierRuns } from "#control-plane/orchestrator/jobs/retry-failed.ts";
-import { awaitedAfter, nothingAwaited } from "#control-plane/orchestrator/rollout/awaited-changes.ts";
+import { newWaits, waitsAfter } from "#control-plane/orchestrator/rollout/awaited-changes.ts";
 import { afterRollback, hasRunningTask } from "#control-plane/orchestrator/rollout/migrations.ts";
 import { withSharedCertificates } from "#control-plane/orchestrator/rollout/route-conflicts.ts";
 import { isStartFirst } from "#control-plane/orchestrator/rollout/status.ts";
@@ -373,7 +373,7 @@ export const createService = (tx: Tx, ctx: WriteContext, input: ServiceInput): S
   const created = Service.fromPartial({
     id,
     spec,
-    awaited: nothingAwaited(spec),
+    ...newWaits(spec),
     mayComplete: isJob(spec) ? undefined : mayCompleteWith(input.spec!),
     imagePlatforms,
     specVersion: 1,
@@ -472,8 +472,8 @@ export const updateService = (
     !((input.rollback || input.restored) && changed) && !sameData(enforced(updated), enforced(service)),
   );
   if (changed && !input.rollback && !input.restored) discountEarlierRuns(tx, updated);
-  const awaited = awaitedAfter(service, updated, input.isDeployment === true);
-  const written = input.rollback ? afterRollback(tx, service, updated) : { ...updated, awaited };
+  const waits = waitsAfter(service, updated, input.isDeployment === true);
+  const written = input.rollback ? afterRollback(tx, service, updated) : { ...updated, ...waits };
   return store(tx, "service", rescheduled(service, written, ctx.now));
 };
 

@@ -16,10 +16,10 @@ import type { Node, Service, Task } from "#proto/gen/types.ts";
 import { dataOf } from "#proto/model/data.ts";
 import { isDrained, isLost, isReady } from "#proto/model/node.ts";
 import { objectName } from "#proto/model/object-names.ts";
-import { isGlobal, isJob } from "#proto/model/service.ts";
+import { hasUnfinishedRollout, isGlobal, isJob } from "#proto/model/service.ts";
 import { createdAt, isLive, isRebalanced, isRecovering, isRunning } from "#proto/model/task.ts";
 import { hostPorts } from "#specs/network/ports.ts";
-import { isStartFirst, isUpdating } from "../rollout/status.ts";
+import { isStartFirst } from "../rollout/status.ts";
 import { add, countMove, IMBALANCE, type Spread, spreadChange, spreadOf } from "./evenness.ts";
 import { hasSlotIdentity } from "./slot-identity.ts";
 
@@ -70,7 +70,7 @@ export const planRebalance = (tx: ReadTx, now: number): Plan => {
   // The tasks of drained nodes move anyway.
   const sources = [...nodes.values()].filter(({ node }) => !isDrained(node));
   const groups = [...tx.all("service")]
-    .filter((service) => !isUpdating(service))
+    .filter((service) => !hasUnfinishedRollout(service))
     .flatMap((service) => groupOf(tx, service, now) ?? []);
   const present = new Map([...nodes.keys()].map((id) => [id, new Set<Group>()]));
   for (const group of groups) for (const id of group.movable.keys()) present.get(id)?.add(group);
@@ -149,7 +149,7 @@ export const planRespread = (tx: ReadTx, returned: readonly Node[], now: number)
   };
   for (const id of serviceIds) {
     const service = tx.get("service", id);
-    if (service === undefined || isUpdating(service)) continue;
+    if (service === undefined || hasUnfinishedRollout(service)) continue;
     const mayOverlap = (task: Task): boolean => isStartFirst(service) || !hasSlotIdentity(tx, task);
     const group = groupOf(tx, service, now, (task) => mayMove(task) && mayOverlap(task));
     // The nodes take turns, the emptiest first.
@@ -288,7 +288,7 @@ const staysOn = (
     const service = tx.get("service", task.serviceId);
     if (!isLive(task)) continue;
     const reason = service === undefined ? "standalone containers do not move" : whyFixed(tx, service);
-    const why = reason ?? (isUpdating(service!) ? UPDATING : whyTaskStays(task));
+    const why = reason ?? (hasUnfinishedRollout(service!) ? UPDATING : whyTaskStays(task));
     if (why !== undefined) note(service, why, 1);
   }
   for (const group of groups) {

@@ -4,12 +4,13 @@
 import { canMove } from "#control-plane/scheduler/replacement.ts";
 import type { Service, Task } from "#proto/gen/types.ts";
 import { isDrained } from "#proto/model/node.ts";
+import { hasUnfinishedRollout } from "#proto/model/service.ts";
 import { isRebalanced, isRunning, isWorking } from "#proto/model/task.ts";
 import { isRespread, REBALANCE, RESPREAD, SHUTDOWN_CODE } from "../balance/move-reasons.ts";
 import { limitOf, type Terms } from "../budget.ts";
 import { type ClassifiedSlot, findsNoNode } from "../classify.ts";
 import type { View } from "../pass.ts";
-import { isStartFirst, isUpdating } from "../rollout/status.ts";
+import { isStartFirst } from "../rollout/status.ts";
 import { isFinal } from "../slot.ts";
 import { amend, stop, type TaskChange } from "../steps.ts";
 import { successorElsewhere, supervised, type Wish } from "./wish.ts";
@@ -36,7 +37,7 @@ const isUnderWay = ({ service, ctx, wake }: View, { starting, working }: Classif
 
 const isPointless = ({ service, imageWaits }: View, slot: ClassifiedSlot, task: Task): boolean => {
   // An update gives all tasks new nodes anyway.
-  if (termsOf(task) !== URGENT && (isUpdating(service) || !slot.current.includes(task))) return true;
+  if (termsOf(task) !== URGENT && (hasUnfinishedRollout(service) || !slot.current.includes(task))) return true;
   if (slot.tasks.some(isFinal) || imageWaits?.get(task.id)?.error !== undefined) return true;
   const replacement = slot.live.find((other) => !isRebalanced(other));
   if (replacement === undefined || isWorking(replacement)) return false;

@@ -2,11 +2,11 @@
 // scaled to 0 or removed looks as if nothing were left to do. So the new version records the changes that it has waited for.
 
 import type { ReadTx } from "#control-plane/state/types.ts";
-import type { AwaitedChanges, Dependency, Service, ServiceSpec } from "#proto/gen/types.ts";
+import type { Dependency, Service, ServiceSpec } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { isScaledToZero } from "#proto/model/revision.ts";
 import { isRollback, isSkipped } from "#proto/model/service.ts";
-import { hasCompleted, isForcedAgain, isMigration } from "./migrations.ts";
+import { hasCompleted, isForcedAgain, isMigration, NO_WAITS } from "./migrations.ts";
 import { isUpdating, updateStateOf } from "./status.ts";
 
 const PARTICIPLES = { rollback: "rolled back", scale: "scaled to 0", removal: "removed" } as const;
@@ -14,8 +14,11 @@ type Cause = keyof typeof PARTICIPLES;
 /** Undefined if the change is done, or if there is none. */
 type ChangeState = Cause | "pending" | undefined;
 
-const recordedState = ({ awaited }: Service, name: string): ChangeState => {
-  if (awaited !== undefined && Object.hasOwn(awaited.causes, name)) return awaited.causes[name] as Cause;
+export type Waits = Pick<Service, "awaited" | "abandonedMigrations">;
+
+const recordedState = ({ awaited, abandonedMigrations }: Waits, name: string): ChangeState => {
+  const causes = abandonedMigrations?.causes ?? {};
+  if (Object.hasOwn(causes, name)) return causes[name] as Cause;
   return awaited?.pending.includes(name) ? "pending" : undefined;
 };
 
@@ -45,29 +48,28 @@ const nextState = (tx: ReadTx, dependent: Service, { service: name, completed, o
   return isRenewed ? "pending" : known;
 };
 
-/** `Service.awaited` by the present state of the dependencies. */
-export const followChanges = (tx: ReadTx, dependent: Service): AwaitedChanges | undefined => {
-  if (dependent.awaited === undefined) return undefined;
+/** The records of a version that has not passed yet, by the present state of its dependencies. */
+export const followChanges = (tx: ReadTx, dependent: Service): Waits => {
   const states = dependent.spec!.dependsOn.map((each) => [each.service, nextState(tx, dependent, each)] as const);
-  const causes = states.flatMap(([name, state]) => (state === undefined || state === "pending" ? [] : [[name, state]]));
+  const causes = states.filter(([, state]) => state !== undefined && state !== "pending");
   return {
-    pending: states.flatMap(([name, state]) => (state === "pending" ? name : [])),
-    causes: Object.fromEntries(causes),
+    awaited: { pending: states.flatMap(([name, state]) => (state === "pending" ? name : [])) },
+    abandonedMigrations:
+      causes.length === 0 ? undefined : { causes: Object.fromEntries(causes) as Record<string, Cause> },
   };
 };
 
 /** For a spec whose dependencies have yet to let it pass. */
-export const nothingAwaited = ({ dependsOn }: ServiceSpec): AwaitedChanges | undefined =>
-  dependsOn.length === 0 ? undefined : { pending: [], causes: {} };
+export const newWaits = ({ dependsOn }: ServiceSpec): Waits =>
+  dependsOn.length === 0 ? NO_WAITS : { ...NO_WAITS, awaited: { pending: [] } };
 
-/** `Service.awaited` after an update. Small changes of the waiting version, such as a new limit, don't release it. */
-export const awaitedAfter = (before: Service, after: Service, isDeployment: boolean): AwaitedChanges | undefined => {
-  if (before.awaited === undefined)
-    return after.specVersion === before.specVersion ? undefined : nothingAwaited(after.spec!);
+/** What an update changes in the records. Small changes of the waiting version, such as a new limit, don't release it. */
+export const waitsAfter = (before: Service, after: Service, isDeployment: boolean): Waits => {
+  if (before.awaited === undefined) return after.specVersion === before.specVersion ? {} : newWaits(after.spec!);
   const [former, next] = [before.spec!.task!, after.spec!.task!];
   const isRenewed =
     isDeployment || next.forceUpdate !== former.forceUpdate || next.container!.image !== former.container!.image;
-  return isRenewed ? nothingAwaited(after.spec!) : before.awaited;
+  return isRenewed ? newWaits(after.spec!) : {};
 };
 
 /** Such as "migrate, which was removed before it completed". Undefined if the dependent does not wait for that reason. */

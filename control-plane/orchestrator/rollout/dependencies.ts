@@ -21,7 +21,7 @@ import { hasCanary } from "#proto/model/canary.ts";
 import { isPaused, isRollback, shownStatusOf } from "#proto/model/service.ts";
 import { isLive, isRunning } from "#proto/model/task.ts";
 import { abandonedText, followChanges } from "./awaited-changes.ts";
-import { hasCompleted, hasSucceeded, isForcedAgain, isKnownMigration, isMigration } from "./migrations.ts";
+import { hasCompleted, hasSucceeded, isForcedAgain, isKnownMigration, isMigration, NO_WAITS } from "./migrations.ts";
 import { needsRestart } from "./rotation.ts";
 import { updateStateOf } from "./status.ts";
 
@@ -135,7 +135,7 @@ const dueDependencies = ({ tx, tasks }: TaskPass, service: Service): readonly De
  */
 export const awaitDependencies = (pass: TaskPass, before: Service): Service => {
   const { tx } = pass;
-  const service = before.awaited === undefined ? before : { ...before, awaited: followChanges(tx, before) };
+  const service = before.awaited === undefined ? before : { ...before, ...followChanges(tx, before) };
   const dependencies = dueDependencies(pass, service);
   const obstacles = dependencies.flatMap((dependency) => obstacleOf(tx, service, dependency) ?? []);
   const waitsFor = obstacles.map(({ text }) => text).join(", ");
@@ -144,9 +144,10 @@ export const awaitDependencies = (pass: TaskPass, before: Service): Service => {
   const hasPassed = waitsFor === "" && (dependencies.length > 0 || service.runs === undefined);
   // A database can be rolled back before a migration is tried again.
   const mayBeRetried = (): boolean => isKnownMigration(tx, service) && !hasCompleted(tx, service);
-  const awaited = service.awaited && (!hasPassed || mayBeRetried()) ? service.awaited : undefined;
-  if (waitsFor === before.waitsFor && blocked === before.blocked && sameData(awaited, before.awaited)) return before;
-  const current = { ...service, waitsFor, blocked, awaited };
+  const waits = service.awaited && (!hasPassed || mayBeRetried()) ? {} : NO_WAITS;
+  const current = { ...service, ...waits, waitsFor, blocked };
+  const recordsOf = (of: Service): unknown => [of.waitsFor, of.blocked, of.awaited, of.abandonedMigrations];
+  if (sameData(recordsOf(current), recordsOf(before))) return before;
   tx.put("service", current);
   return current;
 };

@@ -12,6 +12,9 @@ import { isOneShot } from "../jobs/one-shot.ts";
 import { wantedSlots } from "../modes.ts";
 import { isFinal, type Slot, slotsOf } from "../slot.ts";
 
+/** For a version that needs no change of a dependency any more. See awaited-changes.ts. */
+export const NO_WAITS = { awaited: undefined, abandonedMigrations: undefined } as const;
+
 const isComplete = (task: Task): boolean => observed(task) === TaskState.TASK_COMPLETE;
 
 export const hasSucceeded = (slot: Slot): boolean => slot.current.some(isComplete);
@@ -70,7 +73,7 @@ export const skipped = (service: Service): Service => {
     status && isRollback(status.state)
       ? { ...status, state: UpdateState.UPDATE_ROLLBACK_COMPLETED, completedAt: status.startedAt }
       : undefined;
-  const idle = { previousSpec: undefined, awaited: undefined, waitsFor: "", blocked: false };
+  const idle = { ...NO_WAITS, previousSpec: undefined, waitsFor: "", blocked: false };
   return { ...service, ...idle, skippedVersion: service.specVersion, updateStatus };
 };
 
@@ -79,7 +82,7 @@ export const afterRollback = (tx: ReadTx, before: Service, after: Service): Serv
   const isOtherVersion = after.specVersion !== before.specVersion;
   // A server may exit with 0 in a bad release, so only what was known of the former version counts.
   if (isOtherVersion && isKnownMigration(tx, after, before.updateStatus?.stable)) return skipped(after);
-  return tx.tasksOfService(after.id).length > 0 ? { ...after, awaited: undefined } : after;
+  return tx.tasksOfService(after.id).length > 0 ? { ...after, ...NO_WAITS } : after;
 };
 
 export const notRunWarning = (service: Service, change: string): string => {

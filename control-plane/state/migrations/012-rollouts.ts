@@ -1,6 +1,6 @@
 // Up to 0.4.0, a rotation was an update, a rollback ran migrations again, and eight fields recorded where these met.
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { type AwaitedChanges, type Service, StableRevision, UpdateState, UpdateStatus } from "#proto/gen/types.ts";
+import { type Service, StableRevision, UpdateState, UpdateStatus } from "#proto/gen/types.ts";
 import { hasUnfinishedUpdate } from "#proto/model/revision.ts";
 import { mayBeMigration } from "#proto/model/service.ts";
 import type { Migration } from "./migration.ts";
@@ -16,11 +16,20 @@ const FORMER = {
   triedSecrets: undefined,
 } as const;
 
-const awaitedOf = ({ awaited, awaitsMigration, awaitedUpdates }: Service): AwaitedChanges | undefined => {
-  if (!awaitsMigration && awaitedUpdates === undefined) return awaited;
+const withAwaited = (service: Service): Service => {
+  const { awaitsMigration, awaitedUpdates, abandonedMigrations } = service;
+  if (!awaitsMigration && awaitedUpdates === undefined) return service;
   const { services = [], rolledBack = [] } = awaitedUpdates ?? {};
-  const causes = { ...Object.fromEntries(rolledBack.map((name) => [name, "rollback"])), ...awaited?.causes };
-  return { causes, pending: services.filter((name) => !rolledBack.includes(name)) };
+  const causes = {
+    ...Object.fromEntries(rolledBack.map((name) => [name, "rollback"])),
+    ...abandonedMigrations?.causes,
+  };
+  const pending = services.filter((name) => !rolledBack.includes(name));
+  return {
+    ...service,
+    awaited: { pending },
+    abandonedMigrations: rolledBack.length > 0 ? { causes } : abandonedMigrations,
+  };
 };
 
 /** The orchestrator begins any other rotation by itself, when it finds a task with a former value. */
@@ -72,6 +81,6 @@ export const rollouts: Migration<"service"> = {
   rewrite(tx, before) {
     if (Object.keys(FORMER).every((field) => before[field as keyof typeof FORMER] === undefined)) return;
     const service = withResults(withoutRotated(tx, withPausedRotation(before)));
-    tx.put("service", { ...service, ...FORMER, awaited: awaitedOf(service) });
+    tx.put("service", { ...withAwaited(service), ...FORMER });
   },
 };

@@ -168,12 +168,15 @@ describe("the steps of migrations", () => {
 
     it("keep the changes for which a version waits", async () => {
       const awaitedUpdates = { services: ["db", "cache"], rolledBack: ["db"] };
-      const { awaited } = await rewritten({
+      const service = await rewritten({
         awaitsMigration: true,
         awaitedUpdates,
-        awaited: { causes: { m: "scale" } },
+        abandonedMigrations: { causes: { m: "scale" } },
       });
-      expect(awaited).to.deep.include({ pending: ["cache"], causes: { db: "rollback", m: "scale" } });
+      expect([service.awaited.pending, service.abandonedMigrations.causes]).to.eql([
+        ["cache"],
+        { db: "rollback", m: "scale" },
+      ]);
     });
 
     it("let no rolled back migration run again, and remember what a rollback would restore", async () => {

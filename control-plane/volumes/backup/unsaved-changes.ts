@@ -4,7 +4,7 @@ import { sameData } from "#base/same-data.ts";
 import type { ReadTx, StateEvent } from "#control-plane/state/types.ts";
 import type { BackupSeries } from "#proto/gen/types.ts";
 import { clusterSchedule, STATE_SERIES } from "#proto/model/backup.ts";
-import { isInProgress } from "#proto/model/service.ts";
+import { isRollingOut } from "#proto/model/service.ts";
 import { changesDeployed, deployedDigest } from "./deployed.ts";
 
 const QUIET_MS = 60_000;
@@ -29,8 +29,7 @@ export type UnsavedChanges = {
   dueAt(series: BackupSeries, now: number): number;
 };
 
-const isUpdating = (state: ReadTx): boolean =>
-  [...state.all("service")].some(({ updateStatus }) => updateStatus && isInProgress(updateStatus.state));
+const isUpdating = (state: ReadTx): boolean => [...state.all("service")].some(isRollingOut);
 
 export const followUnsavedChanges = (state: ReadTx, monotonic: () => number): UnsavedChanges => {
   let pending: Pending | undefined;

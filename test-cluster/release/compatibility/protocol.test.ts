@@ -11,6 +11,9 @@ const REMOVED_SINCE_RELEASE: readonly string[] = [
   'Previously present message "CreateViewerResponse" was deleted from file.',
   'Previously present message "RemoveViewerRequest" was deleted from file.',
   'Previously present message "RemoveViewerResponse" was deleted from file.',
+  'Previously present field "31" with name "suspect_secret" on message "ServiceRollout" was deleted.',
+  'Previously present field "35" with name "is_rotating" on message "ServiceRollout" was deleted.',
+  'Previously present field "36" with name "rotation_failure" on message "ServiceRollout" was deleted.',
   'Previously present RPC "CreateViewer" on service "Control" was deleted.',
   'Previously present RPC "RemoveViewer" on service "Control" was deleted.',
 ];
