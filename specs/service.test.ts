@@ -98,7 +98,7 @@ const REFUSED: [ServiceSpec, string][] = [
     spec({ networks: ["a", "b"].map((target) => ({ target, interfaceName: "data" })) }),
     "task.networks[1].interfaceName: two interfaces have the name data",
   ],
-  [container({ health: { test: ["curl", "localhost"] } }), 'task.container.health.test: it begins with "curl"'],
+  [container({ health: { test: ["curl", "localhost"] } }), "task.container.health.test: it does not begin with CMD"],
   [container({ health: { test: ["CMD"] } }), "task.container.health.test: it has no program"],
   [
     container({ health: { test: ["CMD-SHELL", "a", "b"] } }),

@@ -31,7 +31,7 @@ export const noHealthCheck: Scalar<string[]> = {
 
 export const checkHealthTest = (issues: Issues, field: string, [kind, ...words]: readonly string[]): void => {
   const isKnown = kind === undefined || KINDS.includes(kind);
-  issues.check(isKnown, field, `it begins with "${kind}"`, "Begin the list with CMD, CMD-SHELL or NONE");
+  issues.check(isKnown, field, "it does not begin with CMD", "Begin the list with CMD, CMD-SHELL or NONE");
   if (kind === "CMD") issues.check(words.length > 0, field, "it has no program", "Add a program after CMD");
   if (kind === "CMD-SHELL")
     issues.check(words.length === 1, field, "CMD-SHELL needs one command line", "Write it as one string, or use CMD");

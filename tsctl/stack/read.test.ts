@@ -33,14 +33,17 @@ describe("the input of a stack command", () => {
       writeFileSync(path, text);
     }
   });
-  beforeEach(() => process.chdir(join(root, "p")));
-  after(() => {
-    process.chdir(previous);
-    rmSync(root, { recursive: true });
-  });
-  const run = (line: string, env: Env = {}) => tsctl(undefined, line.trim().split(" "), { files: FILES, env });
-  const chosen = async (flags: string, env: Env = {}): Promise<string> => {
-    const { out, err } = await run(`stack config ${flags}`, env);
+  after(() => rmSync(root, { recursive: true }));
+  const run = async (line: string, env: Env = {}, folder = ".") => {
+    process.chdir(join(root, "p", folder));
+    try {
+      return await tsctl(undefined, line.trim().split(" "), { files: FILES, env });
+    } finally {
+      process.chdir(previous);
+    }
+  };
+  const chosen = async (flags: string, env: Env = {}, folder?: string): Promise<string> => {
+    const { out, err } = await run(`stack config ${flags}`, env, folder);
     return /^name: (\w+)\n.*image: "i:(.*)"/s.exec(out)?.slice(1).join(" ") ?? err;
   };
 
@@ -66,8 +69,7 @@ describe("the input of a stack command", () => {
       expect(await chosen(flags, env)).to.equal(expected));
 
   it("includes .env of the current folder if the stack file is found elsewhere", async () => {
-    process.chdir("sub");
-    expect(await chosen("")).to.equal("p dot-sub");
+    expect(await chosen("", {}, "sub")).to.equal("p dot-sub");
   });
 
   for (const [line, env, message] of [

@@ -17,7 +17,7 @@ import { isLeaving } from "#proto/model/task.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
 const withFailedMigration = (rollout: ServiceRollout, name: string): ServiceRollout => {
-  const error = `migration ${name} has failed, and may be tried again. See: tsctl service ps ${name}`;
+  const error = `migration ${name} has failed, and may be tried again. See: tsctl service logs ${name}`;
   return { ...rollout, reasons: [...rollout.reasons, { error, slots: rollout.desired }] };
 };
 

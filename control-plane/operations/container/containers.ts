@@ -4,7 +4,7 @@
 import { fieldError } from "#base/errors.ts";
 import { checkPins } from "#control-plane/allocator/pins.ts";
 import { allocatePorts } from "#control-plane/allocator/ports.ts";
-import { pinImage, type RegistryAnswers } from "#control-plane/operations/images/images.ts";
+import { pinImage, type RegistryAnswers, requireAnswer } from "#control-plane/operations/images/images.ts";
 import { checkAddressShare, checkWorkerContainer } from "#control-plane/operations/networks/worker-limits.ts";
 import { checkTaskEnforceable } from "#control-plane/operations/policy/enforceable.ts";
 import { refuseNameOfPeer } from "#control-plane/operations/policy/shared-names.ts";
@@ -19,7 +19,7 @@ import { homeOf, nodeConstraint } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { RunContainerRequest } from "#proto/gen/control.ts";
-import { PortMode, ServiceSpec, Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
+import { PortMode, PullPolicy, ServiceSpec, Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
 import { DEBUG_LABEL } from "#proto/model/container.ts";
 import { withLetterInShortId } from "#proto/model/container-id.ts";
 import { withAnonymousVolumes } from "#proto/model/container-volumes.ts";
@@ -110,10 +110,10 @@ export const runContainer = (
       networks,
       placement: { constraints, spread: [], maxReplicasPerNode: 0, platforms: [], avoid: [] },
       // A client of the node knows its images before the managers do.
-      container: withDigests(
-        container,
-        ({ image, imageDigest }, field) => imageDigest || pinImage(tx, image, field, answers, { on: node }),
-      ),
+      container: withDigests(container, ({ image, imageDigest, pullPolicy }, field) => {
+        if (pullPolicy === PullPolicy.PULL_ALWAYS) requireAnswer(image, field, answers);
+        return imageDigest || pinImage(tx, image, field, answers, { on: node });
+      }),
     },
   });
   if (identity === undefined)

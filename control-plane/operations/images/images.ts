@@ -194,6 +194,14 @@ const missing = (image: string, field: string, answer: TswarmError | undefined):
   return fieldError(codeOf(answer), field, `${reason}, and its registry can't be used: ${reasonOf(answer)}`, remedy);
 };
 
+/** Throws if the registry of the image has failed. */
+export const requireAnswer = (image: string, field: string, answers: RegistryAnswers | undefined): void => {
+  const failure = answers?.get(image);
+  if (!(failure instanceof Error)) return;
+  const remedy = failure.issues[0]?.remedy ?? "Try again when it answers, or leave out --pull always";
+  throw fieldError(codeOf(failure), field, `the registry of ${image} can't be used: ${reasonOf(failure)}`, remedy);
+};
+
 /**
  * Refuses a service whose registry has failed, because the image of the nodes may be an old one.
  * @param isUsed the service has a digest for this name already
