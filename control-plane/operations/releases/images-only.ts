@@ -5,9 +5,12 @@ import { someOf } from "#base/text/some-of.ts";
 import type { Mount, Release, Service, ServiceSpec } from "#proto/gen/types.ts";
 import { writtenByService } from "#proto/model/data.ts";
 import { specName } from "#proto/model/object-names.ts";
+import { stableSpecOf } from "#proto/model/revision.ts";
 
 /** The present spec with the images of a kept one, also those that it mounts at the same targets. */
-export const withImagesOf = (present: ServiceSpec, kept: ServiceSpec): ServiceSpec => {
+export const withImagesOf = (service: Service, kept: ServiceSpec): ServiceSpec => {
+  // A candidate that has not passed its migrations must not start.
+  const present = (service.waitsFor !== "" && stableSpecOf(service)) || service.spec!;
   const { image, imageDigest, mounts } = kept.task!.container!;
   const withImage = (mount: Mount): Mount => {
     const former = mounts.find(

@@ -3,6 +3,7 @@
 import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { someOf } from "#base/text/some-of.ts";
+import { isDeclaredMigration, mayEnd } from "#control-plane/orchestrator/rollout/migrations.ts";
 import {
   removedSecretOfService,
   withOwnSecrets,
@@ -14,7 +15,6 @@ import type { FileReference, PlatformList, Release, Service, ServiceSpec, Shared
 import { objectName, STACK_LABEL, specName, stackOf } from "#proto/model/object-names.ts";
 import { recreateSecretCommand } from "#proto/model/recreate-secret.ts";
 import { isScaledToZero } from "#proto/model/revision.ts";
-import { mayBeMigration } from "#proto/model/service.ts";
 import { migrationsOf } from "./content.ts";
 import { historyOf, isGood } from "./history.ts";
 import { refuseOtherVariables, withImagesOf } from "./images-only.ts";
@@ -142,26 +142,29 @@ export const deploymentOfRelease = (
   const migrationIds = migrationsOf(tx, members, history[0]);
   const since = history.slice(0, history.indexOf(release) + 1);
   // What has run until the next release is a server, even if a later version of it has exited with 0.
-  for (const one of since.at(-2)?.services ?? [])
-    if (one.wasRunning && !one.isMigration) migrationIds.delete(one.serviceId);
+  const servers = members.filter(
+    (service) =>
+      since.at(-2)?.services.some(({ serviceId, wasRunning }) => serviceId === service.id && wasRunning) &&
+      !isDeclaredMigration(tx, service),
+  );
+  for (const { id } of servers) migrationIds.delete(id);
   const kept = release.services.flatMap((one) => {
     const { spec, imagePlatforms } = tx.get("revision", one.revisionId)!;
     const name = specName(spec);
     const present = byName.get(name);
-    const mayEnd = mayBeMigration(spec!) || present?.mayComplete === true;
-    const isMigration = one.isMigration || (migrationIds.has(present?.id ?? "") && mayEnd);
     if (request.imagesOnly && present === undefined) return [];
-    return {
-      name,
-      spec: request.imagesOnly ? withImagesOf(present!.spec!, spec!) : spec!,
-      imagePlatforms,
-      isMigration,
-    };
+    const isOneNow = present !== undefined && migrationIds.has(present.id) && mayEnd({ ...present, spec });
+    const isMigration = (one.isMigration || isOneNow) && !servers.includes(present!);
+    // A migration gets its whole spec, because that is the one which has completed.
+    const restored = request.imagesOnly && !isMigration ? withImagesOf(present!, spec!) : spec!;
+    return { name, spec: restored, imagePlatforms, isMigration };
   });
   const migrations = new Set(kept.flatMap(({ name, isMigration }) => (isMigration ? name : [])));
   const configs = request.imagesOnly ? new Map<string, SharedFileSpec>() : ownConfigs(tx, release);
   const services = kept.flatMap(({ name, spec, isMigration }) => {
-    if (isMigration && byName.get(name)?.spec?.serviceMode !== spec.serviceMode) return [];
+    // A restored migration counts as completed, which that of a failed release may never have.
+    const isRestorable = release.status === "succeeded" && byName.get(name)?.spec?.serviceMode === spec.serviceMode;
+    if (isMigration && !isRestorable) return [];
     // A service that is created again would wait for a migration that was removed.
     const dependsOn = spec.dependsOn.filter(
       ({ service }) => byName.has(name) || byName.has(service) || !migrations.has(service),

@@ -58,7 +58,9 @@ const rotateSecret = (tx: Tx, { now }: WriteContext, before: Service, file: Shar
   };
   const isRepeated = isUnfinished(rotation?.status) && rotation!.secret === objectName(file);
   const isDue = isRepeated || dueSecretOf(tx, service, tx.tasksOfService(service.id)) !== undefined;
-  const next = isDue ? { ...service, rotation: beginRotation(tx, service, objectName(file), now) } : service;
+  const next = isDue
+    ? { ...service, mayComplete: undefined, rotation: beginRotation(tx, service, objectName(file), now) }
+    : service;
   if (!sameData(next, before)) tx.put("service", next);
   return isDue || hasFormer(spec, file);
 };

@@ -441,7 +441,7 @@ export const updateService = (
     if (input.rollback) return begin(UpdateState.UPDATE_ROLLBACK_STARTED, ctx.now);
     return statusAfter(tx, service, spec, options);
   };
-  const isServer = changed && hasRunningTask(tx, service.id);
+  const isServer = (changed || spec.replicas !== service.spec!.replicas) && hasRunningTask(tx, service.id);
   const asked =
     input.rollback || input.restored
       ? service.mayComplete

@@ -1,8 +1,9 @@
 // Compose files often have a script without a restart policy, such as one that seeds a database. The default policy would repeat it
-// every few seconds. So a new service without a stated policy has completed if its first task succeeds before it was stable.
+// every few seconds. So a new service without a stated policy has completed if a task succeeds before any was stable.
 
 import { sameData } from "#base/same-data.ts";
 import { type Service, type ServiceSpec, type Task, type TaskReason, TaskState } from "#proto/gen/types.ts";
+import { isGlobal } from "#proto/model/service.ts";
 import { observed } from "#proto/model/task.ts";
 import type { View } from "../pass.ts";
 import { updateConfigOf } from "../rollout/status.ts";
@@ -14,9 +15,12 @@ export const ONE_SHOT: TaskReason = {
 
 export const isOneShot = ({ stopReason }: Task): boolean => stopReason?.code === ONE_SHOT.code;
 
-/** `Service.mayComplete` for a spec as the user has sent it. Ports and health checks show a server. */
-export const mayCompleteWith = ({ task, ports, routes }: ServiceSpec): true | undefined =>
-  (!task?.restart?.condition && ports.length + routes.length === 0 && !task?.container?.health) || undefined;
+/** `Service.mayComplete` for a spec as the user has sent it. Replicas, ports and health checks show a server. */
+export const mayCompleteWith = ({ task, ports, routes, replicas, serviceMode }: ServiceSpec): true | undefined => {
+  const isServer =
+    replicas > 1 || isGlobal({ serviceMode }) || ports.length + routes.length > 0 || task?.container?.health;
+  return (!task?.restart?.condition && !isServer) || undefined;
+};
 
 /** The same after an update. Only a deployment tells a stated policy from the stored default. */
 export const mayCompleteAfter = (service: Service, given: ServiceSpec, isDeployment: boolean): true | undefined => {
@@ -27,7 +31,7 @@ export const mayCompleteAfter = (service: Service, given: ServiceSpec, isDeploym
 
 /** For a task that has just ended by itself. */
 export const completesService = ({ tx, ctx, service }: View, task: Task): boolean => {
-  if (!service.mayComplete || task.attempts > 0 || observed(task) !== TaskState.TASK_COMPLETE) return false;
+  if (!service.mayComplete || observed(task) !== TaskState.TASK_COMPLETE) return false;
   const { monitorMs } = updateConfigOf(service);
   const wasStable = ({ status, runningSince }: Task): boolean => {
     if (runningSince !== undefined) return ctx.now - runningSince >= monitorMs;

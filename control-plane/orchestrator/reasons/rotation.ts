@@ -1,18 +1,16 @@
 // Gives tasks the present values of rotated secrets. ../rollout/rotation.ts decides which slots are restarted.
 
 import { withRotatedSecrets } from "#control-plane/scheduler/present-secrets.ts";
-import type { TaskReason } from "#proto/gen/types.ts";
 import { isJob } from "#proto/model/service.ts";
 import { byAge, isAssigned, isWorking } from "#proto/model/task.ts";
 import type { ClassifiedSlot } from "../classify.ts";
 import type { View } from "../pass.ts";
 import type { RotationStep } from "../rollout/rotation.ts";
+import { ROTATED } from "../rollout/status.ts";
 import { withNewFiles } from "../slot.ts";
 import { amend, type TaskBase, type TaskChange } from "../steps.ts";
 import { replaceOutdated } from "./update.ts";
 import type { Wish } from "./wish.ts";
-
-const ROTATED: TaskReason = { code: "secret", text: "a secret was rotated" };
 
 /** Running containers take over the secrets with a signal, all at once. */
 export function* signalRotated({ tx, service, slots }: View): Iterable<TaskChange> {

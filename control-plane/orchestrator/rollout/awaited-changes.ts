@@ -6,7 +6,7 @@ import type { Dependency, Service, ServiceSpec } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { isScaledToZero } from "#proto/model/revision.ts";
 import { isRollback, isSkipped } from "#proto/model/service.ts";
-import { hasCompleted, isForcedAgain, isMigration, NO_WAITS } from "./migrations.ts";
+import { hasCompleted, isForcedAgain, isKnownMigration, NO_WAITS } from "./migrations.ts";
 import { isUpdating, updateStateOf } from "./status.ts";
 
 const PARTICIPLES = { rollback: "rolled back", scale: "scaled to 0", removal: "removed" } as const;
@@ -36,7 +36,7 @@ const stateOfUpdate = (service: Service | undefined): ChangeState => {
 };
 
 const nextState = (tx: ReadTx, dependent: Service, { service: name, completed, optional }: Dependency): ChangeState => {
-  if (optional || (!completed && (isForcedAgain(dependent) || !isMigration(tx, dependent)))) return undefined;
+  if (optional || (!completed && (isForcedAgain(dependent) || !isKnownMigration(tx, dependent)))) return undefined;
   const service = tx.serviceByName(name);
   const [known, present] = [
     recordedState(dependent, name),

@@ -12,15 +12,15 @@ import { afterRollback } from "./migrations.ts";
 import { openingWarnings, protectionOf, serviceOpenings } from "./openings.ts";
 import { routeConflicts, withSharedCertificates } from "./route-conflicts.ts";
 import { rollbackTarget } from "./stable-revision.ts";
-import { nextStatus, setStatus, updateConfigOf, updateStateOf } from "./status.ts";
+import { nextStatus, ROTATED, setStatus, updateConfigOf, updateStateOf } from "./status.ts";
 
 /**
- * The task was created by this update and ended by itself. A completed task failed only if its policy restarts it. The
- * restart of a node says nothing about the new version.
+ * The task was created by this update and ended by itself. A completed task failed only if its policy restarts it, or
+ * if a rotation has made it, which restarts only servers. The restart of a node says nothing about the new version.
  */
 export const hasFailed = (task: Task, startedAt: number): boolean => {
   if (!endedByItself(task) || task.status?.nodeRestarted || createdAt(task) < startedAt) return false;
-  if (observed(task) !== TaskState.TASK_COMPLETE) return true;
+  if (observed(task) !== TaskState.TASK_COMPLETE || task.createReason?.code === ROTATED.code) return true;
   if (isOneShot(task)) return false;
   const condition = task.spec?.restart?.condition ?? RestartCondition.RESTART_ANY;
   return condition !== RestartCondition.RESTART_NONE && condition !== RestartCondition.RESTART_ON_FAILURE;

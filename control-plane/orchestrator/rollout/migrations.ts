@@ -6,11 +6,10 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Service, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { objectName, stackOf } from "#proto/model/object-names.ts";
 import { stableRevisionOf } from "#proto/model/revision.ts";
-import { isJob, isRollback, isSkipped, mayBeMigration } from "#proto/model/service.ts";
+import { isJob, isRollback, isSkipped, isUnfinished, mayBeMigration } from "#proto/model/service.ts";
 import { isLive, isRunning, observed } from "#proto/model/task.ts";
-import { isOneShot } from "../jobs/one-shot.ts";
 import { wantedSlots } from "../modes.ts";
-import { isFinal, type Slot, slotsOf } from "../slot.ts";
+import { type Slot, slotsOf } from "../slot.ts";
 
 /** For a version that needs no change of a dependency any more. See awaited-changes.ts. */
 export const NO_WAITS = { awaited: undefined, abandonedMigrations: undefined } as const;
@@ -35,29 +34,31 @@ const isExpectedToComplete = (tx: ReadTx, service: Service): boolean => {
   return dependencies.some(({ service: name, completed }) => completed && name === objectName(service));
 };
 
-/**
- * Whether the service is a migration whatever its tasks do.
- * @param stable what was recorded about it when its update began
- */
-export const isKnownMigration = (tx: ReadTx, service: Service, stable = stableRevisionOf(service)): boolean => {
-  if (isSkipped(service)) return true;
-  if (isJob(service.spec)) return service.spec!.schedule === undefined;
-  if (service.mayComplete)
-    return (
-      tx.tasksOfService(service.id).some((task) => isOneShot(task) && isFinal(task)) || stable?.isMigration === true
-    );
-  return mayBeMigration(service.spec!) && (stable?.isMigration === true || isExpectedToComplete(tx, service));
-};
+/** The spec or a dependent service says that it is a migration. */
+export const isDeclaredMigration = (tx: ReadTx, service: Service): boolean =>
+  isJob(service.spec)
+    ? service.spec!.schedule === undefined
+    : mayBeMigration(service.spec!) && isExpectedToComplete(tx, service);
+
+/** Its tasks are not started again after they have succeeded. */
+export const mayEnd = (service: Service): boolean => mayBeMigration(service.spec!) || service.mayComplete === true;
 
 /**
- * Servers may have the same restart conditions, so any other service must have shown it by completing.
+ * Servers may have the same restart conditions, so any other service counts only while no task runs, and if its present or its
+ * stable revision has completed. A server may also exit with 0 when it gets a wrong secret.
  * @param hasEverCompleted it has done so in tasks that may be gone
  */
 export const isMigration = (tx: ReadTx, service: Service, hasEverCompleted = false): boolean => {
-  if (isKnownMigration(tx, service)) return true;
-  if (!mayBeMigration(service.spec!) || hasRunningTask(tx, service.id)) return false;
-  return hasEverCompleted || tx.tasksOfService(service.id).some(isComplete);
+  if (isSkipped(service) || isDeclaredMigration(tx, service)) return true;
+  if (!mayEnd(service) || hasRunningTask(tx, service.id) || isUnfinished(service.rotation?.status)) return false;
+  const hasEnded = (): boolean => hasCompleted(tx, service) && !tx.tasksOfService(service.id).some(isLive);
+  return hasEverCompleted || stableRevisionOf(service)?.isMigration === true || hasEnded();
 };
+
+/** Like `isMigration`, but without what the tasks of the present revision have done. */
+export const isKnownMigration = (tx: ReadTx, service: Service): boolean =>
+  isDeclaredMigration(tx, service) ||
+  (mayBeMigration(service.spec!) && stableRevisionOf(service)?.isMigration === true);
 
 /** A user has asked to run the same version again, so that run is no part of a release. */
 export const isForcedAgain = ({ spec, previousSpec }: Service): boolean => {
@@ -81,7 +82,8 @@ export const skipped = (service: Service): Service => {
 export const afterRollback = (tx: ReadTx, before: Service, after: Service): Service => {
   const isOtherVersion = after.specVersion !== before.specVersion;
   // A server may exit with 0 in a bad release, so only what was known of the former version counts.
-  if (isOtherVersion && isKnownMigration(tx, after, before.updateStatus?.stable)) return skipped(after);
+  const hasDoneItsWork = mayEnd(after) && before.updateStatus?.stable?.isMigration === true;
+  if (isOtherVersion && (hasDoneItsWork || isDeclaredMigration(tx, after))) return skipped(after);
   return tx.tasksOfService(after.id).length > 0 ? { ...after, ...NO_WAITS } : after;
 };
 

@@ -35,7 +35,7 @@ import { PROGRAM_ENDED } from "#proto/model/task-error.ts";
 import { awaitsFiles, filesErrorOf } from "#proto/model/task-files.ts";
 import { progressOf } from "#proto/model/task-progress.ts";
 import { isHeldBack } from "./stable-revision.ts";
-import { updateConfigOf, updateReasonOf } from "./status.ts";
+import { ROTATED, updateConfigOf, updateReasonOf } from "./status.ts";
 
 /** Larger services are described without single slots, because every change of a task sends the description again. */
 const MAX_SLOTS = 20;
@@ -75,7 +75,7 @@ export const rolloutOf = (
   if (state === UpdateState.UPDATE_UPDATING && status!.message !== "")
     reasons.push({ error: status!.message, slots: slots.filter(isOutdated).length });
   for (const { name, budgetWait } of tasks)
-    if (budgetWait?.change === (showsRotation(service) ? "secret" : updateReasonOf(service).code))
+    if (budgetWait?.change === (showsRotation(service) ? ROTATED : updateReasonOf(service)).code)
       reasons.push({ error: `${name} ${budgetWaitText(budgetWait)}`, slots: 1 });
   return ServiceRollout.fromPartial({
     phase,

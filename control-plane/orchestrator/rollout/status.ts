@@ -24,6 +24,8 @@ export const updateConfigOf = (service: Service): UpdateConfig =>
 const UPDATE: TaskReason = { code: "update", text: "the service was updated" };
 const ROLLBACK: TaskReason = { code: "rollback", text: "the service was rolled back" };
 
+export const ROTATED: TaskReason = { code: "secret", text: "a secret was rotated" };
+
 export const isUpdateReason = ({ code }: TaskReason): boolean => code === UPDATE.code || code === ROLLBACK.code;
 
 export const updateReasonOf = (service: Service): TaskReason =>

@@ -3,6 +3,7 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Service, StableRevision, UpdateState, UpdateStatus } from "#proto/gen/types.ts";
 import { hasUnfinishedUpdate } from "#proto/model/revision.ts";
 import { mayBeMigration } from "#proto/model/service.ts";
+import { isRunning } from "#proto/model/task.ts";
 import type { Migration } from "./migration.ts";
 
 const FORMER = {
@@ -63,10 +64,11 @@ const withoutRotated = (tx: ReadTx, service: Service): Service => {
 };
 
 /** A rolled back migration that had completed before must not be tried any more, and neither must one that a rollback restores. */
-const withResults = (service: Service): Service => {
+const withResults = (tx: ReadTx, service: Service): Service => {
   const { updateStatus, completedBefore, previousCompleted, specVersion } = service;
   if (!mayBeMigration(service.spec!)) return service;
-  if (completedBefore)
+  // What runs may be a server.
+  if (completedBefore && !tx.tasksOfService(service.id).some(isRunning))
     return { ...service, skippedVersion: specVersion, updateStatus: undefined, waitsFor: "", blocked: false };
   if (!previousCompleted || updateStatus?.state !== UpdateState.UPDATE_COMPLETED) return service;
   return {
@@ -80,7 +82,7 @@ export const rollouts: Migration<"service"> = {
   table: "service",
   rewrite(tx, before) {
     if (Object.keys(FORMER).every((field) => before[field as keyof typeof FORMER] === undefined)) return;
-    const service = withResults(withoutRotated(tx, withPausedRotation(before)));
+    const service = withResults(tx, withoutRotated(tx, withPausedRotation(before)));
     tx.put("service", { ...withAwaited(service), ...FORMER });
   },
 };
