@@ -13,6 +13,22 @@ export const protobufFileName = "traffic.proto";
 
 /** Canaries, autoscaling, and the requests of routes. See docs/design/traffic.md. */
 
+/** An update or rollback of a service with routes completes only when the requests of its new tasks have passed. */
+export const Judgement = {
+  JUDGEMENT_UNSPECIFIED: 0,
+  /** JUDGEMENT_DUE - nothing else keeps it from completing */
+  JUDGEMENT_DUE: 1,
+  JUDGEMENT_PASSED: 2,
+} as const;
+
+export type Judgement = typeof Judgement[keyof typeof Judgement];
+
+export namespace Judgement {
+  export type JUDGEMENT_UNSPECIFIED = typeof Judgement.JUDGEMENT_UNSPECIFIED;
+  export type JUDGEMENT_DUE = typeof Judgement.JUDGEMENT_DUE;
+  export type JUDGEMENT_PASSED = typeof Judgement.JUDGEMENT_PASSED;
+}
+
 /** An update first runs its version in additional tasks, and compares their failures with those of the former version. */
 export interface CanaryConfig {
   /** of new connections and requests */
@@ -174,7 +190,7 @@ export interface RouteStatsRequest {
   host: string;
   /** as in RequestLogsRequest */
   stacks: string[];
-  /** only from the leader to a node, which then answers with `earlier` alone */
+  /** only from the leader to a node, which then answers with no routes */
   earlier?: EarlierRequests | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -184,6 +200,23 @@ export interface EarlierRequests {
   serviceId: string;
   ageMs: number;
   periodsMs: number[];
+  /** further questions, each about some of its tasks */
+  ofTasks: TaskPeriods[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** These periods include the second in which they end. */
+export interface TaskPeriods {
+  taskIds: string[];
+  ageMs: number;
+  periodsMs: number[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface Tallies {
+  periods: Tally[];
+  /** successful requests of the service were sampled in that time or since */
+  isSample: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -210,6 +243,8 @@ export interface RouteTraffic_DurationsEntry {
 export interface NodeRouteStats {
   routes: RouteTraffic[];
   earlier: Tally[];
+  /** empty if the node has no requests of the service */
+  ofTasks: Tallies[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1966,7 +2001,7 @@ export const RouteStatsRequest: MessageFns<RouteStatsRequest> = {
 };
 
 function createBaseEarlierRequests(): EarlierRequests {
-  return { serviceId: "", ageMs: 0, periodsMs: [] };
+  return { serviceId: "", ageMs: 0, periodsMs: [], ofTasks: [] };
 }
 
 export const EarlierRequests: MessageFns<EarlierRequests> = {
@@ -1983,6 +2018,9 @@ export const EarlierRequests: MessageFns<EarlierRequests> = {
         writer.uint64(v);
       }
       writer.join();
+    }
+    for (const v of message.ofTasks) {
+      TaskPeriods.encode(v!, writer.uint32(34).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2042,6 +2080,14 @@ export const EarlierRequests: MessageFns<EarlierRequests> = {
 
             break;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.ofTasks.push(TaskPeriods.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2074,6 +2120,207 @@ export const EarlierRequests: MessageFns<EarlierRequests> = {
     message.serviceId = object.serviceId ?? "";
     message.ageMs = object.ageMs ?? 0;
     message.periodsMs = object.periodsMs?.map((e) => e) || [];
+    message.ofTasks = object.ofTasks?.map((e) => TaskPeriods.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseTaskPeriods(): TaskPeriods {
+  return { taskIds: [], ageMs: 0, periodsMs: [] };
+}
+
+export const TaskPeriods: MessageFns<TaskPeriods> = {
+  encode(message: TaskPeriods, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.taskIds) {
+      writer.uint32(10).string(v!);
+    }
+    if (message.ageMs !== 0) {
+      writer.uint32(16).uint64(message.ageMs);
+    }
+    if (message.periodsMs.length !== 0) {
+      writer.uint32(26).fork();
+      for (const v of message.periodsMs) {
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TaskPeriods {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTaskPeriods();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.taskIds.push(reader.string());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.ageMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag === 24) {
+              message.periodsMs.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 26) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.periodsMs.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TaskPeriods>): TaskPeriods {
+    return TaskPeriods.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TaskPeriods>): TaskPeriods {
+    const message = createBaseTaskPeriods();
+    message.taskIds = object.taskIds?.map((e) => e) || [];
+    message.ageMs = object.ageMs ?? 0;
+    message.periodsMs = object.periodsMs?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseTallies(): Tallies {
+  return { periods: [], isSample: false };
+}
+
+export const Tallies: MessageFns<Tallies> = {
+  encode(message: Tallies, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.periods) {
+      Tally.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.isSample !== false) {
+      writer.uint32(16).bool(message.isSample);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Tallies {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTallies();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.periods.push(Tally.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.isSample = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Tallies>): Tallies {
+    return Tallies.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Tallies>): Tallies {
+    const message = createBaseTallies();
+    message.periods = object.periods?.map((e) => Tally.fromPartial(e)) || [];
+    message.isSample = object.isSample ?? false;
     return message;
   },
 };
@@ -2324,7 +2571,7 @@ export const RouteTraffic_DurationsEntry: MessageFns<RouteTraffic_DurationsEntry
 };
 
 function createBaseNodeRouteStats(): NodeRouteStats {
-  return { routes: [], earlier: [] };
+  return { routes: [], earlier: [], ofTasks: [] };
 }
 
 export const NodeRouteStats: MessageFns<NodeRouteStats> = {
@@ -2334,6 +2581,9 @@ export const NodeRouteStats: MessageFns<NodeRouteStats> = {
     }
     for (const v of message.earlier) {
       Tally.encode(v!, writer.uint32(18).fork()).join();
+    }
+    for (const v of message.ofTasks) {
+      Tallies.encode(v!, writer.uint32(26).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2375,6 +2625,14 @@ export const NodeRouteStats: MessageFns<NodeRouteStats> = {
             message.earlier.push(Tally.decode(reader, reader.uint32()));
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.ofTasks.push(Tallies.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2406,6 +2664,7 @@ export const NodeRouteStats: MessageFns<NodeRouteStats> = {
     const message = createBaseNodeRouteStats();
     message.routes = object.routes?.map((e) => RouteTraffic.fromPartial(e)) || [];
     message.earlier = object.earlier?.map((e) => Tally.fromPartial(e)) || [];
+    message.ofTasks = object.ofTasks?.map((e) => Tallies.fromPartial(e)) || [];
     return message;
   },
 };

@@ -15,11 +15,10 @@ import { addTally } from "#proto/model/canary.ts";
 import { isReady } from "#proto/model/node.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { lacksBaseline } from "./service-watch.ts";
-import { baselineOf } from "./verdict.ts";
+import { BASELINE_PERIODS_MS, baselineOf } from "./verdict.ts";
 
-const PERIODS_MS = [5_000, 15_000, 60_000, 300_000];
 /** Nodes need a moment to find a new leader. After this time, the answers of the others must do. */
-const PATIENCE_MS = 10_000;
+export const PATIENCE_MS = 10_000;
 
 export type Options = {
   readonly replicated: Pick<ReplicatedState, "state" | "write">;
@@ -42,14 +41,14 @@ const measure = async (
     withNewNodes: false,
     requestFor() {
       const ageMs = Math.max(0, Math.ceil(clock.now() - service.updateStatus!.startedAt));
-      const earlier = { serviceId: service.id, ageMs, periodsMs: PERIODS_MS };
+      const earlier = { serviceId: service.id, ageMs, periodsMs: [...BASELINE_PERIODS_MS], ofTasks: [] };
       return { $case: "routeStats", value: { host: "", stacks: [], earlier } };
     },
     toAnswer: (frame, nodeId) =>
       frame?.$case === "routeStats" ? { nodeId, hostname: "", periods: frame.value.earlier } : undefined,
     toFailure: () => undefined,
   };
-  const sums = PERIODS_MS.map(() => ({ total: 0, failed: 0 }));
+  const sums = BASELINE_PERIODS_MS.map(() => ({ total: 0, failed: 0 }));
   const until = clock.monotonic() + PATIENCE_MS;
   for (;;) {
     for await (const { nodeId, periods } of askNodes(state, broker, { ...question, nodes: [...missing] }, signal)) {

@@ -1,6 +1,7 @@
-// Judges a canary by its failures, those of the former version in the same time, and those before the update. Pure.
+// Judges a new version by its failures, those of the former version, and those before the update. The side `canary` is the new
+// version, whether it runs in additional tasks or in replicas. Pure.
 import type { CanaryConfig, Tally } from "#proto/gen/traffic.ts";
-import type { Sides } from "#proto/model/canary.ts";
+import { noSides, type Sides } from "#proto/model/canary.ts";
 
 /** A promotion needs so many requests or connections of the canary. */
 export const LEAST_SAMPLE = 100;
@@ -12,7 +13,13 @@ export const LEAST_SAMPLE = 100;
 const LEAST_EVIDENCE = 7;
 /** With this much, a canary waits. The baseline gets no more requests, so a lower limit would hold up good releases for ever. */
 const LEAST_DOUBT = 3;
+/** With this much, a rollout waits. That is only for a while, and a short rollout has had few requests. */
+const LEAST_SUSPICION = 0.7;
+/** Five minutes seldom include the worst burst. In simulations, this keeps wrong verdicts below 1 in 1,000. */
+const NOISE_RESERVE = 1.5;
 const SEARCH_STEPS = 40;
+/** Stands in for a baseline that has too few requests to prove anything. */
+const HALF: Tally = { total: 2e6, failed: 1e6 };
 
 export type Observations = Readonly<Record<"requests" | "connections", Sides>>;
 
@@ -43,13 +50,26 @@ const evidenceOf = ({ canary, former }: Sides, margin: number): number => {
 const tallyText = (tally: Tally, what: string): string =>
   `${tally.failed} of ${tally.total} ${what} (${(100 * rateOf(tally)).toFixed(1)}%)`;
 
-const figuresOf = ([what, { canary, former }]: [string, Sides]): string =>
-  `the canary failed ${tallyText(canary, what)}, and the former version ${tallyText(former, what)}`;
+const figuresOf = (subject: string, [what, { canary, former }]: [string, Sides]): string => {
+  const own = `${subject} failed ${tallyText(canary, what)}`;
+  return former.total === 0 ? own : `${own}, and the former version ${tallyText(former, what)}`;
+};
 
-const isWorse = (sides: Sides, margin: number): boolean =>
-  looksWorse(sides, margin) && evidenceOf(sides, margin) >= LEAST_EVIDENCE;
+const isWorse = (sides: Sides, margin: number, least = LEAST_EVIDENCE): boolean =>
+  looksWorse(sides, margin) && evidenceOf(sides, margin) >= least;
 
 const isBetter = (one: Tally, other: Tally): boolean => isWorse({ canary: other, former: one }, 0);
+
+/** The baseline is taken from the last 5, 15, 60 or 300 s before an update. */
+export const BASELINE_PERIODS_MS: readonly number[] = [5_000, 15_000, 60_000, 300_000];
+const STEP_MS = 5_000;
+/** The same time in steps, which show how much the rate of failures varies. */
+export const STEPPED_PERIODS_MS: readonly number[] = Array.from({ length: 60 }, (_, i) => (i + 1) * STEP_MS);
+
+const without = (whole: Tally, part: Tally | undefined): Tally => ({
+  total: whole.total - (part?.total ?? 0),
+  failed: whole.failed - (part?.failed ?? 0),
+});
 
 /**
  * The longest period during which the rate of failures has not changed. So an outage that has just begun or ended is not averaged away.
@@ -58,7 +78,7 @@ const isBetter = (one: Tally, other: Tally): boolean => isWorse({ canary: other,
 export const baselineOf = (periods: readonly Tally[]): Tally => {
   let recent = periods[0]!;
   for (const longer of periods.slice(1)) {
-    const earlier = { total: longer.total - recent.total, failed: longer.failed - recent.failed };
+    const earlier = without(longer, recent);
     if (isBetter(recent, earlier) || isBetter(earlier, recent)) break;
     recent = longer;
   }
@@ -68,13 +88,19 @@ export const baselineOf = (periods: readonly Tally[]): Tally => {
 /** Without a baseline, that is the only sign of a deployment that has broken both versions. */
 const failsMostly = (canary: Tally, margin: number): boolean => rateOf(canary) > Math.max(0.5, margin);
 
-/** The figures that prove that the canary is worse. */
-const proofAgainst = (seen: Observations, baseline: Tally, margin: number): string | undefined => {
-  const proven = Object.entries(seen).find(([, sides]) => isWorse(sides, margin));
-  if (proven !== undefined) return figuresOf(proven);
+type Standard = { readonly baseline: Tally; readonly margin: number; readonly least: number };
+
+/** The figures that show with the evidence `least` that the new version is worse. */
+const proofAgainst = (
+  subject: string,
+  seen: Observations,
+  { baseline, margin, least }: Standard,
+): string | undefined => {
+  const proven = Object.entries(seen).find(([, sides]) => isWorse(sides, margin, least));
+  if (proven !== undefined) return figuresOf(subject, proven);
   const { canary } = seen.requests;
-  if (baseline.total === 0 || !isWorse({ canary, former: baseline }, margin)) return undefined;
-  return `${figuresOf(["requests", seen.requests])}, but before the update the service failed ${tallyText(baseline, "requests")}`;
+  if (baseline.total === 0 || !isWorse({ canary, former: baseline }, margin, least)) return undefined;
+  return `${figuresOf(subject, ["requests", seen.requests])}, but before the update the service failed ${tallyText(baseline, "requests")}`;
 };
 
 type Background = {
@@ -91,7 +117,7 @@ export const judgeCanary = (
   { baseline = { total: 0, failed: 0 }, previews = 0 }: Background = {},
 ): Verdict => {
   const margin = maxErrorsPercent / 100;
-  const proof = proofAgainst(seen, baseline, margin);
+  const proof = proofAgainst("the canary", seen, { baseline, margin, least: LEAST_EVIDENCE });
   if (proof !== undefined) return { kind: "bad", text: `${proof}. max_errors is ${maxErrorsPercent}%` };
   const all = Object.entries(seen);
   const enough = all.find(
@@ -105,7 +131,7 @@ export const judgeCanary = (
   if (all.some(([, sides]) => looksWorse(sides, margin)))
     return { kind: "undecided", text: "it fails more often than max_errors allows, but that may be chance" };
   const sinceBefore = { canary: seen.requests.canary, former: baseline };
-  if (looksWorse(sinceBefore, margin) && evidenceOf(sinceBefore, margin) >= LEAST_DOUBT)
+  if (isWorse(sinceBefore, margin, LEAST_DOUBT))
     return {
       kind: "undecided",
       text: "it fails more often than the service did before the update, but that may be chance",
@@ -115,5 +141,54 @@ export const judgeCanary = (
     if (failsMostly(canary, margin) && !improves)
       return { kind: "undecided", text: `most of its ${what} fail, as do those of the former version` };
   }
-  return { kind: "good", text: figuresOf(enough) };
+  return { kind: "good", text: figuresOf("the canary", enough) };
+};
+
+/**
+ * Failures come in bursts, and each burst is only one piece of evidence. This is by what factor the rate has varied more than by
+ * chance (Pearson's dispersion), for the span in which it has varied most.
+ * @param periods for `STEPPED_PERIODS_MS`
+ */
+const noiseOf = (periods: readonly Tally[]): number => {
+  const rate = rateOf(periods.at(-1)!);
+  const dispersionOf = (steps: number): number => {
+    const ends = periods.filter((_, i) => (i + 1) % steps === 0);
+    const spans = ends.map((end, i) => without(end, ends[i - 1])).filter(({ total }) => total > 0);
+    const squares = spans.reduce((sum, { total, failed }) => sum + (failed - total * rate) ** 2 / total, 0);
+    return squares / (rate * (1 - rate) * Math.max(1, spans.length - 1));
+  };
+  return rate > 0 && rate < 1 ? Math.max(1, NOISE_RESERVE * Math.max(dispersionOf(1), dispersionOf(3))) : 1;
+};
+
+export type RolloutRequests = {
+  /** Since the rollout began. */
+  readonly requests: Sides;
+  /** Before it, for `STEPPED_PERIODS_MS`. */
+  readonly periods: readonly Tally[];
+  /** A logged request may stand for so many. */
+  readonly weight: number;
+};
+
+/**
+ * Replicas have only seconds, and mostly no former version beside them. So they need no least sample, and the noise of the
+ * baseline weakens the evidence against them. Every verdict holds at any time.
+ */
+export const judgeRollout = (maxErrorsPercent: number, { requests, periods, weight }: RolloutRequests): Verdict => {
+  const margin = maxErrorsPercent / 100;
+  const whole = periods.at(-1)!;
+  const recent = baselineOf(BASELINE_PERIODS_MS.map((ms) => periods[ms / STEP_MS - 1]!));
+  // What has provoked errors before may only be pausing.
+  const baseline = rateOf(recent) > rateOf(whole) ? recent : whole;
+  const noise = Math.max(weight, noiseOf(periods));
+  const hasNoExcuse = whole.failed === 0 && !failsMostly(requests.former, margin);
+  const subject = "the new version";
+  const proofWith = (evidence: number): string | undefined => {
+    const least = evidence * noise;
+    const proof = proofAgainst(subject, { requests, connections: noSides() }, { baseline, margin, least });
+    const failsAlone = hasNoExcuse && isWorse({ canary: requests.canary, former: HALF }, margin, least);
+    return proof ?? (failsAlone ? figuresOf(subject, ["requests", requests]) : undefined);
+  };
+  const proof = proofWith(LEAST_EVIDENCE);
+  if (proof !== undefined) return { kind: "bad", text: proof };
+  return { kind: proofWith(LEAST_SUSPICION) === undefined ? "good" : "undecided", text: "" };
 };

@@ -1,6 +1,6 @@
-// Counts the requests for the replicas of one service in each of the last seconds. A canary is compared with them. Pure.
+// Counts the requests for each replica of one service in each of the last seconds. New versions are judged by them. Pure.
 import type { ServedRequest } from "#node-agent/ingress/proxy/haproxy/types.ts";
-import type { Tally } from "#proto/gen/traffic.ts";
+import type { EarlierRequests, NodeRouteStats, Tally } from "#proto/gen/traffic.ts";
 import { addTally, isOfCanary } from "#proto/model/canary.ts";
 
 /** The leader asks for five minutes, and may be late. */
@@ -8,32 +8,69 @@ const SECONDS = 600;
 
 const secondAt = (ms: number): number => Math.floor(ms / 1_000);
 
+/** Three rings with the same indexes. */
+type Rings = Readonly<Record<"seconds" | "total" | "failed", Uint32Array>> & { lastSecond: number };
+
+const newRings = (): Rings => ({
+  seconds: new Uint32Array(SECONDS),
+  total: new Uint32Array(SECONDS),
+  failed: new Uint32Array(SECONDS),
+  lastSecond: 0,
+});
+
+/** The requests of these tasks in periods that all end with the second `last`. */
+const sumsOf = (tasks: readonly Rings[], last: number, periodsMs: readonly number[]): Tally[] => {
+  const byAge = Array.from({ length: SECONDS }, (): Tally => ({ total: 0, failed: 0 }));
+  for (const { seconds, total, failed } of tasks)
+    for (let index = 0; index < SECONDS; index++) {
+      const sum = byAge[last - seconds[index]!];
+      if (sum !== undefined) addTally(sum, { total: total[index]!, failed: failed[index]! });
+    }
+  for (let age = 1; age < SECONDS; age++) addTally(byAge[age]!, byAge[age - 1]);
+  return periodsMs.map((ms) => byAge[Math.min(Math.max(1, Math.ceil(ms / 1_000)), SECONDS) - 1]!);
+};
+
 export class RequestHistory {
-  /** Three rings with the same indexes. */
-  readonly #seconds = new Uint32Array(SECONDS);
-  readonly #total = new Uint32Array(SECONDS);
-  readonly #failed = new Uint32Array(SECONDS);
+  /** By the id of a task, or "" for what the proxy has answered. */
+  readonly #tasks = new Map<string, Rings>();
+  #lastSampled = Number.NEGATIVE_INFINITY;
 
   add({ at, status, task, weight }: ServedRequest): void {
     // The proxy's own redirects and refusals say nothing about the service.
     if (task === undefined ? status < 500 : isOfCanary(task)) return;
     const second = secondAt(at);
     const index = second % SECONDS;
-    if (this.#seconds[index] !== second) {
-      this.#seconds[index] = second;
-      this.#total[index] = 0;
-      this.#failed[index] = 0;
+    const id = task?.taskId ?? "";
+    const rings = this.#tasks.get(id) ?? this.#addTask(id, second);
+    if (rings.seconds[index] !== second) {
+      rings.seconds[index] = second;
+      rings.total[index] = 0;
+      rings.failed[index] = 0;
     }
-    this.#total[index]! += weight;
-    if (status === 0 || status >= 500) this.#failed[index]! += weight;
+    rings.lastSecond = second;
+    rings.total[index]! += weight;
+    if (status === 0 || status >= 500) rings.failed[index]! += weight;
+    if (weight > 1) this.#lastSampled = second;
   }
 
-  /** The whole seconds of a period that ends at `end`. Both are in ms. */
-  before(end: number, periodMs: number): Tally {
-    const sum = { total: 0, failed: 0 };
-    for (const [index, second] of this.#seconds.entries())
-      if (second >= secondAt(end - periodMs) && second < secondAt(end))
-        addTally(sum, { total: this.#total[index]!, failed: this.#failed[index]! });
-    return sum;
+  /** @param now in ms */
+  answer({ ageMs, periodsMs, ofTasks }: EarlierRequests, now: number): Omit<NodeRouteStats, "routes"> {
+    return {
+      earlier: sumsOf([...this.#tasks.values()], secondAt(now - ageMs) - 1, periodsMs),
+      ofTasks: ofTasks.map((asked) => {
+        const tasks = asked.taskIds.flatMap((id) => this.#tasks.get(id) ?? []);
+        const end = now - asked.ageMs;
+        const isSample = asked.periodsMs.some((ms) => this.#lastSampled >= secondAt(end - ms));
+        return { periods: sumsOf(tasks, secondAt(end), asked.periodsMs), isSample };
+      }),
+    };
+  }
+
+  /** Also forgets the tasks whose requests are all too old. */
+  #addTask(id: string, second: number): Rings {
+    for (const [other, { lastSecond }] of this.#tasks) if (second - lastSecond >= SECONDS) this.#tasks.delete(other);
+    const rings = newRings();
+    this.#tasks.set(id, rings);
+    return rings;
   }
 }

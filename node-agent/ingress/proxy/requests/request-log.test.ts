@@ -8,6 +8,7 @@ import { readRequests } from "#node-agent/ingress/proxy/haproxy/request-lines.ts
 import { RoutedService } from "#proto/gen/route_view.ts";
 import { RequestLogsRequest } from "#proto/gen/traffic.ts";
 import { percentile, REQUEST_LOG } from "#proto/model/requests.ts";
+import { RequestHistory } from "./request-history.ts";
 import { RequestLog } from "./request-log.ts";
 
 describe("the request log of a node", () => {
@@ -172,10 +173,30 @@ describe("the request log of a node", () => {
     log.add([ago(612, 500), ago(50, 200, { weight: 50 }), ago(12, 404), ago(12, 0), ago(12, 503, { task: undefined })]);
     log.add([ago(12, 308, { task: undefined }), ago(12, 500, { task: { canaryShare: 10 } }), ago(10, 500)]);
     expect(
-      log.lastMinute({ earlier: { serviceId: "shop", ageMs: 10_000, periodsMs: [5_000, 60_000] } }).earlier,
+      log.lastMinute({ earlier: { serviceId: "shop", ageMs: 10_000, periodsMs: [5_000, 60_000], ofTasks: [] } })
+        .earlier,
     ).to.deep.equal([
       { total: 3, failed: 2 },
       { total: 53, failed: 2 },
+    ]);
+  });
+
+  it("counts the requests of single tasks up to now, and forgets a task after ten minutes", () => {
+    const now = 1_800_000_000_000;
+    const history = new RequestHistory();
+    const add = (seconds, taskId, status, weight = 1) =>
+      history.add({ at: now - seconds * 1_000, status, task: { taskId }, weight });
+    const ask = (taskIds, ageMs, ms) =>
+      history.answer({ ageMs: 0, periodsMs: [], ofTasks: [{ taskIds, ageMs, periodsMs: [ms] }] }, now).ofTasks[0];
+    add(700, "gone", 500);
+    expect(ask(["gone"], 690_000, 60_000).periods).to.deep.equal([{ total: 1, failed: 1 }]);
+    add(30, "old", 200, 50);
+    add(1, "old", 500);
+    add(0, "new", 500);
+    expect([ask(["new"], 0, 5_000), ask(["old", "unknown"], 0, 60_000), ask(["gone"], 690_000, 60_000)]).to.deep.equal([
+      { periods: [{ total: 1, failed: 1 }], isSample: false },
+      { periods: [{ total: 51, failed: 1 }], isSample: true },
+      { periods: [{ total: 0, failed: 0 }], isSample: true },
     ]);
   });
 });

@@ -9,8 +9,7 @@ import type { ServedRequest } from "#node-agent/ingress/proxy/haproxy/types.ts";
 import type { AgentFrame } from "#proto/gen/dispatcher.ts";
 import type { RoutedService } from "#proto/gen/route_view.ts";
 import {
-  type EarlierRequests,
-  type NodeRouteStats,
+  NodeRouteStats,
   type RequestLogsRequest,
   RequestLogsResponse,
   type RouteStatsRequest,
@@ -122,21 +121,17 @@ export class RequestLog {
     return this.#stats.totals();
   }
 
-  #earlier({ serviceId, ageMs, periodsMs }: EarlierRequests): NodeRouteStats {
-    const history = this.#histories.get(serviceId);
-    const end = this.#options.clock.now() - ageMs;
-    return { routes: [], earlier: history ? periodsMs.map((ms) => history.before(end, ms)) : [] };
-  }
-
   /** With `earlier`, those periods instead. */
   lastMinute({ host, earlier }: RouteStatsRequest): NodeRouteStats {
-    if (earlier !== undefined) return this.#earlier(earlier);
+    const now = this.#options.clock.now();
+    if (earlier !== undefined)
+      return NodeRouteStats.fromPartial(this.#histories.get(earlier.serviceId)?.answer(earlier, now) ?? {});
     const networkId = ingressOf(this.#view)?.id ?? "";
     const canariesOf = (serviceId: string): string[] =>
       [...(this.#view.backends.get(backendsKey(networkId, serviceId))?.values() ?? [])]
         .filter(isOfCanary)
         .map(({ taskId }) => taskId);
-    return { routes: this.#stats.lastMinute(host, this.#options.clock.now(), canariesOf), earlier: [] };
+    return { routes: this.#stats.lastMinute(host, now, canariesOf), earlier: [], ofTasks: [] };
   }
 
   /** Sends the past requests, and with `follow` the new ones until `signal` is aborted. */
