@@ -13,7 +13,7 @@ import { Faults } from "./fault.ts";
 import { FloatingAddresses, FloatingStatus } from "./floating.ts";
 import { Policy } from "./policy.ts";
 import { AcmeConfig, Route, TrustedProxies } from "./route.ts";
-import { AutoscaleConfig, AutoscaleStatus, CanaryConfig, CanaryStatus } from "./traffic.ts";
+import { AutoscaleConfig, AutoscaleStatus, CanaryConfig, CanaryStatus, Judgement } from "./traffic.ts";
 import { NodeTunnel, TunnelReport, Tunnels } from "./tunnel.ts";
 import { TokenDigest, UserSpec } from "./user.ts";
 
@@ -1469,7 +1469,11 @@ export interface UpdateStatus {
     | boolean
     | undefined;
   /** the service was scaled to 0 during the update, which goes on when it is scaled up */
-  suspended?: boolean | undefined;
+  suspended?:
+    | boolean
+    | undefined;
+  /** at the end of an update or rollback of a service with routes */
+  judgement?: Judgement | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -13870,6 +13874,9 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
     if (message.suspended !== undefined) {
       writer.uint32(176).bool(message.suspended);
     }
+    if (message.judgement !== undefined) {
+      writer.uint32(184).int32(message.judgement);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -13982,6 +13989,14 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
             message.suspended = reader.bool();
             continue;
           }
+          case 23: {
+            if (tag !== 184) {
+              break;
+            }
+
+            message.judgement = reader.int32() as any;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -14026,6 +14041,7 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
       : undefined;
     message.restoresRelease = object.restoresRelease ?? undefined;
     message.suspended = object.suspended ?? undefined;
+    message.judgement = object.judgement ?? undefined;
     return message;
   },
 };
