@@ -7,6 +7,7 @@ import { acceptLoad } from "#control-plane/state/reports/node-report.ts";
 import type { ServiceLoad, WatchedService } from "#proto/gen/traffic.ts";
 import { LOAD_INTERVAL_MS } from "#proto/model/autoscale.ts";
 import { objectName } from "#proto/model/object-names.ts";
+import { judgeRollouts } from "./judge-rollouts.ts";
 import { type Options, recordBaselines } from "./record-baselines.ts";
 import { measurementsFor, ServiceWatch } from "./service-watch.ts";
 
@@ -115,9 +116,11 @@ export const followTraffic = (options: Options): { start(): void; stop(): void }
     start() {
       leading = new AbortController();
       const recordBaseline = recordBaselines(options, leading.signal);
+      const judgeRollout = judgeRollouts(options, leading.signal);
       const onChange = (id: string): void => {
         review(id);
         void recordBaseline(id);
+        void judgeRollout(id);
       };
       unwatch = state.watch(({ events }) => {
         for (const { table, object } of events) if (table === "service") onChange(object.id);

@@ -1,0 +1,107 @@
+// What the leader has learned about the requests of one update or rollback, and the write that follows from it. Pure. The nodes
+// answer with sums since the rollout began, so a lost answer or a new leader loses nothing.
+import { haltOrRollBack } from "#control-plane/orchestrator/rollout/failure.ts";
+import { newTasksOf } from "#control-plane/orchestrator/rollout/judgement.ts";
+import { amendStatus, updateConfigOf, updateStateOf } from "#control-plane/orchestrator/rollout/status.ts";
+import { isCurrent } from "#control-plane/orchestrator/slot.ts";
+import { acceptRate } from "#control-plane/state/reports/node-report.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
+import { type EarlierRequests, Judgement, type NodeRouteStats, type Tally } from "#proto/gen/traffic.ts";
+import type { Service, Task } from "#proto/gen/types.ts";
+import { addTally, noSides } from "#proto/model/canary.ts";
+import { isReady } from "#proto/model/node.ts";
+import { REQUEST_SAMPLE } from "#proto/model/requests.ts";
+import { stableRevisionOf, stableSpecOf } from "#proto/model/revision.ts";
+import { isRollback } from "#proto/model/service.ts";
+import { PATIENCE_MS } from "./record-baselines.ts";
+import type { Moment, Write } from "./service-watch.ts";
+import { judgeRollout, type RolloutRequests, STEPPED_PERIODS_MS } from "./verdict.ts";
+
+/** Unless the service has a canary with its own. */
+const MAX_ERRORS_PERCENT = 1;
+/** A rollout that is still only suspicious after this time passes. */
+const SUSPICION_MS = 30_000;
+/** Fewer may be those of a program that warms up, so they only count at the end of that time. */
+const LEAST_FAILURES = 10;
+
+/** `askedAt` is monotonic. */
+type Answer = RolloutRequests & { readonly askedAt: number };
+
+const accepted = ({ total = 0, failed = 0 }: Partial<Tally> = {}): Tally => ({ total: acceptRate(total), failed });
+
+/** A release that has failed a minute ago must not excuse the next one. A rollback only has to beat what it replaces. */
+const formerTasksOf = (tx: ReadTx, service: Service): Task[] => {
+  const others = tx.tasksOfService(service.id).filter(({ specVersion }) => specVersion !== service.specVersion);
+  const [stable, spec] = [stableRevisionOf(service), stableSpecOf(service)];
+  if (stable === undefined || spec === undefined) return others;
+  const before = { tx, service: { ...service, spec, specVersion: stable.specVersion } };
+  return others.filter((task) => isCurrent(before, task));
+};
+
+const idsOf = (tasks: readonly Task[]): string[] => tasks.map(({ id }) => id);
+
+const sumOf = (answers: Iterable<Answer>): RolloutRequests => {
+  const sum = { requests: noSides(), periods: STEPPED_PERIODS_MS.map(() => accepted()), weight: 1 };
+  for (const { requests, periods, weight } of answers) {
+    addTally(sum.requests.canary, requests.canary);
+    addTally(sum.requests.former, requests.former);
+    for (const [i, period] of periods.entries()) addTally(sum.periods[i]!, period);
+    sum.weight = Math.max(sum.weight, weight);
+  }
+  return sum;
+};
+
+export class RolloutTrial {
+  /** The last one of each node. */
+  readonly #answers = new Map<string, Answer>();
+  /** Monotonic. Since when the rollout waits only for the verdict. */
+  #dueAt: number | undefined;
+
+  /** Begins a round. Returns the question for the nodes, or undefined while there is nothing to judge. */
+  question(state: ReadTx, service: Service, { now, monotonic }: Moment): EarlierRequests | undefined {
+    const { startedAt, judgement } = service.updateStatus!;
+    const ageMs = Math.max(0, Math.ceil(now - startedAt));
+    // The tasks of a continued update are stable already, but have yet to show that they fail no longer.
+    const isDue =
+      judgement === Judgement.JUDGEMENT_DUE && Math.abs(now - startedAt) >= updateConfigOf(service).monitorMs;
+    if (isDue) this.#dueAt ??= monotonic;
+    const fresh = idsOf(newTasksOf(state, service));
+    if (fresh.length === 0 && !judgement && this.#answers.size > 0) return undefined;
+    const former = idsOf(formerTasksOf(state, service));
+    const ofTasks = [
+      { taskIds: fresh, ageMs: 0, periodsMs: [ageMs] },
+      { taskIds: former, ageMs: 0, periodsMs: [ageMs] },
+      { taskIds: former, ageMs, periodsMs: [...STEPPED_PERIODS_MS] },
+    ];
+    return { serviceId: service.id, ageMs: 0, periodsMs: [], ofTasks };
+  }
+
+  /** The first baseline of a node stays, because the node forgets it during a long rollout. */
+  add(nodeId: string, { ofTasks: [fresh, former, before] }: NodeRouteStats, askedAt: number): void {
+    this.#answers.set(nodeId, {
+      askedAt,
+      requests: { canary: accepted(fresh?.periods[0]), former: accepted(former?.periods[0]) },
+      periods: this.#answers.get(nodeId)?.periods ?? STEPPED_PERIODS_MS.map((_, i) => accepted(before?.periods[i])),
+      weight: fresh?.isSample ? REQUEST_SAMPLE.oneIn : 1,
+    });
+  }
+
+  /** Ends a round. Undefined if nothing has to change. */
+  decide(state: ReadTx, service: Service, monotonic: number): Write | undefined {
+    const maxErrorsPercent = service.spec!.canary?.maxErrorsPercent ?? MAX_ERRORS_PERCENT;
+    const seen = sumOf(this.#answers.values());
+    const { kind, text } = judgeRollout(maxErrorsPercent, seen);
+    const dueAt = this.#dueAt;
+    const isOver = dueAt !== undefined && monotonic >= dueAt + SUSPICION_MS;
+    if (kind === "bad" && (isOver || seen.requests.canary.failed >= LEAST_FAILURES)) {
+      const setting = isRollback(updateStateOf(service)) ? "rollback_config" : "update_config";
+      const reason = `${text} (if that is intended, set failure_action: continue in ${setting})`;
+      return (tx, ctx) => haltOrRollBack({ tx, ctx }, service, reason);
+    }
+    if (dueAt === undefined || (kind !== "good" && !isOver)) return undefined;
+    const hasAnswered = (id: string): boolean => (this.#answers.get(id)?.askedAt ?? -Infinity) >= dueAt;
+    const isComplete = [...state.all("node")].every((node) => !isReady(node) || hasAnswered(node.id));
+    if (!isComplete && monotonic < dueAt + PATIENCE_MS) return undefined;
+    return (tx) => amendStatus(tx, service, { judgement: Judgement.JUDGEMENT_PASSED });
+  }
+}
