@@ -11,6 +11,7 @@ import { type Advance, proceed, resume, slotsToAdvance } from "./advance.ts";
 import { type Batch, EMPTY_BATCH } from "./batch.ts";
 import { checkDeadline } from "./deadline.ts";
 import { haltOrRollBack } from "./failure.ts";
+import { awaitsJudgement } from "./judgement.ts";
 import { amendStatus, setStatus, updateStateOf } from "./status.ts";
 import { withApproved } from "./unpromoted.ts";
 
@@ -39,7 +40,8 @@ const record = (pass: Pass, before: Service, { status, batch, failure, isObstacl
   const service = sameData(status, before.updateStatus) ? before : amendStatus(pass.tx, before, status);
   const isBack = isRollback(status.state);
   const completed = isBack ? UpdateState.UPDATE_ROLLBACK_COMPLETED : UpdateState.UPDATE_COMPLETED;
-  if (isDone) setStatus(pass, withApproved(pass.tx, service), completed, status.message);
+  if (isDone && !awaitsJudgement(pass.tx, service))
+    setStatus(pass, withApproved(pass.tx, service), completed, status.message);
   const halted = failure === undefined ? undefined : haltOrRollBack(pass, service, failure);
   if (halted !== undefined && isObstacle && isPaused(updateStateOf(halted)))
     amendStatus(pass.tx, halted, { resumeMessage: isBack ? status.message : "" });

@@ -8,6 +8,7 @@ import { schedule } from "#control-plane/scheduler/schedule.ts";
 import { createState } from "#control-plane/state/state.ts";
 import { reportRecords } from "#control-plane/state/testing/reported-records.ts";
 import type { State, StateBatch, Tx, WriteContext } from "#control-plane/state/types.ts";
+import { Judgement } from "#proto/gen/traffic.ts";
 import {
   Cluster,
   type DeepPartial,
@@ -27,6 +28,7 @@ import {
 import { isLost } from "#proto/model/node.ts";
 import { hasEnded, isStandalone, observed } from "#proto/model/task.ts";
 import { type Dirty, type Limits, orchestrate } from "../orchestrate.ts";
+import { amendStatus } from "../rollout/status.ts";
 
 export type FakeCluster = {
   readonly state: State;
@@ -172,6 +174,13 @@ export const createFakeCluster = (
     return after !== undefined && after <= task.desiredState ? after : undefined;
   };
 
+  /** No task gets requests, so each rollout passes. */
+  const passRequests = (): boolean => {
+    const due = [...state.all("service")].find((each) => each.updateStatus?.judgement === Judgement.JUDGEMENT_DUE);
+    if (due) cluster.commit((tx) => amendStatus(tx, due, { judgement: Judgement.JUDGEMENT_PASSED }));
+    return due !== undefined;
+  };
+
   const cluster: FakeCluster = {
     state,
     random,
@@ -213,7 +222,7 @@ export const createFakeCluster = (
         return after === undefined ? [] : [{ task, after }];
       });
       const chosen = able[random.int(Math.max(able.length, 1))];
-      if (chosen === undefined) return false;
+      if (chosen === undefined) return passRequests();
       const { task, after } = chosen;
       const pid = after === TaskState.TASK_RUNNING ? 1 : 0;
       const status = { ...EMPTY, at: cluster.now, state: after, pid };
