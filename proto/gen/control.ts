@@ -640,7 +640,17 @@ export interface ServiceView {
     | ServiceRollout
     | undefined;
   /** its update is in trouble, and a rollback would be refused for this reason */
-  rollbackRefusal?: string | undefined;
+  rollbackRefusal?:
+    | string
+    | undefined;
+  /** of its stack, if `stack rollback` can undo it */
+  lastRelease?: LastRelease | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface LastRelease {
+  number: number;
+  deployedAt: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -8092,6 +8102,9 @@ export const ServiceView: MessageFns<ServiceView> = {
     if (message.rollbackRefusal !== undefined) {
       writer.uint32(42).string(message.rollbackRefusal);
     }
+    if (message.lastRelease !== undefined) {
+      LastRelease.encode(message.lastRelease, writer.uint32(82).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -8156,6 +8169,14 @@ export const ServiceView: MessageFns<ServiceView> = {
             message.rollbackRefusal = reader.string();
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.lastRelease = LastRelease.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8194,6 +8215,96 @@ export const ServiceView: MessageFns<ServiceView> = {
       ? ServiceRollout.fromPartial(object.rollout)
       : undefined;
     message.rollbackRefusal = object.rollbackRefusal ?? undefined;
+    message.lastRelease = (object.lastRelease !== undefined && object.lastRelease !== null)
+      ? LastRelease.fromPartial(object.lastRelease)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseLastRelease(): LastRelease {
+  return { number: 0, deployedAt: 0 };
+}
+
+export const LastRelease: MessageFns<LastRelease> = {
+  encode(message: LastRelease, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.number !== 0) {
+      writer.uint32(8).uint64(message.number);
+    }
+    if (message.deployedAt !== 0) {
+      writer.uint32(16).uint64(message.deployedAt);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LastRelease {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLastRelease();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.number = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.deployedAt = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<LastRelease>): LastRelease {
+    return LastRelease.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<LastRelease>): LastRelease {
+    const message = createBaseLastRelease();
+    message.number = object.number ?? 0;
+    message.deployedAt = object.deployedAt ?? 0;
     return message;
   },
 };

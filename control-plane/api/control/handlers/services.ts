@@ -2,6 +2,7 @@
 
 import type { Clock } from "#base/clock.ts";
 import { sameData } from "#base/same-data.ts";
+import { lastReleaseOf } from "#control-plane/api/control/last-release.ts";
 import { hasNewRoutes, hasPortOnAddress, refreshListeners } from "#control-plane/api/control/new-ports.ts";
 import { refuseOlderClient } from "#control-plane/api/control/older-clients.ts";
 import type { ImageResolver } from "#control-plane/api/control/resolve-images.ts";
@@ -49,6 +50,7 @@ const serviceView = (tx: State, service: Service, now: number): ServiceView => {
     desired,
     rollout: { ...rollout, slots: [] },
     rollbackRefusal: rollbackRefusal(tx, service, rollout, now),
+    lastRelease: lastReleaseOf(tx, service),
   };
 };
 
