@@ -531,3 +531,32 @@ describe("symptoms", () => {
     }
   });
 });
+
+describe("a finding after a release", () => {
+  const failing = (releasedAt: number, since: number, ...more: Changes[]) =>
+    clusterWith(
+      service({ stack: "shop", release: { number: 7, deployedAt: releasedAt } }),
+      task({ state: "failed", since }),
+      ...more,
+    );
+
+  it("names it and its rollback, also as an alert", () => {
+    const cluster = failing(NOW - 3_600_000, NOW - 3_500_000);
+    const [{ finding }] = incidentsOf(symptomsOf(cluster, () => []).roots);
+    expect(finding).to.deep.equal(findingsOf(cluster)[0]);
+    expect(finding.release).to.deep.equal({ stack: "shop", number: 7, command: "tsctl stack rollback shop" });
+    expect(finding.text).to.match(
+      /\. Release 7 of stack shop may be the cause. To undo it: tsctl stack rollback shop$/,
+    );
+  });
+
+  it("does not if it has begun before or long after it, or is one of a node", () => {
+    const findings = [
+      findingsOf(failing(NOW - 1_000, NOW - 2_000)),
+      findingsOf(failing(NOW - 700_000, NOW - 1_000)),
+      findingsOf(failing(NOW - 1_000, NOW - 2_000, node({ isReady: false, problem: "down" }))),
+    ];
+    for (const list of findings)
+      expect(list.map(({ release }) => release)).to.eql(list.map(() => undefined)).and.not.be.empty;
+  });
+});

@@ -26,6 +26,7 @@ import { TRAFFIC_KINDS } from "./kinds/traffic.ts";
 import { addressTranslated, overlaysExposed, TUNNEL_KINDS } from "./kinds/tunnels.ts";
 import { VOLUME_WORK_KINDS } from "./kinds/volume-work.ts";
 import { WAIT_KINDS } from "./kinds/waits.ts";
+import { type SuspectRelease, suspectReleaseOf, withSuspectRelease } from "./suspect-release.ts";
 
 /** The kinds that are about networks, and what passes over them. */
 export const NETWORKING_KINDS: readonly Kind[] = [
@@ -74,26 +75,29 @@ export type Finding = Pick<Fault, "args" | "since" | "mayBeOlder" | "about" | "a
   /** Set if probes have found the cause. `text` then says what it is, and `remedy` what to change. */
   readonly cause?: Cause;
   readonly remedy?: string;
+  /** Set if it has begun soon after this release. `text` then names it too. */
+  readonly release?: SuspectRelease;
 };
 
-export const findingOf = (kind: Kind, fault: Fault): Finding => {
-  const { args, since, mayBeOlder, about, explanation, affected = [] } = fault;
+export const findingOf = (kind: Kind, fault: Omit<Case, "kind">): Finding => {
+  const { args, since, mayBeOlder, about, explanation, release, affected = [] } = fault;
   return {
     kind: kind.severity,
     code: kind.code,
     args,
     title: kind.title(args),
-    text: explanation?.cause ? explanation.summary : kind.text(args),
+    text: withSuspectRelease(explanation?.cause ? explanation.summary : kind.text(args), release),
     command: kind.remedy(args),
     since,
     ...(mayBeOlder && { mayBeOlder }),
     about,
     ...(explanation?.cause && { cause: explanation.cause, remedy: explanation.remedy }),
+    ...(release && { release }),
     ...(affected.length > 0 && { affected: [...new Set(affected)].sort(naturalOrder) }),
   };
 };
 
-export type Case = Fault & { readonly kind: Kind };
+export type Case = Fault & { readonly kind: Kind; readonly release?: SuspectRelease | undefined };
 
 /** What probes have observed counts more than what could explain a fault. */
 const contradict = ({ explanation: a }: Case, { explanation: b }: Case): boolean =>
@@ -132,7 +136,11 @@ type Cases = {
 /** Until everything is read, only the managers can be judged. */
 const findCases = (cluster: Cluster): Cases => {
   const kinds = cluster.isComplete ? KINDS : MANAGER_KINDS;
-  const all = kinds.flatMap((kind) => kind.find(cluster).map((fault) => ({ ...fault, kind })));
+  const caseOf = (kind: Kind, fault: Fault): Case => {
+    const release = kind.severity === "wrong" && kind !== faultInjected ? suspectReleaseOf(cluster, fault) : undefined;
+    return { ...fault, kind, ...(release && { release }) };
+  };
+  const all = kinds.flatMap((kind) => kind.find(cluster).map((fault) => caseOf(kind, fault)));
   const causes = withCauses(all.filter(({ isRefuted }) => !isRefuted));
   const chainOf = (fault: Case): Case[] => [...causes.get(fault)!.flatMap(chainOf), fault];
   const affected = new Map(all.map((fault): [Case, string[]] => [fault, []]));

@@ -226,6 +226,8 @@ export const serviceRecord = (service: Service, view: ServiceView) => ({
     target,
     protocol: protocolName(protocol),
   })),
+  /** The latest release of its stack, if that can be rolled back. `deployedAt` is in ms. */
+  ...(view.lastRelease && { release: { number: view.lastRelease.number, deployedAt: view.lastRelease.deployedAt } }),
   /** The tasks of the current settings have this version. */
   version: service.specVersion,
   ...countsOf(view),

@@ -31,6 +31,8 @@ A finding says what is wrong or changes now, and which command helps. \`tsctl st
   \`code\`, and its \`place\` with the ids of \`node\`, \`task\` and \`peerNode\`. The examples show the texts without a cause.
 - A planned change that waits for replicas is [change_waiting](#change_waiting). After a minute it is [change_blocked](#change_blocked),
   if the wait has no time limit and one of these replicas fails or has no ready node.
+- If a finding of the kind \`wrong\` about a service begins within ten minutes after the latest [release](releases.md) of its stack, \`text\` names that release and
+  the command that undoes it. \`release\` has its \`stack\`, \`number\` and \`command\`. A finding without a time of its own has this only during those ten minutes.
 - Faults with one cause are one finding. \`others\` counts the further services or objects.
 - \`nodeRef\` is the name of a node, or the beginning of its id if several nodes have that name.
 - \`tsctl describe\` shows the findings of one object, also those of its clients and servers. If the object has a running task on a

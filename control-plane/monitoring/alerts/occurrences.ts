@@ -30,12 +30,21 @@ const withLastError = (state: ReadTx, { serviceId, at, reason }: Event): string 
   return last ? `${reason}. Last error of a task: ${withoutTaskPrefix(last.error)}` : reason;
 };
 
+/** Names the release that has brought the failed version. A rollback has the next version. */
+const releaseText = (state: ReadTx, { serviceId, stack }: Event): string => {
+  const failed = (state.get("service", serviceId)?.specVersion ?? 0) - 1;
+  const release = state
+    .releasesOf(stack)
+    .findLast(({ services }) => services.some((one) => one.serviceId === serviceId && one.specVersion === failed));
+  return release ? ` in release ${release.number}` : "";
+};
+
 const wordsOf = (state: ReadTx, event: Event): Words | undefined => {
   const { action, info, service, serviceId, id, exitCode } = event;
   if (action === "rollback_started" && info?.code === "update_failed")
     return {
       code: "rolled_back",
-      title: `The update of ${service} has failed, and is rolled back`,
+      title: `The update of ${service}${releaseText(state, event)} has failed, and is rolled back`,
       text: withLastError(state, event),
       command: commandLine`tsctl service ps --no-trunc ${service}`,
     };
