@@ -37,7 +37,12 @@ import { serveBuilds } from "#test-cluster/simulators/control-plane/builds.ts";
 import type { SimNet } from "#test-cluster/simulators/control-plane/grpc.ts";
 import { simulatedProbes } from "#test-cluster/simulators/control-plane/host-probes.ts";
 import { SimImages } from "#test-cluster/simulators/control-plane/images.ts";
-import { type LoadOf, reportLoad } from "#test-cluster/simulators/control-plane/load-reports.ts";
+import {
+  type LoadOf,
+  type RequestsOf,
+  reportLoad,
+  reportRequests,
+} from "#test-cluster/simulators/control-plane/load-reports.ts";
 import { agentAddress, CLUSTER, managerAddress } from "#test-cluster/simulators/control-plane/manager.ts";
 import { simulatedProber } from "#test-cluster/simulators/control-plane/probe-answers.ts";
 import { slowProbe } from "#test-cluster/simulators/control-plane/slow-start.ts";
@@ -125,6 +130,7 @@ export class SimHost {
   readonly blockedProbes = new Set<string>();
   instance: AgentInstance | undefined;
   loadOf: LoadOf = () => undefined;
+  requestsOf: RequestsOf = () => ({});
   workload: Workload | undefined;
   poweredOff = false;
   /** The agent has asked the managers to move its tasks, and has not started again since. */
@@ -385,6 +391,7 @@ export class SimHost {
       onStream: (stream, channel, sessionEnded) => {
         if (REAL_STREAMS.includes(stream.request?.$case)) void serveStream(stream, channel, context as StreamContext);
         void reportLoad((task) => this.loadOf(task), { tasks: runner.holders, wait }, stream, channel);
+        void reportRequests(this.requestsOf, stream, channel);
         const restVolume = (volume: string): Rest => runner.restVolume(volume, sessionEnded);
         this.workload?.serve({ restVolume, tasks: runner.holders, describe: records.report, wait }, stream, channel);
       },

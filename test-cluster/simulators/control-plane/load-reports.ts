@@ -1,7 +1,7 @@
-// What the agent of a simulated host reports about the load of its tasks.
+// What the agent of a simulated host reports about the load of its tasks, and about the requests of its proxy.
 import type { Client } from "@grpc/grpc-js";
 import type { StreamRequest } from "#proto/gen/dispatcher.ts";
-import { ServiceLoad, type Tally } from "#proto/gen/traffic.ts";
+import { type EarlierRequests, NodeRouteStats, ServiceLoad, type Tally } from "#proto/gen/traffic.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { LOAD_INTERVAL_MS } from "#proto/model/autoscale.ts";
 import { addTally, noSides } from "#proto/model/canary.ts";
@@ -34,4 +34,15 @@ export const reportLoad = async (
     for (await agent.wait(LOAD_INTERVAL_MS); !over.aborted; await agent.wait(LOAD_INTERVAL_MS))
       send({ $case: "load", value: { services: services.flatMap(({ id }) => measure(id)) } });
   });
+};
+
+/** Undefined: the host does not answer. */
+export type RequestsOf = (asked: EarlierRequests) => Partial<NodeRouteStats> | undefined;
+
+export const reportRequests = async (requestsOf: RequestsOf, stream: StreamRequest, channel: Client): Promise<void> => {
+  const asked = stream.request?.$case === "routeStats" ? stream.request.value.earlier : undefined;
+  const stats = asked && requestsOf(asked);
+  if (stats === undefined) return;
+  const value = NodeRouteStats.fromPartial(stats);
+  await answerStream(stream, channel, async (send) => send({ $case: "routeStats", value }));
 };

@@ -191,11 +191,11 @@ const FEATURES = [
   ),
   area("control-plane/api/access/** node-agent/storage/images/supply.ts tsctl/build/**", "operators"),
   area(
-    `control-plane/controllers/traffic/** control-plane/orchestrator/rollout/canary.ts
+    `control-plane/controllers/traffic/** control-plane/orchestrator/rollout/{canary,judgement}.ts
      control-plane/api/control/requests.ts node-agent/reports/usage/load.ts node-agent/ingress/proxy/**
      net/kernel/handshakes.ts net/plan/nat/balanced-sets.ts tsctl/route/{logs,stats}.ts docs/guides/releases.md
      test-cluster/harness/routes/releases/**`,
-    "e2e/workloads/traffic.long",
+    "e2e/workloads/judged-rollouts.long e2e/workloads/traffic.long",
   ),
   area("control-plane/controllers/traffic/**", "operators"),
   area(

@@ -69,6 +69,7 @@ export const LOADS: Readonly<Record<string, Partial<Load>>> = {
   "e2e/security/users.long": { minutes: 5 },
   "e2e/workloads/aged-cluster.long": { minutes: 7 },
   "e2e/workloads/example-stacks.long": { minutes: 3 },
+  "e2e/workloads/judged-rollouts.long": { minutes: 2 },
   "e2e/workloads/overlapping-changes.long": { minutes: 3 },
   "e2e/workloads/slow-start.long": { minutes: 2, cores: 0.15 },
   "e2e/workloads/traffic.long": { ...CALM, minutes: 10 },

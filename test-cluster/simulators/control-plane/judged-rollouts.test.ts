@@ -1,0 +1,154 @@
+// Rollouts that are judged by their requests, with the real managers, sessions and tsctl, in simulated time.
+import { expect } from "chai";
+import { occurrencesOf } from "#control-plane/monitoring/alerts/occurrences.ts";
+import { historyOf } from "#control-plane/operations/releases/history.ts";
+import { RequestHistory } from "#node-agent/ingress/proxy/requests/request-history.ts";
+import { UpdateState } from "#proto/gen/types.ts";
+import { isWorking } from "#proto/model/task.ts";
+import { IMAGE } from "#test-cluster/simulators/control-plane/images.ts";
+import { QuietCluster } from "#test-cluster/simulators/control-plane/quiet-cluster.ts";
+import { typeCommand } from "#test-cluster/simulators/operators/terminal.ts";
+
+describe("the rollout of a service with a route", function () {
+  this.timeout(60_000);
+  let cluster: QuietCluster;
+  let histories: RequestHistory[];
+  /** The status with which a version answers the nth request. */
+  let statusOf: (version: string, n: number) => number;
+  let count: number;
+  const web = () => [...cluster.reference.state.all("service")][0];
+  const tasks = () => (web() ? cluster.reference.state.tasksOfService(web().id).filter(isWorking) : []);
+  const versions = () => tasks().map(({ spec }) => spec.container.env.V);
+  /** Sends 10 requests a second, to each proxy in turn. */
+  const pass = async (ms) => {
+    for (let passed = 0; passed < ms; passed += 100) {
+      await cluster.pass(100);
+      const task = tasks()[++count % tasks().length];
+      if (task === undefined) continue;
+      const request = { at: cluster.time.now, status: statusOf(task.spec.container.env.V, count), weight: 1 };
+      histories[count % histories.length].add({ ...request, task: { taskId: task.id } });
+    }
+  };
+  const tsctl = async (line, stdin = "") => {
+    const [outcomes, began] = [[], cluster.time.now];
+    typeCommand(cluster.world, cluster.net, { host: cluster.leader.host }, { line, stdin }, (each) =>
+      outcomes.push(each),
+    );
+    while (outcomes.length === 0) await pass(100);
+    return { ...outcomes[0], ms: cluster.time.now - began };
+  };
+  const create = async (version, flags = "") => {
+    const line = `service create --name web --publish a.test:80/http --env V=${version} --update-failure-action rollback`;
+    const { code, err } = await tsctl(`${line} ${flags} ${IMAGE}`.replace("  ", " "));
+    expect(code, err).to.equal(0);
+    await pass(20_000);
+  };
+  const update = (version, flags = "") => tsctl(`service update --timeout 5m --env-add V=${version}${flags} web`);
+
+  beforeEach(async () => {
+    cluster = new QuietCluster({ workers: 1 });
+    histories = cluster.hosts.map(() => new RequestHistory());
+    for (const [i, host] of cluster.hosts.entries())
+      host.requestsOf = (asked) => histories[i].answer(asked, cluster.time.now);
+    count = 0;
+    statusOf = (version, n) => (version.startsWith("bad") || (version === "fifth" && n % 5 === 0) ? 500 : 200);
+    await cluster.pass(3_000);
+  });
+  afterEach(() => cluster.remove());
+
+  it("is rolled back with its figures, also right after another bad one", async () => {
+    await create("a");
+    for (const version of ["bad", "bad2", "fifth"]) {
+      const { code, err } = await update(version);
+      expect([code, versions()], err).to.deep.equal([1, ["a"]]);
+      expect(err).to.match(/rolled back: the new version failed \d+ of \d+ requests .* 0 of \d+ requests/);
+    }
+  });
+
+  it("fails its release, which the finding or the alert names", async () => {
+    const deploy = (V, action) => {
+      const settings = { "x-ports": ["a.test:80/http"], deploy: { update_config: { failure_action: action } } };
+      const file = { services: { web: { image: IMAGE, environment: { V }, ...settings } } };
+      return tsctl("stack deploy -c - shop", JSON.stringify(file));
+    };
+    const latest = () => historyOf(cluster.reference.state, "shop", cluster.time.now)[0].status;
+    expect(await deploy("a", "pause")).to.include({ code: 0 });
+    expect([(await deploy("bad", "pause")).code, latest()]).to.deep.equal([1, "failed"]);
+    expect((await tsctl("status --format json")).out).to.include("Release 2 of stack shop may be the cause");
+    expect([(await tsctl("stack rollback shop")).code, versions()]).to.deep.equal([0, ["a"]]);
+    expect([(await deploy("bad2", "rollback")).code, latest()]).to.deep.equal([1, "rolled back"]);
+    const event = { action: "rollback_started", info: { code: "update_failed" }, service: "shop_web", stack: "shop" };
+    const [alert] = occurrencesOf(cluster.reference.state, [{ event: { ...event, serviceId: web().id } }]);
+    expect(alert.content.title).to.equal("The update of shop_web in release 4 has failed, and is rolled back");
+  });
+
+  it("stops at its first replica", async () => {
+    await create("a", "--replicas 3");
+    const { code } = await update("bad", " --update-failure-action pause");
+    expect([code, versions().sort()]).to.deep.equal([1, ["a", "a", "bad"]]);
+  });
+
+  it("fails again when it is continued, or followed by another bad one, until the failure action is continue", async () => {
+    await create("a");
+    await update("bad", " --update-failure-action pause");
+    await pass(620_000);
+    expect([(await update("bad")).code, (await update("bad2")).code]).to.deep.equal([1, 1]);
+    expect(await update("bad2", " --update-failure-action continue")).to.include({ code: 0 });
+  });
+
+  it("passes when it is continued after the cause of its errors has gone", async () => {
+    await create("a");
+    await update("bad", " --update-failure-action pause");
+    statusOf = () => 200;
+    await pass(2_000);
+    expect(await update("bad")).to.include({ code: 0 });
+  });
+
+  it("pauses if it is a rollback that fails", async () => {
+    await create("bad");
+    expect(await update("repair")).to.include({ code: 0 });
+    await pass(300_000);
+    const { code, err } = await tsctl("service rollback web");
+    expect([code, web().updateStatus.state], err).to.deep.equal([1, UpdateState.UPDATE_ROLLBACK_PAUSED]);
+  });
+
+  it("passes if the service answers 503 by design", async () => {
+    statusOf = () => 503;
+    await create("a");
+    expect(await update("b")).to.include({ code: 0 });
+  });
+
+  it("takes no longer than one that is not judged, and neither does one that keeps its tasks", async () => {
+    await create("a");
+    const [judged, unjudged] = [await update("b"), await update("c", " --update-failure-action continue")];
+    expect([judged.code, judged.ms - unjudged.ms <= 200], `${judged.ms} ${unjudged.ms}`).to.deep.equal([0, true]);
+    const kept = await update("c", " --update-failure-action pause --constraint-add node.hostname!=x");
+    expect([kept.code, kept.ms < 1_000, web().specVersion]).to.deep.equal([0, true, 4]);
+  });
+
+  for (const [kind, requestsOf] of [
+    ["is silent", () => undefined],
+    ["can't count by task, like an agent of 0.4.0", () => ({ earlier: [] })],
+  ])
+    it(`is judged by the other nodes if one ${kind}`, async () => {
+      await create("a");
+      cluster.hosts.at(-1).requestsOf = requestsOf;
+      expect([(await update("bad")).code, (await update("b")).code]).to.deep.equal([1, 0]);
+    });
+
+  it("waits for the node that has its requests, and is judged by the next leader", async () => {
+    await create("a");
+    const answers = cluster.hosts.map(({ requestsOf }) => requestsOf);
+    for (const host of cluster.hosts) host.requestsOf = () => undefined;
+    await update("bad", " --detach");
+    await pass(12_000);
+    expect([web().updateStatus.state, versions()]).to.deep.equal([UpdateState.UPDATE_UPDATING, ["bad"]]);
+    const former = cluster.leader;
+    const repair = cluster.cutOff(former.host);
+    for (const [i, host] of cluster.hosts.entries()) host.requestsOf = answers[i];
+    await pass(3_000);
+    repair();
+    await pass(30_000);
+    expect([cluster.leader === former, versions()]).to.deep.equal([false, ["a"]]);
+  });
+});
