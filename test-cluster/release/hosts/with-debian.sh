@@ -6,7 +6,7 @@
 set -eu
 suite=$1
 shift
-root=$(cd "$(dirname "$0")/../.." && pwd)/build/debian-$suite
+root=$(cd "$(dirname "$0")/../../.." && pwd)/build/debian-$suite
 if [ ! -d "$root" ]; then
   rm -rf "$root.new"
   mkdir -p "$root.new"
