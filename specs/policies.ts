@@ -41,13 +41,14 @@ export const RESTART_CONDITIONS: Readonly<Record<string, RestartCondition>> = {
   any: RestartCondition.RESTART_ANY,
 };
 
+/** The order and the failure action stay unstated, because they depend on the service: see update-policy.ts. */
 export const UPDATE_DEFAULTS: UpdateConfig = {
   parallelism: 1,
   delayMs: 0,
-  failureAction: FailureAction.FAILURE_PAUSE,
+  failureAction: FailureAction.FAILURE_ACTION_UNSPECIFIED,
   monitorMs: 5_000,
   maxFailureRatio: 0,
-  order: UpdateOrder.STOP_FIRST,
+  order: UpdateOrder.UPDATE_ORDER_UNSPECIFIED,
 };
 
 export const RESTART_DEFAULTS: RestartPolicy = {

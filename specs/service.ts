@@ -38,8 +38,6 @@ export const MAX_TASKS_BYTES = 32 << 20;
 const updateDefaults = (config = UpdateConfig.fromPartial(UPDATE_DEFAULTS)): UpdateConfig => ({
   ...config,
   monitorMs: config.monitorMs || UPDATE_DEFAULTS.monitorMs,
-  order: config.order || UPDATE_DEFAULTS.order,
-  failureAction: config.failureAction || UPDATE_DEFAULTS.failureAction,
 });
 
 const restartDefaults = (given: RestartPolicy | undefined, preset: RestartCondition): RestartPolicy => ({

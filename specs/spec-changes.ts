@@ -9,6 +9,7 @@ import { mapping } from "#specs/settings/lists.ts";
 import type { List, Setting } from "#specs/settings/setting.ts";
 import { GROUPS, valueAt } from "#specs/settings/spec-path.ts";
 import { SETTINGS } from "#specs/settings/table.ts";
+import { withEffectivePolicies } from "#specs/update-policy.ts";
 
 /** The settings that determine how a service can be reached. */
 const REACHABILITY = [
@@ -147,6 +148,11 @@ const settingChanges = (setting: Setting, a: ServiceSpec, b: ServiceSpec): SpecC
   return text(before) === text(after) ? [] : [{ field, before: text(before), after: text(after) }];
 };
 
+const defaultText = ({ field, type }: Setting, spec: ServiceSpec, effective: ServiceSpec): string => {
+  const value = valueAt(effective, field);
+  return type.shape === "scalar" && value !== valueAt(spec, field) ? `${type.render(value)} (default)` : "";
+};
+
 /** Replaces ids of networks by names, and adds the digest to an image that was built again under the same name. */
 const readable = (nameOf: NetworkNames, spec: ServiceSpec, other: ServiceSpec): ServiceSpec => {
   const container = spec.task?.container;
@@ -185,8 +191,16 @@ export const serviceChanges = (
   const [a, b] = [readable(nameOf, old, next), readable(nameOf, next, old)];
   if (before === undefined || after === undefined)
     return DESCRIBED.filter(({ field }) => REACHABILITY.includes(field)).flatMap((one) => settingChanges(one, a, b));
+  // A policy that one of the specs does not state is shown with the value that applies.
+  const [effectiveA, effectiveB] = [withEffectivePolicies({ spec: a }), withEffectivePolicies({ spec: b })];
+  const changesOf = (setting: Setting): SpecChange[] =>
+    settingChanges(setting, a, b).map((change) => ({
+      ...change,
+      before: change.before || defaultText(setting, a, effectiveA),
+      after: change.after || defaultText(setting, b, effectiveB),
+    }));
   return [
-    ...DESCRIBED.flatMap((setting) => settingChanges(setting, a, b)),
+    ...DESCRIBED.flatMap(changesOf),
     ...listChanges("depends_on", dependency, a.dependsOn, b.dependsOn),
     ...listChanges("x-backup", { render: backupPolicyText }, a.backups, b.backups),
   ];

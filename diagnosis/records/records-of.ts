@@ -53,6 +53,7 @@ import { authorText } from "#proto/model/user.ts";
 import { volumesText } from "#proto/model/volume-move.ts";
 import { protocolName } from "#specs/network/ports.ts";
 import { deniesByDefault } from "#specs/policy/workload.ts";
+import { withEffectivePolicies } from "#specs/update-policy.ts";
 
 /** Why the node is not as it should be, or "". It may have left the cluster on purpose. */
 const problemOf = (node: Node): string => {
@@ -136,7 +137,7 @@ export const updateRecord = (service: Service) => {
   const [updateStatus, rotated] = [shownStatusOf(service), showsRotation(service)];
   if (!updateStatus?.startedAt) return null;
   const { state, startedAt, completedAt, message } = updateStatus;
-  const config = isRollback(state) ? spec?.rollback : spec?.update;
+  const config = spec && withEffectivePolicies(service)[isRollback(state) ? "rollback" : "update"];
   return {
     /** Whether it restores the settings from before an update. */
     isRollback: isRollback(state),

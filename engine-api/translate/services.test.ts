@@ -29,10 +29,10 @@ const CLI = {
   },
 };
 
-/** The defaults that Docker adds with `insertDefaults`. */
+/** The defaults that the managers store. */
 const DEFAULTS = {
   RestartPolicy: { Condition: "any", Delay: 5e9, MaxAttempts: 0, Window: 0 },
-  UpdateConfig: { Parallelism: 1, FailureAction: "pause", Monitor: 5e9, MaxFailureRatio: 0, Order: "stop-first" },
+  UpdateConfig: { Parallelism: 1, FailureAction: "", Monitor: 5e9, MaxFailureRatio: 0, Order: "" },
 };
 
 /** The spec as it is shown after it was stored. */

@@ -26,6 +26,7 @@ import { isDefaultNetwork } from "#specs/container/links.ts";
 import { ingressPorts, MODES, PROTOCOLS } from "#specs/network/ports.ts";
 import { FAILURE_ACTIONS } from "#specs/policies.ts";
 import { withDefaults } from "#specs/service.ts";
+import { withEffectivePolicies } from "#specs/update-policy.ts";
 
 type Mode = Pick<ServiceSpec, "serviceMode" | "replicas" | "maxConcurrent">;
 
@@ -182,7 +183,8 @@ export const serviceToDocker = (
   const spec = service.spec ?? ServiceSpec.fromPartial({});
   return {
     ...metaToDocker(service),
-    Spec: writtenSpec(spec, networks, hasDefaults),
+    // Clients that send a spec back read it without defaults, so what is unstated stays so.
+    Spec: writtenSpec(hasDefaults ? withEffectivePolicies({ ...service, spec }) : spec, networks, hasDefaults),
     ...(service.previousSpec && { PreviousSpec: writtenSpec(service.previousSpec, networks, false) }),
     Endpoint: {
       Spec: settings.write(spec, { EndpointSpec: { Mode: "" } }).EndpointSpec,

@@ -118,3 +118,21 @@ describe("the written forms of a service", () => {
       expect(() => stored(body)).to.throw(words);
     });
 });
+
+describe("the order and the failure action of a service for Docker's clients", () => {
+  const spec = stored({
+    ...service(),
+    UpdateConfig: { Parallelism: 2 },
+    EndpointSpec: { Ports: [{ TargetPort: 80 }] },
+  });
+
+  it("are shown as they apply with insertDefaults", () => {
+    expect(read(spec, true).UpdateConfig).to.include({ Order: "start-first", FailureAction: "pause" });
+  });
+
+  it("stay unstated when a client sends the service back, and are stated when it sets them", () => {
+    expect(updatedService(spec, read(spec)).update).to.include({ parallelism: 2, order: 0, failureAction: 0 });
+    const UpdateConfig = { Order: "start-first", FailureAction: "pause" };
+    expect(updatedService(spec, { ...read(spec), UpdateConfig }).update).to.include({ order: 2, failureAction: 1 });
+  });
+});

@@ -26,7 +26,11 @@ export interface RoutedService {
     | RequestForwarding
     | undefined;
   /** its load balancing is site-first */
-  prefersSite?: boolean | undefined;
+  prefersSite?:
+    | boolean
+    | undefined;
+  /** a planned change is bringing a replica back, so requests wait while there is no backend */
+  isHeld?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -82,6 +86,9 @@ export const RoutedService: MessageFns<RoutedService> = {
     }
     if (message.prefersSite !== undefined) {
       writer.uint32(48).bool(message.prefersSite);
+    }
+    if (message.isHeld !== undefined) {
+      writer.uint32(56).bool(message.isHeld);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -155,6 +162,14 @@ export const RoutedService: MessageFns<RoutedService> = {
             message.prefersSite = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.isHeld = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -192,6 +207,7 @@ export const RoutedService: MessageFns<RoutedService> = {
       ? RequestForwarding.fromPartial(object.forwarding)
       : undefined;
     message.prefersSite = object.prefersSite ?? undefined;
+    message.isHeld = object.isHeld ?? undefined;
     return message;
   },
 };

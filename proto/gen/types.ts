@@ -1060,6 +1060,11 @@ export interface PathList {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+export interface PortList {
+  ports: string[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 export interface ContainerSpec {
   /** as the user wrote it */
   image: string;
@@ -1319,6 +1324,7 @@ export interface UpdateConfig {
   /** 0: all at once */
   parallelism: number;
   delayMs: number;
+  /** this and `order` are unspecified unless stated, see specs/update-policy.ts */
   failureAction: FailureAction;
   monitorMs: number;
   maxFailureRatio: number;
@@ -1913,7 +1919,11 @@ export interface TaskStatus {
     | FilesStatus
     | undefined;
   /** the paths of data that its image declares with VOLUME. Of a replica: also below its mounts */
-  imageVolumes?: PathList | undefined;
+  imageVolumes?:
+    | PathList
+    | undefined;
+  /** the targets of its service's routes and ingress ports on which it listens. Absent: as in `former_listening` */
+  listening?: PortList | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2136,6 +2146,10 @@ export interface Task {
   /** A planned change of any kind has stopped the serving task of its slot for this one. */
   holdsBudget?:
     | boolean
+    | undefined;
+  /** Where an earlier task of its service has listened. Without a health check, the task is RUNNING only when it listens too. */
+  formerListening?:
+    | PortList
     | undefined;
   /** this standalone task has no process, and forwards the packets of a WireGuard client */
   vpn?: VpnClient | undefined;
@@ -10229,6 +10243,81 @@ export const PathList: MessageFns<PathList> = {
   },
 };
 
+function createBasePortList(): PortList {
+  return { ports: [] };
+}
+
+export const PortList: MessageFns<PortList> = {
+  encode(message: PortList, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.ports) {
+      writer.uint32(10).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PortList {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePortList();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.ports.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PortList>): PortList {
+    return PortList.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PortList>): PortList {
+    const message = createBasePortList();
+    message.ports = object.ports?.map((e) => e) || [];
+    return message;
+  },
+};
+
 function createBaseContainerSpec(): ContainerSpec {
   return {
     image: "",
@@ -17758,6 +17847,9 @@ export const TaskStatus: MessageFns<TaskStatus> = {
     if (message.imageVolumes !== undefined) {
       PathList.encode(message.imageVolumes, writer.uint32(218).fork()).join();
     }
+    if (message.listening !== undefined) {
+      PortList.encode(message.listening, writer.uint32(258).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -17998,6 +18090,14 @@ export const TaskStatus: MessageFns<TaskStatus> = {
             message.imageVolumes = PathList.decode(reader, reader.uint32());
             continue;
           }
+          case 32: {
+            if (tag !== 258) {
+              break;
+            }
+
+            message.listening = PortList.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -18069,6 +18169,9 @@ export const TaskStatus: MessageFns<TaskStatus> = {
       : undefined;
     message.imageVolumes = (object.imageVolumes !== undefined && object.imageVolumes !== null)
       ? PathList.fromPartial(object.imageVolumes)
+      : undefined;
+    message.listening = (object.listening !== undefined && object.listening !== null)
+      ? PortList.fromPartial(object.listening)
       : undefined;
     return message;
   },
@@ -19038,6 +19141,9 @@ export const Task: MessageFns<Task> = {
     if (message.holdsBudget !== undefined) {
       writer.uint32(704).bool(message.holdsBudget);
     }
+    if (message.formerListening !== undefined) {
+      PortList.encode(message.formerListening, writer.uint32(714).fork()).join();
+    }
     if (message.vpn !== undefined) {
       VpnClient.encode(message.vpn, writer.uint32(802).fork()).join();
     }
@@ -19433,6 +19539,14 @@ export const Task: MessageFns<Task> = {
             message.holdsBudget = reader.bool();
             continue;
           }
+          case 89: {
+            if (tag !== 714) {
+              break;
+            }
+
+            message.formerListening = PortList.decode(reader, reader.uint32());
+            continue;
+          }
           case 100: {
             if (tag !== 802) {
               break;
@@ -19536,6 +19650,9 @@ export const Task: MessageFns<Task> = {
       : undefined;
     message.downSince = object.downSince ?? undefined;
     message.holdsBudget = object.holdsBudget ?? undefined;
+    message.formerListening = (object.formerListening !== undefined && object.formerListening !== null)
+      ? PortList.fromPartial(object.formerListening)
+      : undefined;
     message.vpn = (object.vpn !== undefined && object.vpn !== null) ? VpnClient.fromPartial(object.vpn) : undefined;
     return message;
   },

@@ -12,6 +12,7 @@ export const TASK_ERRORS = {
   out_of_memory: `${PREFIX}out of memory (exit {exitCode})`,
   interrupted: `${PREFIX}{reason} (exit {exitCode})`,
   unhealthy: `${PREFIX}unhealthy container`,
+  not_listening: "it does not listen on {ports} after 2 minutes. If it needs longer, give it a health check",
   hook_failed: `${PREFIX}{hook}[{index}] failed`,
   container_lost: `${PREFIX}the container no longer exists`,
   node_shut_down: `${PREFIX}the node was shut down`,
@@ -47,6 +48,10 @@ export const withoutTaskPrefix = (error = ""): string =>
 
 export const isOutOfMemory = (info: ErrorInfo | undefined): boolean =>
   taskErrorArgs(info, "out_of_memory") !== undefined;
+
+/** The task still runs, but has not begun to listen in time. */
+export const isNotListening = ({ status }: Pick<Task, "status">): boolean =>
+  taskErrorArgs(status?.errorInfo, "not_listening") !== undefined;
 
 /** Whether the kernel has killed a process of the container for lack of memory. */
 export const isOomKilled = ({ status }: Pick<Task, "status">): boolean => isOutOfMemory(status?.errorInfo);

@@ -1,7 +1,15 @@
 // Predicates over the desired and the observed state of a task. All components use these, so that they agree on which
 // tasks run, will run, or have ended.
 
-import { HealthState, type Service, type Task, type TaskSpec, TaskState, type TaskStatus } from "#proto/gen/types.ts";
+import {
+  HealthState,
+  type PortList,
+  type Service,
+  type Task,
+  type TaskSpec,
+  TaskState,
+  type TaskStatus,
+} from "#proto/gen/types.ts";
 
 export const observed = (task: Pick<Task, "status"> | undefined): TaskState =>
   task?.status?.state ?? TaskState.TASK_NEW;
@@ -67,6 +75,20 @@ export const isWithdrawn = (status: TaskStatus | undefined): boolean =>
 export const isStoppedForBackup = (status: TaskStatus | undefined): boolean =>
   status?.restartInfo?.code === "stopped_for_backup" && status.state < TaskState.TASK_RUNNING;
 
+export const hasRun = (task: Task): boolean =>
+  observed(task) >= TaskState.TASK_RUNNING || Boolean(task.status?.nodeRestarted || task.status?.restarts);
+
+/** A planned change has stopped the replica for this task, which has not run since. */
+export const isPlannedReplacement = (task: Task): boolean =>
+  isStoppedForBackup(task.status) || (Boolean(task.holdsBudget || task.replacesRunning) && !hasRun(task));
+
+/** Only so many published ports of a task are watched. */
+export const MOST_LISTENERS = 32;
+
+/** The published ports on which the task listens, or else those on which it is expected to. */
+export const knownListeners = (task: Task | undefined): PortList | undefined =>
+  task?.status?.listening ?? task?.formerListening;
+
 /** The container of a service's task runs, but its health check or its hooks have not succeeded yet. */
 export const isStartingUp = (status: TaskStatus | undefined): boolean =>
   status?.state === TaskState.TASK_STARTING &&
@@ -103,7 +125,7 @@ export const isReplica = ({ serviceId, slot, fixedNodeId, serviceTraits }: Task)
   serviceId !== "" && slot > 0 && fixedNodeId === "" && !serviceTraits?.isJob;
 
 /** Whether the spec chooses an IP address or a MAC address on one of its networks. */
-export const hasPinnedAddress = ({ spec }: Task): boolean =>
+export const hasPinnedAddress = ({ spec }: Pick<Task, "spec">): boolean =>
   spec?.networks.some(({ ipv4, ipv6, mac }) => ipv4.length + ipv6.length > 0 || mac !== "") ?? false;
 
 const NO_NAMES: readonly string[] = [];

@@ -213,10 +213,10 @@ describe("newServiceSpec", () => {
       rollback: {
         parallelism: 1,
         delayMs: 2_000,
-        failureAction: FailureAction.FAILURE_PAUSE,
+        failureAction: FailureAction.FAILURE_ACTION_UNSPECIFIED,
         monitorMs: 1_000,
         maxFailureRatio: 0.25,
-        order: UpdateOrder.STOP_FIRST,
+        order: UpdateOrder.UPDATE_ORDER_UNSPECIFIED,
       },
     });
   });

@@ -2,6 +2,7 @@ import { expect } from "chai";
 import {
   ClusterSpec,
   type DeepPartial,
+  FailureAction,
   type Mount,
   Service,
   ServiceMode,
@@ -72,6 +73,14 @@ describe("changed defaults", () => {
   };
   for (const [name, [service, expected]] of Object.entries(affected))
     it(`list ${name}`, () => expect(listed(service)).to.match(expected));
+
+  it("list the policies of a stack's service with a route, which the previous release has stored", () => {
+    const update = { order: UpdateOrder.STOP_FIRST, failureAction: FailureAction.FAILURE_PAUSE };
+    const spec = { update, routes: [{ host: "a.test", port: 80 }] };
+    expect(listed(serviceOf([], { ...spec, ...inStack }))).to.match(/^start-first: .*\nrollback: .*pause.*$/);
+    for (const service of [serviceOf([], spec), serviceOf([NAMED], { ...spec, ...inStack })])
+      expect(listed(service)).to.equal("");
+  });
 
   it("list the volumes without a schedule, if the cluster has a repository", () => {
     expect(listed(serviceOf([NAMED]), WITH_REPOSITORY)).to.equal("data: give the volume or mount x-backup: false");

@@ -1,12 +1,13 @@
 // What behaves differently in this release than in the previous one, although nobody changes a setting. No I/O.
 
 import { naturalOrder } from "#base/text/natural-order.ts";
-import { type ClusterSpec, type Service, UpdateOrder } from "#proto/gen/types.ts";
+import { type ClusterSpec, FailureAction, type Service, UpdateConfig, UpdateOrder } from "#proto/gen/types.ts";
 import { type DataMount, dataOfService, isDataBind, isUnnamed } from "#proto/model/data.ts";
 import { objectName, STACK_LABEL } from "#proto/model/object-names.ts";
 import { isGlobal } from "#proto/model/service.ts";
 import { needsOneWriter, undecidedData } from "#specs/replica-data.ts";
 import { SAME_NODE_LABEL } from "#specs/same-node.ts";
+import { withEffectivePolicies } from "#specs/update-policy.ts";
 import { layoutTable } from "#tsctl/output/table.ts";
 
 /** A cluster of the previous release. Its services have the `data` that their images will give them. */
@@ -65,6 +66,27 @@ const pathsOfStack = ({ spec }: Service): string[] => {
   );
 };
 
+/**
+ * The previous release has stored its defaults as if the user had stated them, so they last until the spec is sent again.
+ * The failure action and the order may have been stated, which only the stack file tells.
+ */
+const withoutStoredDefaults = (service: Service): Service => {
+  const spec = service.spec!;
+  if (!(STACK_LABEL in spec.annotations!.labels)) return service;
+  const update = UpdateConfig.fromPartial({ ...spec.update });
+  if (update.order === UpdateOrder.STOP_FIRST) update.order = UpdateOrder.UPDATE_ORDER_UNSPECIFIED;
+  if (update.failureAction === FailureAction.FAILURE_PAUSE)
+    update.failureAction = FailureAction.FAILURE_ACTION_UNSPECIFIED;
+  return { ...service, spec: { ...spec, update } };
+};
+
+/** @param detail shown for a service whose `field` gets another value */
+const withOtherPolicy = (field: "order" | "failureAction", detail: string): Rule["find"] =>
+  servicesWith((service) => {
+    const [before, after] = [service, withoutStoredDefaults(service)].map(withEffectivePolicies);
+    return before!.update === undefined || before!.update[field] === after!.update![field] ? [] : [detail];
+  });
+
 const RULES: readonly Rule[] = [
   {
     change: "A replica stays on the node with these files, and waits while that is down or drained",
@@ -103,6 +125,16 @@ const RULES: readonly Rule[] = [
       "If the stack file has a relative path for these mounts, its next deployment must choose whether to ship them",
     keep: "give the mount x-ship: bind",
     find: servicesWith(pathsOfStack),
+  },
+  {
+    change: "From its next deployment on, a new task starts while the old one runs, unless the stack file has an order",
+    keep: "set order: stop-first in update_config and rollback_config",
+    find: withOtherPolicy("order", "start-first"),
+  },
+  {
+    change: "From its next deployment on, a failed update is rolled back, unless the stack file has a failure action",
+    keep: "set failure_action: pause in update_config",
+    find: withOtherPolicy("failureAction", "rollback"),
   },
 ];
 

@@ -75,6 +75,7 @@ describe("templates with Docker's paths", () => {
         replicas: 3,
         endpointMode: EndpointMode.DNSRR,
         ports: [{ published: 80 }],
+        // Its volume overrules this order.
         update: { order: UpdateOrder.START_FIRST },
         task: spec,
       },
@@ -82,7 +83,7 @@ describe("templates with Docker's paths", () => {
     });
     expectResults(service, (await serviceViews(cli, [service]))[0], {
       "{{.ID}} {{.Spec.Name}} {{json .Spec.Labels}} {{.Version.Index}}": 's1 web {"a":"b"} 7',
-      "{{.Spec.Mode.Replicated.Replicas}} {{.Spec.UpdateConfig.Order}}": "3 start-first",
+      "{{.Spec.Mode.Replicated.Replicas}} {{.Spec.UpdateConfig.Order}}": "3 stop-first",
       "{{range .Endpoint.VirtualIPs}}{{.NetworkID}}={{.Addr}}{{end}}": "n=10.0.0.2/24",
       "{{.Spec.EndpointSpec.Mode}} {{range .Spec.EndpointSpec.Ports}}{{.PublishedPort}}{{end}}": "dnsrr 80",
       "{{with .Spec.TaskTemplate.ContainerSpec}}{{.Image}} {{.Env}} {{.TTY}}{{end}}": "i:1 [A=1] false",

@@ -169,6 +169,7 @@ describe("objects as JSON", () => {
         ...{ run: 0, restarts: 0, restartReason: "", startedAt: "", paused: false, postStart: [], preStop: [] },
         imageCommand: [],
         imageVolumes: undefined,
+        listening: undefined,
         nodeRestarted: false,
         attempts: undefined,
         warning: undefined,

@@ -4,6 +4,7 @@ import { isGlobal } from "#proto/model/service.ts";
 import type { Setting } from "#specs/settings/setting.ts";
 import { GROUPS, valueAt } from "#specs/settings/spec-path.ts";
 import { SETTINGS } from "#specs/settings/table.ts";
+import { withEffectivePolicies } from "#specs/update-policy.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { findEach } from "#tsctl/output/each.ts";
 import { renderFields } from "#tsctl/output/fields.ts";
@@ -88,7 +89,7 @@ const pretty = (service: Service, networks: ReadonlyMap<string, string>, now: nu
     ["Waits for", service.waitsFor],
     ["Last run", lastRunText(service, now)],
     ["Next run", nextRunLine(service, now)],
-    ...(spec === undefined ? [] : settingLines(readable(spec, name))),
+    ...(spec === undefined ? [] : settingLines(readable(withEffectivePolicies(service), name))),
     ["Ports", portLines(service.ports)],
     ["Virtual IPs", service.vips.map((v) => `${name(v.networkId)} ${[v.ipv4, v.ipv6].filter(Boolean).join(" ")}`)],
   ]);
@@ -104,7 +105,7 @@ export const serviceInspect: Verb = (noun, cli) =>
       if (!options.pretty)
         return printWithDockerPaths(
           cli,
-          services.map((service) => plain(service)),
+          services.map((service) => plain({ ...service, spec: withEffectivePolicies(service) })),
           options,
           (docker) => docker.serviceViews(cli, services),
         );
