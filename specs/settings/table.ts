@@ -941,7 +941,7 @@ const policy = (kind: "update" | "rollback"): readonly Setting[] => {
       api: { service: `${title}Config.Order` },
       title: `${title} order`,
       text: `order of stopping the old and starting the new task ${during}`,
-      preset: "stop-first",
+      preset: "start-first with routes or ingress ports and without data, otherwise stop-first",
       example: "start-first",
     }),
     setting(
@@ -955,7 +955,7 @@ const policy = (kind: "update" | "rollback"): readonly Setting[] => {
         api: { service: `${title}Config.FailureAction` },
         title: `${title} failure action`,
         text: `action when too many tasks fail ${during}`,
-        preset: "pause",
+        preset: kind === "update" ? "rollback with routes and without data, otherwise pause" : "pause",
         example: "continue",
         check: (issues, field, action) =>
           issues.check(

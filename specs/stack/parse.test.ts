@@ -179,10 +179,10 @@ networks:
       rollback: {
         parallelism: 2,
         delayMs: 0,
-        failureAction: FailureAction.FAILURE_PAUSE,
+        failureAction: FailureAction.FAILURE_ACTION_UNSPECIFIED,
         monitorMs: 5_000,
         maxFailureRatio: 0,
-        order: UpdateOrder.STOP_FIRST,
+        order: UpdateOrder.UPDATE_ORDER_UNSPECIFIED,
       },
     });
     expect(s!.task).to.deep.include({
