@@ -6,7 +6,6 @@ import { someOf } from "#base/text/some-of.ts";
 import { askBudget, limitOf } from "#control-plane/orchestrator/budget.ts";
 import { findsNoNode } from "#control-plane/orchestrator/classify.ts";
 import { constraintTerms } from "#control-plane/orchestrator/reasons/reasons.ts";
-import { isStartFirst } from "#control-plane/orchestrator/rollout/status.ts";
 import { movesOf } from "#control-plane/scheduler/moving-volumes.ts";
 import { createRoom } from "#control-plane/scheduler/replacement.ts";
 import { hasVolumes } from "#control-plane/scheduler/volumes.ts";
@@ -19,6 +18,7 @@ import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";
 import { isLive, isRunning, isWorking } from "#proto/model/task.ts";
 import { matchesConstraints } from "#specs/constraint.ts";
+import { insistsOnStartFirst } from "#specs/update-policy.ts";
 
 /** The slots that a drain has stopped already, and whose next task has no node. */
 const stoppedWarnings = (tx: ReadTx, node: Node): string[] => {
@@ -65,7 +65,8 @@ const evictionsOf = (tx: ReadTx, node: Node, now: number): Eviction[] => {
       if (!byLabels.has(service.id)) byLabels.set(service.id, outcomeOfLabels(tx, now, service, task));
       return { text: byLabels.get(service.id)!, staysDown: true };
     }
-    if (mayStay(task) && isStartFirst(service)) return { text: `keeps running on ${nodeName(node)}`, staysDown: false };
+    if (mayStay(task) && insistsOnStartFirst(service))
+      return { text: `keeps running on ${nodeName(node)}`, staysDown: false };
     const down = stranded.get(service.id) ?? strandedReplicas(tx, service);
     const waits = mayStay(task) && isWorking(task) && down >= limitOf(service);
     stranded.set(service.id, waits ? down : down + 1);
@@ -80,7 +81,7 @@ const evictionsOf = (tx: ReadTx, node: Node, now: number): Eviction[] => {
       if (task.spec?.restart?.condition === RestartCondition.RESTART_NONE)
         return { task, service, text: `${STAYS_DOWN}: its restart condition allows no other task`, staysDown: true };
       const isKnown = refused.has(service.id) && !hasVolumes(task);
-      const keepsAddresses = mayStay(task) && isStartFirst(service);
+      const keepsAddresses = mayStay(task) && insistsOnStartFirst(service);
       const obstacle = isKnown ? undefined : room.take(service, task, { keepsSpec: true, keepsAddresses });
       if (!isKnown && (obstacle === undefined || obstacle.kind === "passing")) return [];
       refused.add(service.id);

@@ -15,6 +15,7 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import { FailureAction, type Service, type ServiceSpec, UpdateState } from "#proto/gen/types.ts";
 import { hasCanary, isCanaryDue } from "#proto/model/canary.ts";
 import { specName, stackOf } from "#proto/model/object-names.ts";
+import { failureActionOf } from "#specs/update-policy.ts";
 import { type FormerOf, matchOpenings } from "./matches.ts";
 import { candidatesFor, predecessorFinder } from "./predecessors.ts";
 
@@ -80,7 +81,7 @@ export const watchOpenings = (tx: ReadTx, watched: Watched): ((created?: Service
 };
 
 const openingsOfFailure = (tx: ReadTx, service: Service): Opening[] => {
-  const isAsked = service.spec!.update?.failureAction === FailureAction.FAILURE_ROLLBACK;
+  const isAsked = failureActionOf(service) === FailureAction.FAILURE_ROLLBACK;
   const rollsBack = isAsked || isCanaryDue(service) || hasCanary(service);
   if (!rollsBack || updateStateOf(service) !== UpdateState.UPDATE_UPDATING) return [];
   const target = rollbackTarget(tx, service);

@@ -2,7 +2,7 @@
 
 import { nodesFor } from "#control-plane/orchestrator/modes.ts";
 import { isHeld } from "#control-plane/orchestrator/needs-patience.ts";
-import { updateStartsFirst } from "#control-plane/orchestrator/rollout/status.ts";
+import { updateConfigOf } from "#control-plane/orchestrator/rollout/status.ts";
 import { isCurrent } from "#control-plane/orchestrator/slot.ts";
 import { createRoom, type Room } from "#control-plane/scheduler/replacement.ts";
 import { hasOneCopy, nodesWithData, SAME_USE_MS } from "#control-plane/scheduler/volumes.ts";
@@ -14,6 +14,7 @@ import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";
 import { isLive, isRecovering, isRunning, isStarted } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
+import { insistsOnStartFirst } from "#specs/update-policy.ts";
 
 /** Only so many tasks of an update are examined, because the leader does nothing else meanwhile. */
 const MOST_TASKS = 20;
@@ -51,7 +52,7 @@ export const updateWarnings = (tx: ReadTx, service: Service, room: Room = create
   };
   if (tasks.length > 0 && !tasks.some(stays) && nodesFor(tx, service).length === 0)
     return [`no node satisfies the constraints of ${objectName(service)}, so all its tasks are stopped`];
-  const keepsOld = updateStartsFirst(service);
+  const keepsOld = insistsOnStartFirst(service, updateConfigOf(service));
   const outdated = tasks
     .values()
     .filter(

@@ -27,7 +27,6 @@ import { discountEarlierRuns } from "#control-plane/orchestrator/jobs/retry-fail
 import { newWaits, waitsAfter } from "#control-plane/orchestrator/rollout/awaited-changes.ts";
 import { afterRollback, hasRunningTask } from "#control-plane/orchestrator/rollout/migrations.ts";
 import { withSharedCertificates } from "#control-plane/orchestrator/rollout/route-conflicts.ts";
-import { isStartFirst } from "#control-plane/orchestrator/rollout/status.ts";
 import { slotsOf } from "#control-plane/orchestrator/slot.ts";
 import { withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import { checkServiceUsers } from "#control-plane/scheduler/user-namespaces.ts";
@@ -59,6 +58,7 @@ import { usesLanAddresses } from "#specs/network/network.ts";
 import { checkPortsOnDrivers, hostPorts, ingressPorts, samePorts } from "#specs/network/ports.ts";
 import { liveSettings, withoutLiveSettings } from "#specs/policy/live-settings.ts";
 import { checkServiceSpec } from "#specs/service.ts";
+import { insistsOnStartFirst } from "#specs/update-policy.ts";
 import { avoidWarnings } from "./avoid-warnings.ts";
 import { openPortWarnings, withHostBinding } from "./host-binding.ts";
 import { refusePrivileged } from "./privileged.ts";
@@ -295,7 +295,7 @@ const storedSpec = (
  * port or its place.
  */
 const startFirstWarnings = (tx: ReadTx, service: Service): string[] => {
-  if (!isStartFirst(service)) return [];
+  if (!insistsOnStartFirst(service)) return [];
   const spec = service.spec!;
   const warnings: string[] = [];
   const fixed = hostPorts(spec.ports).filter(({ published }) => published !== 0);

@@ -6,19 +6,13 @@ import { hasVolumes } from "#control-plane/scheduler/volumes.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { isRollback } from "#proto/model/service.ts";
 import { changedAt, isAssigned, isLive, isRecovering, isRunning, isWorking } from "#proto/model/task.ts";
+import { insistsOnStartFirst } from "#specs/update-policy.ts";
 import { absenceOf, plannedReplacement } from "../absence.ts";
 import type { ClassifiedSlot } from "../classify.ts";
 import type { ImageWait, View } from "../pass.ts";
 import { isOutdated, type Slot, settledSince } from "../slot.ts";
 import { hasFailed } from "./failure.ts";
-import {
-  batchSize,
-  DEFAULT_UPDATE,
-  isUpdateReason,
-  updateConfigOf,
-  updateStartsFirst,
-  updateStateOf,
-} from "./status.ts";
+import { batchSize, DEFAULT_UPDATE, isUpdateReason, updateConfigOf, updateStateOf } from "./status.ts";
 
 /** Other services of a deployment may release what this one needs. A lack of room halts an update only after this time. */
 const ROOM_MS = 5_000;
@@ -81,9 +75,9 @@ export const isStable = ({ ctx, wake }: View, slot: Slot, forMs: number): boolea
   return false;
 };
 
-/** The old task runs until the new one does. */
+/** The old task runs until the new one does, even if that has to wait for room. */
 const keepsOld = ({ service }: View, slot: ClassifiedSlot): boolean =>
-  slot.held.length > 0 || (updateStartsFirst(service) && slot.live.some(isWorking));
+  slot.held.length > 0 || (insistsOnStartFirst(service, updateConfigOf(service)) && slot.live.some(isWorking));
 
 /** Reserves a node for the slot's new task, or returns why there is none. */
 export const reserveFor = (view: View, room: Room, slot: ClassifiedSlot): Obstacle | undefined =>

@@ -3,6 +3,7 @@
 import type { UpdateStatus } from "#proto/gen/types.ts";
 import { isRollback } from "#proto/model/service.ts";
 import { changedAt, isLive, isWorking } from "#proto/model/task.ts";
+import { isNotListening } from "#proto/model/task-error.ts";
 import { formatDuration } from "#specs/quantities.ts";
 import type { View } from "../pass.ts";
 import { byNumber, type Slot, settledSince } from "../slot.ts";
@@ -11,7 +12,8 @@ import { updateConfigOf } from "./status.ts";
 
 /**
  * Fails a rollout that has made no progress for the time of its deadline. Progress is that a new task runs. Its delay and
- * monitor time don't count, and neither does the time for which a canary is observed.
+ * monitor time don't count, and neither does the time for which a canary is observed. Without a deadline, only a new task that
+ * does not listen in time fails it.
  */
 export const checkDeadline = (
   { service, ctx, wake }: View,
@@ -19,7 +21,10 @@ export const checkDeadline = (
   slots: readonly Slot[],
 ): { readonly status: UpdateStatus; readonly failure?: string } => {
   const { deadlineMs, delayMs, monitorMs } = updateConfigOf(service);
-  if (!deadlineMs) return { status };
+  if (!deadlineMs) {
+    const deaf = slots.flatMap(({ current }) => current).find((task) => isLive(task) && isNotListening(task));
+    return deaf === undefined ? { status } : { status, failure: `${deaf.name} has failed: ${deaf.status!.error}` };
+  }
   const { startedAt, state, message, canary } = status;
   const dueAt = canary?.observedSince && canary.observedSince + (service.spec?.canary?.forMs ?? 0);
   const known = Math.max(status.progressAt ?? 0, canary?.promotedAt || dueAt || 0);

@@ -5,6 +5,7 @@ import { FailureAction, RestartCondition, type Service, type Task, TaskState, Up
 import { hasCanary } from "#proto/model/canary.ts";
 import { isRollback } from "#proto/model/service.ts";
 import { createdAt, observed } from "#proto/model/task.ts";
+import { failureActionOf } from "#specs/update-policy.ts";
 import { isOneShot } from "../jobs/one-shot.ts";
 import type { Pass } from "../pass.ts";
 import { endedByItself } from "../slot.ts";
@@ -12,7 +13,7 @@ import { afterRollback } from "./migrations.ts";
 import { openingWarnings, protectionOf, serviceOpenings } from "./openings.ts";
 import { routeConflicts, withSharedCertificates } from "./route-conflicts.ts";
 import { rollbackTarget } from "./stable-revision.ts";
-import { nextStatus, ROTATED, setStatus, updateConfigOf, updateStateOf } from "./status.ts";
+import { nextStatus, ROTATED, setStatus, updateStateOf } from "./status.ts";
 
 /**
  * The task was created by this update and ended by itself. A completed task failed only if its policy restarts it, or
@@ -39,7 +40,7 @@ export const haltOrRollBack = (pass: Pick<Pass, "tx" | "ctx">, service: Service,
   }
   const pause = (why: string): Service => setStatus(pass, service, UpdateState.UPDATE_PAUSED, why);
   const previous = rollbackTarget(pass.tx, service);
-  const rollsBack = hasCanary(service) || updateConfigOf(service).failureAction === FailureAction.FAILURE_ROLLBACK;
+  const rollsBack = hasCanary(service) || failureActionOf(service) === FailureAction.FAILURE_ROLLBACK;
   if (!rollsBack || previous === undefined) return pause(reason);
   const removed = removedSecretOfService(pass.tx, previous, service.spec);
   if (removed !== undefined) return pause(`${reason}; no rollback: secret ${removed} was removed`);

@@ -10,7 +10,7 @@ import {
   type UpdateStatus,
 } from "#proto/gen/types.ts";
 import { isInProgress, isRollback, isUnfinished } from "#proto/model/service.ts";
-import { needsOneWriter } from "#specs/replica-data.ts";
+import { orderOf } from "#specs/update-policy.ts";
 
 /** The update settings of services without any: one task at a time, each monitored for 5 s. */
 export const DEFAULT_UPDATE: UpdateConfig = UpdateConfig.fromPartial({ parallelism: 1, monitorMs: 5000 });
@@ -34,12 +34,9 @@ export const updateReasonOf = (service: Service): TaskReason =>
 /** How many slots may be replaced at the same time. */
 export const batchSize = ({ parallelism }: UpdateConfig = DEFAULT_UPDATE): number => parallelism || Infinity;
 
-/** Whether a new task starts while the old one runs. A replica with data of its own stops first, whatever the order says. */
+/** Whether a new task starts while the old one runs, if there is room for both. */
 export const isStartFirst = (service: Service, config = service.spec?.update): boolean =>
-  config?.order === UpdateOrder.START_FIRST && !needsOneWriter(service);
-
-/** The same for the update or rollback in progress. */
-export const updateStartsFirst = (service: Service): boolean => isStartFirst(service, updateConfigOf(service));
+  orderOf(service, config) === UpdateOrder.START_FIRST;
 
 /** An update or rollback is in progress, or was paused. */
 export const isUpdating = ({ updateStatus }: Service): boolean => isUnfinished(updateStatus);
