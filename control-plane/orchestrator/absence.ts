@@ -2,7 +2,15 @@
 
 import { type Service, type Task, TaskState } from "#proto/gen/types.ts";
 import { isInProgress, isJob, shownStatusOf } from "#proto/model/service.ts";
-import { changedAt, createdAt, isAssigned, isStoppedForBackup, observed } from "#proto/model/task.ts";
+import {
+  changedAt,
+  createdAt,
+  hasRun,
+  isAssigned,
+  isPlannedReplacement,
+  isStoppedForBackup,
+  observed,
+} from "#proto/model/task.ts";
 import { type ClassifiedSlot, findsNoNode } from "./classify.ts";
 import type { View } from "./pass.ts";
 import { updateConfigOf } from "./rollout/status.ts";
@@ -43,12 +51,7 @@ const patienceFor = ({ spec, status }: Task): number =>
 
 /** The task for which a planned change has stopped the replica, until it runs. */
 export const plannedReplacement = ({ starting }: ClassifiedSlot): Task | undefined =>
-  starting.find(
-    (task) => isStoppedForBackup(task.status) || ((task.holdsBudget || task.replacesRunning) && !hasRun(task)),
-  );
-
-const hasRun = (task: Task): boolean =>
-  observed(task) >= TaskState.TASK_RUNNING || Boolean(task.status?.nodeRestarted || task.status?.restarts);
+  starting.find(isPlannedReplacement);
 
 /** Since when no node takes the slot's replica (ms). Undefined if one does, or if it has never had one and so was never lost. */
 export const unplacedSince = ({ live, tasks }: ClassifiedSlot): number | undefined => {

@@ -7,7 +7,7 @@ import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { ReplicaData, type Service, Task, type TaskReason, TaskState, TaskStatus } from "#proto/gen/types.ts";
 import { STACK_LABEL, specName } from "#proto/model/object-names.ts";
 import { isJob } from "#proto/model/service.ts";
-import { isAssigned, observed } from "#proto/model/task.ts";
+import { isAssigned, knownListeners, observed } from "#proto/model/task.ts";
 import { withoutLiveSettings } from "#specs/policy/live-settings.ts";
 import { isHeldBack } from "./rollout/stable-revision.ts";
 import type { EndState, NewTask, Step, TaskChange } from "./steps.ts";
@@ -55,6 +55,7 @@ export const createTask = (tx: Tx, ctx: WriteContext, service: Service, slot: nu
     createReason: options.createReason,
     holdsBudget: options.holdsBudget,
     downSince: options.downSince,
+    formerListening: knownListeners(tx.listeningTask(service.id)),
     ...(isCanary && { isCanary }),
     userNamespace: getsUserNamespace(tx, spec) || undefined,
     serviceTraits: {

@@ -17,7 +17,19 @@ import {
 } from "#proto/gen/types.ts";
 import { specName, stackOf } from "#proto/model/object-names.ts";
 import { isRouted, routeKey, routesOf, secretIdsOf } from "#proto/model/route.ts";
-import { avoidedBy, hasEnded, isLeaving, isStandalone, isUnplaced, needsDrain, observed } from "#proto/model/task.ts";
+import {
+  avoidedBy,
+  hasEnded,
+  isLeaving,
+  isLive,
+  isPlannedReplacement,
+  isStandalone,
+  isUnplaced,
+  isWanted,
+  knownListeners,
+  needsDrain,
+  observed,
+} from "#proto/model/task.ts";
 import { imageKeys } from "./node-images.ts";
 import { volumeKeys } from "./node-volumes.ts";
 import type { FileKind, TableName, Tables } from "./types.ts";
@@ -73,6 +85,8 @@ export const groupKey = {
   tasksByPort: (protocol: PortProtocol, port: number): string => `port/${portKey(protocol, port)}`,
   newTasks: "new",
   newReplacements: "new/replacements",
+  plannedReplacements: (serviceId: string): string => `planned/${serviceId}`,
+  listeningTasks: (serviceId: string): string => `listening/${serviceId}`,
   changingTasks: (slot: string): string => `changing/${slot}`,
   leasesOfSlot: (slot: string): string => `leases/${slot}`,
   copiesOfNode: (nodeId: string, key: string): string => `copies/${nodeId}/${key}`,
@@ -241,6 +255,8 @@ const taskGroups = (task: Task): string[] => {
   if (isNew) keys.push(groupKey.newTasks);
   if (isNew && task.replacesRunning) keys.push(groupKey.newReplacements);
   if ((isNew || isLeaving(task)) && !isStandalone(task)) keys.push(groupKey.changingTasks(slotKey(task)));
+  if (isLive(task) && isPlannedReplacement(task)) keys.push(groupKey.plannedReplacements(task.serviceId));
+  if (isWanted(task) && knownListeners(task)?.ports.length) keys.push(groupKey.listeningTasks(task.serviceId));
   if (isUnplaced(task)) keys.push(groupKey.unplacedTasks);
   if (needsDrain(task)) keys.push(groupKey.drainingTasks);
   if (isStandalone(task) && task.name !== "") keys.push(groupKey.containersByName(task.name));

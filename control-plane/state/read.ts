@@ -168,6 +168,14 @@ export class TableReader implements ReadTx {
     return this.group<Task>(groupKey.newReplacements);
   }
 
+  plannedReplacements(serviceId: string): readonly Task[] {
+    return this.group<Task>(groupKey.plannedReplacements(serviceId));
+  }
+
+  listeningTask(serviceId: string): Task | undefined {
+    return this.tables.groups.get(groupKey.listeningTasks(serviceId))?.values().next().value as Task | undefined;
+  }
+
   changingTasks(slot: string): readonly Task[] {
     return this.group<Task>(groupKey.changingTasks(slot));
   }

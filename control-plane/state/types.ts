@@ -129,6 +129,10 @@ export interface ReadTx {
   newTasks(): readonly Task[];
   /** The new tasks for which running ones were stopped. */
   newReplacements(): readonly Task[];
+  /** The live tasks for which planned changes have stopped replicas of the service, until they run. */
+  plannedReplacements(serviceId: string): readonly Task[];
+  /** Any wanted task of the service that has `knownListeners`. Ignores the writes of a transaction, which may just have stopped it. */
+  listeningTask(serviceId: string): Task | undefined;
   /** The tasks of a slot (see `slotKey`) that are new or being stopped. */
   changingTasks(slot: string): readonly Task[];
   /** The quarantined addresses that the next task of a slot may take. */

@@ -11,6 +11,7 @@ import { NetworkItems } from "#proto/gen/dispatcher.ts";
 import type { Node, Service, Task } from "#proto/gen/types.ts";
 import { canaryShare } from "#proto/model/canary.ts";
 import { isGone, isReady } from "#proto/model/node.ts";
+import { isRouted } from "#proto/model/route.ts";
 import { isForAgent } from "#proto/model/task.ts";
 import { dataPathAddress } from "#proto/model/tunnel.ts";
 import { fileKey, type ShortKey, TUNNELS_KEY, taskKey, type ViewItem, type ViewKey } from "#proto/node-view/keys.ts";
@@ -412,6 +413,9 @@ const touchedBy = (state: ReadTx, events: readonly StateEvent[]): Touched => {
         attachments(task);
         if (task.nodeId !== "") touched.tasks.set(task.id, task);
       }
+      // Its tasks decide whether the routes of a service hold requests.
+      const { serviceId } = event.object;
+      if (ingress !== undefined && isRouted(state.get("service", serviceId))) network(ingress).services.add(serviceId);
     } else if (event.table === "service") {
       const before = event.previous === undefined ? [] : networksOfService(event.previous);
       for (const id of [...before, ...networksOfService(event.object)]) network(id).services.add(event.object.id);

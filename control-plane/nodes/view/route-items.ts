@@ -1,17 +1,27 @@
 // The items of the ingress network from which the proxies of nodes serve routes.
 
 import { servedPem } from "#base/node/key-and-chain.ts";
+import { findsNoNode } from "#control-plane/orchestrator/classify.ts";
+import { slotKey } from "#control-plane/state/keys.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { deriveMac } from "#net/model/mac.ts";
 import type { Assignment } from "#proto/gen/dispatcher.ts";
 import type { ServedCertificate } from "#proto/gen/route_view.ts";
-import { NodeAvailability, type Service } from "#proto/gen/types.ts";
+import { NodeAvailability, type Service, type Task } from "#proto/gen/types.ts";
 import { specName, stackOf } from "#proto/model/object-names.ts";
 import { certificateIdOf, isRouted, proxyIdOf, routesOf } from "#proto/model/route.ts";
+import { isLeaving } from "#proto/model/task.ts";
+import { isNotListening } from "#proto/model/task-error.ts";
 import { readUsers } from "#specs/route/htpasswd.ts";
 import { memberItem, shared } from "./items.ts";
 
 const isIngress = (state: ReadTx, networkId: string): boolean => state.ingressNetwork()?.id === networkId;
+
+/** A replacement that has failed to listen, or for which no node will have room, is not worth waiting for. */
+const isOnItsWay = (state: ReadTx, task: Task): boolean => {
+  if (!findsNoNode(task)) return !isNotListening(task);
+  return task.replacesRunning || state.changingTasks(slotKey(task)).some(isLeaving);
+};
 
 export const routesItem = (state: ReadTx, networkId: string, serviceId: string): Assignment | undefined => {
   const service = state.get("service", serviceId);
@@ -25,6 +35,7 @@ export const routesItem = (state: ReadTx, networkId: string, serviceId: string):
     routes,
     ...(stack && { stack }),
     ...(service.spec.loadBalancing === "site-first" && { prefersSite: true }),
+    ...(state.plannedReplacements(serviceId).some((one) => isOnItsWay(state, one)) && { isHeld: true }),
     ...(forwarding && { forwarding }),
   };
   return shared({ $case: "routes", value });

@@ -19,7 +19,7 @@ import { objectName } from "#proto/model/object-names.ts";
 import { hasUnfinishedRollout, isGlobal, isJob } from "#proto/model/service.ts";
 import { createdAt, isLive, isRebalanced, isRecovering, isRunning } from "#proto/model/task.ts";
 import { hostPorts } from "#specs/network/ports.ts";
-import { isStartFirst } from "../rollout/status.ts";
+import { insistsOnStartFirst } from "#specs/update-policy.ts";
 import { add, countMove, IMBALANCE, type Spread, spreadChange, spreadOf } from "./evenness.ts";
 import { hasSlotIdentity } from "./slot-identity.ts";
 
@@ -142,7 +142,7 @@ export const planRespread = (tx: ReadTx, returned: readonly Node[], now: number)
     const change = ({ node }: Candidate): number => spreadChange(group, node, to.node);
     const [from] = sources.filter((each) => each !== to).sort((a, b) => change(a) - change(b) || b.tasks - a.tasks);
     if (from === undefined || !accepts(group, to)) return false;
-    const relieves = isStartFirst(group.service) && from.tasks - to.tasks >= IMBALANCE;
+    const relieves = insistsOnStartFirst(group.service) && from.tasks - to.tasks >= IMBALANCE;
     if (change(from) >= (relieves ? 1 : 0)) return false;
     planned.set(apply({ group, to }, from, hasMissedNode), to.node);
     return true;
@@ -150,7 +150,7 @@ export const planRespread = (tx: ReadTx, returned: readonly Node[], now: number)
   for (const id of serviceIds) {
     const service = tx.get("service", id);
     if (service === undefined || hasUnfinishedRollout(service)) continue;
-    const mayOverlap = (task: Task): boolean => isStartFirst(service) || !hasSlotIdentity(tx, task);
+    const mayOverlap = (task: Task): boolean => insistsOnStartFirst(service) || !hasSlotIdentity(tx, task);
     const group = groupOf(tx, service, now, (task) => mayMove(task) && mayOverlap(task));
     // The nodes take turns, the emptiest first.
     let open = targets.toSorted((a, b) => a.tasks - b.tasks);

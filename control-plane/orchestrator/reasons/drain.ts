@@ -1,5 +1,6 @@
-// Moves the tasks off drained nodes, in the order of the service's updates. With start-first a task stays if no other node
-// can take it, or if its replacement has used up its restart attempts. All waiting ends at the drain deadline of the node.
+// Moves the tasks off drained nodes, in the order of the service's updates. With start-first a task stays if its replacement
+// has used up its restart attempts. If the spec states that order, it also stays if no other node can take it. All waiting ends at the
+// drain deadline of the node.
 
 import type { Task } from "#proto/gen/types.ts";
 import { isDrained } from "#proto/model/node.ts";
@@ -7,9 +8,9 @@ import { isRebalanced, isRunning } from "#proto/model/task.ts";
 import type { Terms } from "../budget.ts";
 import type { ClassifiedSlot } from "../classify.ts";
 import type { View } from "../pass.ts";
-import { isStartFirst } from "../rollout/status.ts";
 import { byNumber, isFinal } from "../slot.ts";
 import { amend, nodeReason, type TaskChange } from "../steps.ts";
+import { movesBeside } from "./order.ts";
 import { successorElsewhere, supervised, type Wish } from "./wish.ts";
 
 const PATIENT: Terms = { waitsFor: "unbroken" };
@@ -26,14 +27,14 @@ const isOverdue = ({ tx, ctx, wake }: View, task: Task): boolean => {
 const nodeOf = ({ nodeId, fixedNodeId }: Task): string => nodeId || fixedNodeId;
 
 function* drainTask(view: View, slot: ClassifiedSlot, task: Task): Iterable<Wish | TaskChange> {
-  const { tx, service, imageWaits } = view;
+  const { tx, imageWaits } = view;
   const reason = nodeReason(tx, nodeOf(task), "drain", "was drained");
   const elsewhere = successorElsewhere(slot, [task]);
   const successor = elsewhere && { ...elsewhere, moveTo: isRebalanced(task) ? task.moveTo : "" };
   const wish: Wish = { kind: "wish", slot, tasks: [task], reason, terms: PATIENT, successor };
   if (!isRunning(task) || isOverdue(view, task)) return yield { ...wish, terms: OVERDUE };
 
-  const startsFirst = isStartFirst(service) && successor !== undefined;
+  const startsFirst = movesBeside(view, slot) && successor !== undefined;
   const image = slot.live.length === 1 && successor !== undefined ? imageWaits?.get(task.id) : undefined;
   // A task with `moveTo` does not wait after a failure, because its host may be shutting down.
   if (image === undefined || (image.error !== undefined && isRebalanced(task))) {

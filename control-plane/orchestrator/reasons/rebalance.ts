@@ -6,13 +6,14 @@ import type { Service, Task } from "#proto/gen/types.ts";
 import { isDrained } from "#proto/model/node.ts";
 import { hasUnfinishedRollout } from "#proto/model/service.ts";
 import { isRebalanced, isRunning, isWorking } from "#proto/model/task.ts";
+import { insistsOnStartFirst } from "#specs/update-policy.ts";
 import { isRespread, REBALANCE, RESPREAD, SHUTDOWN_CODE } from "../balance/move-reasons.ts";
 import { limitOf, type Terms } from "../budget.ts";
 import { type ClassifiedSlot, findsNoNode } from "../classify.ts";
 import type { View } from "../pass.ts";
-import { isStartFirst } from "../rollout/status.ts";
 import { isFinal } from "../slot.ts";
 import { amend, stop, type TaskChange } from "../steps.ts";
+import { movesBeside } from "./order.ts";
 import { successorElsewhere, supervised, type Wish } from "./wish.ts";
 
 const ASKED_FOR: Terms = { waitsFor: "unbroken" };
@@ -51,9 +52,12 @@ const cancelMove = (slot: ClassifiedSlot, task: Task): TaskChange[] => [
   ...slot.tasks.filter(isFinal).map((failed) => stop(failed, task.moveReason ?? REBALANCE)),
 ];
 
-const startsFirst = (service: Service, task: Task): boolean => isStartFirst(service) || isRespread(task);
+const mustStartFirst = (service: Service, task: Task): boolean => insistsOnStartFirst(service) || isRespread(task);
 
-const wishFor = ({ service }: View, slot: ClassifiedSlot, task: Task): Wish => {
+const wishFor = (view: View, slot: ClassifiedSlot, task: Task): Wish => {
+  const { tx, service } = view;
+  const hasRoom = (): boolean => slot.live.length > 1 || canMove(tx, service, task, true);
+  const startsFirst = mustStartFirst(service, task) || (movesBeside(view, slot) && hasRoom());
   const successor = successorElsewhere(slot, [task]);
   return {
     kind: "wish",
@@ -62,8 +66,8 @@ const wishFor = ({ service }: View, slot: ClassifiedSlot, task: Task): Wish => {
     reason: task.moveReason ?? REBALANCE,
     terms: termsOf(task),
     successor: successor && { ...successor, moveTo: task.moveTo },
-    startsFirst: startsFirst(service, task) && isRunning(task) && successor !== undefined,
-    needsBudget: isRespread(task) && !isStartFirst(service) && slot.live.length === 1,
+    startsFirst: startsFirst && isRunning(task) && successor !== undefined,
+    needsBudget: isRespread(task) && !insistsOnStartFirst(service) && slot.live.length === 1,
     cancel: termsOf(task) === UNASKED ? cancelMove(slot, task) : undefined,
   };
 };
@@ -86,7 +90,7 @@ export function* rebalance(view: View): Iterable<Wish | TaskChange> {
     if (isPointless(view, slot, task)) yield* cancelMove(slot, task);
     else if (!needsTurn) yield wish;
     else if (turns <= 0) yield { ...wish, after: underWay };
-    else if (!canMove(tx, service, task, startsFirst(service, task))) yield* cancelMove(slot, task);
+    else if (!canMove(tx, service, task, mustStartFirst(service, task))) yield* cancelMove(slot, task);
     else {
       turns--;
       yield imageWaits?.has(task.id) ? { ...wish, after: [] } : wish;

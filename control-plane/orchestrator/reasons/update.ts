@@ -1,5 +1,6 @@
 // Replaces outdated tasks. ../rollout/update.ts decides whether the update goes on, and with which slots.
 
+import { createRoom } from "#control-plane/scheduler/replacement.ts";
 import { type Task, type TaskReason, UpdateState } from "#proto/gen/types.ts";
 import { isJob } from "#proto/model/service.ts";
 import { isRecovering, isRunning, isWorking } from "#proto/model/task.ts";
@@ -8,9 +9,10 @@ import type { ClassifiedSlot } from "../classify.ts";
 import type { View } from "../pass.ts";
 import { type Batch, imageWaitOf, isPendingReplacement } from "../rollout/batch.ts";
 import { adoptsAfterMigrations } from "../rollout/dependencies.ts";
-import { batchSize, updateConfigOf, updateReasonOf, updateStartsFirst, updateStateOf } from "../rollout/status.ts";
+import { batchSize, updateConfigOf, updateReasonOf, updateStateOf } from "../rollout/status.ts";
 import { adoptedSpec, hasToAdopt, isFinal, isOccupied, isOutdated } from "../slot.ts";
 import { amend, type TaskBase, type TaskChange } from "../steps.ts";
+import { updatesBeside } from "./order.ts";
 import type { Wish } from "./wish.ts";
 
 /**
@@ -39,7 +41,7 @@ type Rollout = {
 /** Replaces the outdated tasks of a batch, and of the slots that earlier batches have begun. */
 export function* replaceOutdated(view: View, { batch, evicted, reason, baseOf }: Rollout): Iterable<Wish> {
   const common = { kind: "wish", reason, terms: termsOf(view, batch, evicted), hasOwnPace: true } as const;
-  const isStartFirst = updateStartsFirst(view.service);
+  const room = createRoom(view.tx);
   const outdatedIn = (slot: ClassifiedSlot): Task[] =>
     slot.live.filter((task) => !slot.current.includes(task) && !slot.held.includes(task));
 
@@ -47,13 +49,14 @@ export function* replaceOutdated(view: View, { batch, evicted, reason, baseOf }:
   for (const slot of view.slots().values()) {
     if (slot.live.length < 2 || !isOccupied(slot) || isOutdated(slot)) continue;
     const tasks = outdatedIn(slot);
-    if (tasks.length > 0) yield { ...common, slot, tasks, startsFirst: isStartFirst };
+    if (tasks.length > 0) yield { ...common, slot, tasks, startsFirst: updatesBeside(view, room, slot, tasks[0]!) };
   }
 
   for (const slot of batch.slots) {
     if (imageWaitOf(view, slot) !== undefined) continue;
     const live = outdatedIn(slot);
-    const startsFirst = isStartFirst && live.some(isWorking);
+    const working = live.find(isWorking);
+    const startsFirst = working !== undefined && updatesBeside(view, room, slot, working);
     const replacesRunning =
       !startsFirst && live.some((task) => isRunning(task) || isRecovering(task) || isPendingReplacement(task));
     const successor = { from: baseOf?.(slot), replacesRunning, fixedNodeId: slot.tasks[0]!.fixedNodeId };

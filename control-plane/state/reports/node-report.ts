@@ -36,6 +36,7 @@ import {
   type VolumeRecord,
 } from "#proto/gen/types.ts";
 import { isImageVolumePath, MOST_IMAGE_VOLUMES } from "#proto/model/data.ts";
+import { MOST_LISTENERS } from "#proto/model/task.ts";
 import { MAX_OWNERS, MOST_DESCRIBED_VOLUMES, volumeId } from "#proto/model/volume-records.ts";
 import { MOST_HOOKS } from "#specs/container/hooks.ts";
 import { isVolumeName } from "#specs/container/mount-text.ts";
@@ -495,6 +496,8 @@ const acceptInfo = ({ code, args }: ErrorInfo): ErrorInfo => {
   return { code: oneLine(code, CODE_BYTES), args: Object.fromEntries(accepted) };
 };
 
+const LISTENER = /^\d{1,5}\/(tcp|udp)$/;
+
 const acceptStatus = (given: TaskStatus): TaskStatus | undefined => {
   if (!AGENT_STATES.has(given.state)) return undefined;
   const { state, at, exitCode, pid, containerId, health, run, restarts, startedAt, paused, postStart, preStop } = given;
@@ -531,6 +534,9 @@ const acceptStatus = (given: TaskStatus): TaskStatus | undefined => {
     transfer: transfer && acceptTransfer(transfer),
     imageVolumes: given.imageVolumes && {
       paths: given.imageVolumes.paths.slice(0, MOST_IMAGE_VOLUMES).filter(isImageVolumePath),
+    },
+    listening: given.listening && {
+      ports: given.listening.ports.slice(0, MOST_LISTENERS).filter((port) => LISTENER.test(port)),
     },
     attempts: attempts && { count: attempts.count, since: time(attempts.since) },
   };

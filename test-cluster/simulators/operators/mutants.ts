@@ -36,8 +36,8 @@ export const MUTANTS: readonly OperatorMutant[] = [
   {
     name: "G1: respreading stops a task first",
     file: "control-plane/orchestrator/reasons/rebalance.ts",
-    from: "isStartFirst(service) || isRespread(task)",
-    to: "isStartFirst(service)",
+    from: "insistsOnStartFirst(service) || isRespread(task)",
+    to: "insistsOnStartFirst(service)",
     seed: 66,
     rule: "working",
   },
