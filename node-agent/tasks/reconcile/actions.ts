@@ -8,6 +8,7 @@ import type { createClients } from "#node-agent/tasks/reconcile/clients.ts";
 import { beginRun, type Entry, withOwnStatus } from "#node-agent/tasks/reconcile/entry.ts";
 import { createHealthChecks } from "#node-agent/tasks/reconcile/health-checks.ts";
 import { createHooks } from "#node-agent/tasks/reconcile/hooks.ts";
+import { createListeners } from "#node-agent/tasks/reconcile/listeners.ts";
 import { createOomReports } from "#node-agent/tasks/reconcile/oom-reports.ts";
 import type { Preparation } from "#node-agent/tasks/reconcile/preparation.ts";
 import { createRestarts } from "#node-agent/tasks/reconcile/restarts.ts";
@@ -48,7 +49,9 @@ export const createActions = (options: ActionsOptions): Actions => {
 
   const healthChecks = createHealthChecks(options);
   const hooks = createHooks(options);
+  const listeners = createListeners(options);
   const oomReports = createOomReports(options);
+  const watchers = [oomReports, healthChecks, listeners, hooks];
   const { ask, withdraw, restart } = createRestarts(options);
 
   const stop = async (entry: Entry): Promise<ExitStatus> => {
@@ -70,12 +73,11 @@ export const createActions = (options: ActionsOptions): Actions => {
 
   const watch = (entry: Entry): void => {
     healthChecks.start(entry);
+    listeners.start(entry);
     hooks.afterStart(entry);
     runtime.wait(entry.task.id, oomReports.start(entry)).then(
       (exit) => {
-        oomReports.stop(entry);
-        healthChecks.stop(entry);
-        hooks.stop(entry);
+        for (const watcher of watchers) watcher.stop(entry);
         entry.container = "exited";
         entry.exit = exit;
         // The task's status only changes after the managers were asked, which can take seconds.
@@ -91,9 +93,7 @@ export const createActions = (options: ActionsOptions): Actions => {
   return {
     watch,
     close() {
-      oomReports.close();
-      healthChecks.close();
-      hooks.close();
+      for (const watcher of watchers) watcher.close();
     },
     async perform(entry, action) {
       switch (action) {
@@ -118,7 +118,7 @@ export const createActions = (options: ActionsOptions): Actions => {
           entry.container = "running";
           entry.status = { ...entry.status, startedAt, warning };
           watch(entry);
-          return clients.waitUntilListening(entry);
+          return entry.awaitsListener ? undefined : clients.waitUntilListening(entry);
         }
         case "drain":
           return clients.drain(entry);

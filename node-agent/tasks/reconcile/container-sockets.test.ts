@@ -39,15 +39,17 @@ describe("container sockets", () => {
     const server = start(SERVER);
     const nextLine = async () => String((await once(server.stdout!, "data"))[0]).trim();
     const pid = server.pid!;
-    const ports = new Set([80, 443]);
-    expect(await containerSockets.listens(pid, ports)).to.equal(false);
+    const ports = ["80/tcp", "443/tcp", "80/udp"];
+    expect(await containerSockets.listening(pid, ports)).to.eql([]);
     // A real container also has the socket of the agent's DNS server, which listens on a loopback address.
     const dnsServer = start(`require("node:net").createServer().listen(53, "127.0.0.1", () => console.log("ready"))`);
     await once(dnsServer.stdout!, "data");
     server.stdin!.write("listen\n");
     expect(await nextLine()).to.equal("ready");
-    expect(await containerSockets.listens(pid, ports)).to.equal(true);
-    expect(await containerSockets.listens(pid, new Set([443, 53]))).to.equal(false);
+    expect(await containerSockets.listening(pid, ports)).to.eql(["80/tcp"]);
+    const udpServer = start(`require("node:dgram").createSocket("udp4").bind(443, () => console.log("ready"))`);
+    await once(udpServer.stdout!, "data");
+    expect(await containerSockets.listening(pid, ["443/tcp", "53/tcp", "443/udp"])).to.eql(["443/udp"]);
     expect(await containerSockets.connections(pid)).to.equal(0);
     const clients = [];
     for (const [i, address] of ["10.9.9.1", "fd09::1", "127.0.0.1", "::1"].entries()) {

@@ -1,6 +1,6 @@
-// Finds out from a container's TCP sockets whether it listens yet, and whether clients are connected.
+// Finds out from a container's sockets whether it listens yet, and whether clients are connected.
 import { readFile } from "node:fs/promises";
-import { inboundConnections, listeningPorts, socketsInUse } from "#node-agent/tasks/steps/connections.ts";
+import { inboundConnections, listeningPorts, socketsInUse, UNCONNECTED } from "#node-agent/tasks/steps/connections.ts";
 
 /** Reads files in /proc/<pid>/net. A file is missing when the process has ended, or when the kernel has no IPv6. */
 const tables = (pid: number, names: readonly string[]): Promise<string[]> =>
@@ -9,8 +9,8 @@ const tables = (pid: number, names: readonly string[]): Promise<string[]> =>
 export type ContainerSockets = {
   /** The number of client connections to the container of this process. 0 when the process has ended. */
   connections(pid: number): Promise<number>;
-  /** Whether the container listens on one of these ports. */
-  listens(pid: number, ports: ReadonlySet<number>): Promise<boolean>;
+  /** Those of these ports, such as "80/tcp" and "53/udp", on which the container listens. */
+  listening(pid: number, ports: readonly string[]): Promise<string[]>;
 };
 
 /**
@@ -23,9 +23,10 @@ const mayServe = async (pid: number): Promise<boolean> =>
 
 export const containerSockets: ContainerSockets = {
   connections: async (pid) => ((await mayServe(pid)) ? inboundConnections(await tables(pid, ["tcp", "tcp6"])) : 0),
-  async listens(pid, ports) {
-    if (!(await mayServe(pid))) return false;
-    const open = listeningPorts(await tables(pid, ["tcp", "tcp6"]));
-    return [...ports].some((port) => open.has(port));
+  async listening(pid, ports) {
+    const isUdp = (port: string): boolean => port.endsWith("/udp");
+    const tcp = listeningPorts((await mayServe(pid)) ? await tables(pid, ["tcp", "tcp6"]) : []);
+    const udp = listeningPorts(ports.some(isUdp) ? await tables(pid, ["udp", "udp6"]) : [], UNCONNECTED);
+    return ports.filter((port) => (isUdp(port) ? udp : tcp).has(Number.parseInt(port, 10)));
   },
 };

@@ -37,6 +37,8 @@ export type Entry = {
   netns: ContainerSpec["netns"] | undefined;
   /** The health checks that this agent process has run, also in earlier runs of the container. */
   healthLog?: HealthLog | undefined;
+  /** The running container gets no traffic yet, because it does not listen where an earlier task did. */
+  awaitsListener?: boolean;
   /** How often this agent has paused the container. */
   pauses: number;
   /** The container is frozen for a backup. */

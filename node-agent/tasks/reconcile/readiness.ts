@@ -1,5 +1,5 @@
-// Decides when a started task counts as running. It is only reported as RUNNING once it listens, because clients
-// connect as soon as it is reported, and their first connections must not be refused.
+// The ports on which clients connect to a task as soon as it is reported as RUNNING. A task gets a short time to listen there,
+// unless it is known that it will: see `steps/listeners.ts`.
 
 import { createBackoff } from "#base/backoff.ts";
 import type { View } from "#node-agent/cluster/session/view.ts";
@@ -7,7 +7,7 @@ import type { ContainerSockets } from "#node-agent/tasks/reconcile/container-soc
 import { publishedOf, routedOf } from "#node-agent/tasks/steps/drain.ts";
 import { PortProtocol, type Task } from "#proto/gen/types.ts";
 import { routedPorts } from "#proto/model/route.ts";
-import { isStandalone } from "#proto/model/task.ts";
+import { isStandalone, MOST_LISTENERS } from "#proto/model/task.ts";
 
 /** The longest wait. An image may expose ports on which the command doesn't listen. */
 const TIMEOUT_MS = 5_000;
@@ -34,6 +34,15 @@ export const servedPorts = (
   return new Set([...targets, ...tcp]);
 };
 
+/** The targets of the routes and of the ingress ports of a task's service, such as "80/tcp". */
+export const publishedPorts = (task: Task, { published, routes }: Pick<View, "published" | "routes">): string[] => {
+  const routed = routedPorts(routedOf(task, routes)?.routes ?? []).map((port) => `${port}/tcp`);
+  const ofIngress = (publishedOf(task, published)?.ports ?? [])
+    .filter(({ protocol }) => protocol !== PortProtocol.SCTP)
+    .map(({ target, protocol }) => `${target}/${protocol === PortProtocol.UDP ? "udp" : "tcp"}`);
+  return [...new Set([...routed, ...ofIngress])].slice(0, MOST_LISTENERS);
+};
+
 /** Resolves when the process listens on one of the ports, when `sleep` resolves with false, or after 5 s. */
 export const waitForListener = async (
   sockets: ContainerSockets,
@@ -42,10 +51,11 @@ export const waitForListener = async (
   sleep: (ms: number) => Promise<boolean>,
 ): Promise<void> => {
   if (ports.size === 0) return;
+  const names = [...ports].map((port) => `${port}/tcp`);
   const backoff = createBackoff(POLL_BACKOFF);
   for (let waited = 0; waited < TIMEOUT_MS;) {
     const pause = backoff.next();
-    if ((await sockets.listens(pid, ports)) || !(await sleep(pause))) return;
+    if ((await sockets.listening(pid, names)).length > 0 || !(await sleep(pause))) return;
     waited += pause;
   }
 };

@@ -41,8 +41,9 @@ const desiredOf = ({ task }: Entry): TaskState => (hasEnded(task) ? TaskState.TA
 const healthOf = ({ task, status }: Entry): HealthState =>
   (!isStandalone(task) && status.health?.state) || HealthState.HEALTH_NONE;
 
-/** Whether the container's health check or the hooks after its start have not succeeded yet. */
+/** Whether the container does not listen yet, or its health check or the hooks after its start have not succeeded yet. */
 const isStarting = (entry: Entry): boolean =>
+  entry.awaitsListener === true ||
   healthOf(entry) === HealthState.HEALTH_STARTING ||
   healthOf(entry) === HealthState.HEALTH_UNHEALTHY ||
   hooksState(entry.task.spec?.container?.postStart ?? [], entry.status.postStart) === "running";

@@ -10,6 +10,8 @@ import type { AssignedView } from "#node-agent/tasks/reconcile/task-context.ts";
 import { checkRecordsWritable, saveTask } from "#node-agent/tasks/reconcile/task-files.ts";
 import { createFakeHost, fakeTask, settle } from "#node-agent/tasks/reconcile/testing/fake-host.ts";
 import { ServiceEndpoint } from "#proto/gen/dispatcher.ts";
+import { RoutedService } from "#proto/gen/route_view.ts";
+import type { TaskStatus } from "#proto/gen/types.ts";
 import { NetworkAttachment, PortConfig, PortProtocol, Task, TaskState } from "#proto/gen/types.ts";
 import { taskError } from "#proto/model/task-error.ts";
 
@@ -738,6 +740,40 @@ describe("task runner", () => {
       host.pass(100);
       await settle();
       expect(states("a").at(-1)).to.equal(TASK_RUNNING);
+    });
+
+    describe("and a route", () => {
+      const LISTENING = { ports: ["80/tcp"] };
+      const routed = (task: Task): AssignedView => ({
+        ...served(task),
+        routes: new Map([["routes/n/s", RoutedService.fromPartial({ serviceId: "s", routes: [{ port: 80 }] })]]),
+      });
+      const pass = async (ms: number): Promise<TaskStatus> => {
+        for (let passed = 0; passed < ms; passed += 2_000) {
+          await settle();
+          host.pass(2_000);
+        }
+        await settle();
+        return host.reports.at(-1)!.status!;
+      };
+
+      it("reports where the first task listens, also after it counts as running", async () => {
+        host.listening = false;
+        (await host.agent()).runner.assign(routed(serving("a")));
+        expect(await pass(110_000)).to.include({ state: TASK_RUNNING });
+        host.listening = true;
+        expect((await pass(14_000)).listening).to.eql(LISTENING);
+      });
+
+      it("keeps a later task starting until it listens there too, and reports when that takes too long", async () => {
+        host.listening = false;
+        (await host.agent()).runner.assign(routed({ ...serving("a"), formerListening: LISTENING }));
+        expect(await pass(110_000)).to.include({ state: TaskState.TASK_STARTING, error: "" });
+        expect((await pass(14_000)).error).to.contain("does not listen on 80/tcp");
+        expect(stopped("a")).to.equal(false);
+        host.listening = true;
+        expect(await pass(2_000)).to.include({ state: TASK_RUNNING, error: "" });
+      });
     });
 
     it("reports a task as running after a while if it never listens, and as failed if it ends before", async () => {

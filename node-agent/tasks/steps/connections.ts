@@ -2,6 +2,8 @@
 // (Documentation/networking/proc_net_tcp.rst). The numbers of states are those of net/tcp_states.h.
 
 const LISTEN = 0x0a;
+/** The tables of UDP have the same format. The socket of a server has this state there. */
+export const UNCONNECTED = 0x07;
 /**
  * The states of a connection that a client still uses: ESTABLISHED, SYN_RECV, FIN_WAIT1, CLOSE_WAIT, LAST_ACK and
  * CLOSING. Some of them are closing, but may have unsent data, which would be lost with the namespace. FIN_WAIT2 and
@@ -34,11 +36,11 @@ const isLoopback = (address: string): boolean =>
   /^(0000000000000000FFFF0000)?[0-9A-F]{6}7F$/.test(address) || address === "00000000000000000000000001000000";
 
 /** The ports on which others can connect, so not those that only listen on a loopback address. */
-export const listeningPorts = (tables: readonly string[]): Set<number> =>
+export const listeningPorts = (tables: readonly string[], listening = LISTEN): Set<number> =>
   new Set(
     tables
       .flatMap(socketsOf)
-      .filter(({ state, local }) => state === LISTEN && !isLoopback(local))
+      .filter(({ state, local }) => state === listening && !isLoopback(local))
       .map(({ port }) => port),
   );
 

@@ -14,7 +14,7 @@ export type Observed = {
   readonly exitCode: number;
   /** The error if `exitCode` is not 0. Undefined if the program has ended by itself. */
   readonly exitReason: CodedText | undefined;
-  /** The container's health check or its hooks have not succeeded yet. */
+  /** The container does not listen yet, or its health check or its hooks have not succeeded yet. */
   readonly isStarting: boolean;
   /** Why the container has to be stopped: it is unhealthy, or a hook has failed. */
   readonly fault: { readonly message: string; readonly error: CodedText } | undefined;

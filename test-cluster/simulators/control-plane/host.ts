@@ -327,7 +327,7 @@ export class SimHost {
       },
       sockets: {
         connections: async () => (!world.healed && chance(random, world.mix.connectionsRate) ? 1 : 0),
-        listens: async () => true,
+        listening: async (_, ports) => [...ports],
       },
     });
     instance.runner = runner;

@@ -14,6 +14,7 @@ import type { Networking } from "#node-agent/network/reconciler/networking.ts";
 import type { Rootfs } from "#node-agent/storage/images/rootfs.ts";
 import type { ImageStore } from "#node-agent/storage/images/store.ts";
 import type { ImageSupply } from "#node-agent/storage/images/supply.ts";
+import type { ContainerSockets } from "#node-agent/tasks/reconcile/container-sockets.ts";
 import { saveTask } from "#node-agent/tasks/reconcile/task-files.ts";
 import { startTaskRunner, type TaskRunner, type TaskRunnerOptions } from "#node-agent/tasks/reconcile/task-runner.ts";
 import { createTaskTable } from "#node-agent/tasks/reconcile/task-table.ts";
@@ -168,6 +169,11 @@ const fakeRootfs = (mounts: Set<string>, point: () => void): Rootfs => ({
   isMounted: ({ dir }) => mounts.has(dir),
 });
 
+const fakeSockets = (tcp: { connections: number; listening: boolean }): ContainerSockets => ({
+  connections: async () => tcp.connections,
+  listening: async (_, ports) => (tcp.listening ? [...ports] : []),
+});
+
 export const createFakeHost = () => {
   const dir = mkdtempSync(join(tmpdir(), "tasks-"));
   const runtime = new FakeRuntime();
@@ -244,7 +250,7 @@ export const createFakeHost = () => {
         if (!mayWrite()) throw Object.assign(new Error("ENOSPC: no space left on device, write"), { code: "ENOSPC" });
         saveTask(tasksDir, task);
       },
-      sockets: { connections: async () => tcp.connections, listens: async () => tcp.listening },
+      sockets: fakeSockets(tcp),
       report(update, withinMs = 0) {
         point();
         reports.push({ ...update, withinMs });
