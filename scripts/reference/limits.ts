@@ -43,6 +43,7 @@ import { MOST_ADDRESSES_PER_CONTAINER } from "#net/policy/grants.ts";
 import { MOST_LINKS } from "#net/policy/layout.ts";
 import { MAX_BYTES as MAX_DOCKERFILE_BYTES } from "#node-agent/build/context-file.ts";
 import { MAX_BYTES as MAX_FORWARDED_LINE } from "#node-agent/containers/logs/forward-log.ts";
+import { HOLD } from "#node-agent/ingress/proxy/haproxy/hold.ts";
 import { MAX_HOSTS as MAX_FLOW_HOSTS } from "#node-agent/network/flows/many-hosts.ts";
 import { ANSWER_LIMIT_MS as DHCP_LIMIT_MS } from "#node-agent/network/lan/lan-addresses.ts";
 import { MAX_LAYERS } from "#node-agent/storage/images/check-config.ts";
@@ -169,6 +170,7 @@ ${HEAD}
 | secret of a DNS provider or an external account | ${count(ACME_SECRET_LIMITS.bytes)} bytes | with up to ${ACME_SECRET_LIMITS.resolvers} resolvers, and a wait of ${count(ACME_SECRET_LIMITS.waitSeconds)} s |
 | address of the [repository for backups](backups.md) | ${count(MAX_URL_LENGTH)} characters | its secret has at most ${count(MOST_VARIABLE_BYTES)} bytes, and each number of \`keep\` is at most ${count(MOST_KEPT)} |
 | users of a route | ${count(MAX_ROUTE_USERS)} | bcrypt may have a cost of ${MAX_BCRYPT_COST} |
+| [held requests](routes.md#held-requests) | ${count(HOLD.requests)} | for each node and port of a service, each for ${HOLD.seconds} s |
 | trusted proxies | ${MAX_ROUTE_SOURCES} | |
 | floating addresses | ${MAX_FLOATING_ADDRESSES} | |
 | [address pools](networks.md#address-pools) of each family | ${MAX_ADDRESS_POOLS} | |

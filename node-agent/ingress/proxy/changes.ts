@@ -51,7 +51,7 @@ const proxied = (view: View, networkId: string, routed: RoutedService, aliases: 
     address: ipv4 || ipv6,
     ...(canaryShare !== undefined && { canaryShare }),
   }));
-  return { name, routes, backends: tasks };
+  return { name, routes, backends: tasks, ...(routed.isHeld && { isHeld: true }) };
 };
 
 /**

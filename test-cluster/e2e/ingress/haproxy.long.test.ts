@@ -21,6 +21,13 @@ describe("HAProxy", () => {
     assert.equal(site.proxy.pid(), pid);
   });
 
+  it("gives up a held request when its time is over", async () => {
+    await site.update({ web: { ...service([], { certificateId: "own" }), isHeld: true } });
+    const curl = ["curl", "-sk", "-o/dev/null", "-w%{http_code}", "--connect-to", "::127.0.0.1:", "https://a.test/"];
+    assert.equal(await site.run(curl, AbortSignal.timeout(300_000)), "503");
+    assert.deepEqual(site.warnings, []);
+  }).timeout(360_000);
+
   it("carries Chromium's WebSockets over HTTP/2", async () => {
     const log = `${site.parent}/net.json`;
     const flags = [

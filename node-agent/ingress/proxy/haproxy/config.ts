@@ -4,6 +4,7 @@
 import { CANARY_HEADER, PROXY_HEADERS, READY_PATH } from "#proto/model/route.ts";
 import { authRules, authScripts, authSections, type UserLists } from "./basic-auth.ts";
 import { behindProxies, direct, isTrusted, type Scheme } from "./forwarded.ts";
+import { HOLD_CONNECTIONS, HOLD_REQUESTS, LOAD_HOLD } from "./hold.ts";
 import { logRules, SAMPLING, SUCCESSOR } from "./request-lines.ts";
 import { answer, field, found, inFolder, mapPath, ofRoute } from "./syntax.ts";
 import type { ProxiedTask } from "./types.ts";
@@ -241,6 +242,7 @@ global
   tune.pattern.cache-size 0
   tune.h2.initial-window-size 262144
   ${LOAD_UNANSWERED}
+  ${LOAD_HOLD}
   ${authScripts(settings.userLists)}
 
 defaults connections
@@ -274,8 +276,8 @@ const FOR_REQUESTS = `
   use-server %[var(txn.task)] if ${found("var(txn.task)")}`;
 
 const rulesOf = (backend: string): string => {
-  if (isPassedThrough(backend)) return "from connections";
-  return `from common\n  ${unansweredRules(backend.endsWith(GRPC))}${FOR_REQUESTS}`;
+  if (isPassedThrough(backend)) return `from connections\n  ${HOLD_CONNECTIONS}`;
+  return `from common\n  ${HOLD_REQUESTS}\n  ${unansweredRules(backend.endsWith(GRPC))}${FOR_REQUESTS}`;
 };
 
 /** `target` is an address with a port. Previews have a second server for a task of the canary, so that they are counted apart. */

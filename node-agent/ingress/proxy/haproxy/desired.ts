@@ -48,10 +48,12 @@ export type Pool = {
   readonly port: number;
   readonly protocol: PoolProtocol;
   readonly servers: ReadonlyMap<string, Server>;
+  /** It has no server, and its requests wait for one. */
+  readonly isHeld?: boolean;
 };
 
 /** A server's name is the value of sticky cookies. It is the same on all nodes, and the task's random id hides the address. */
-const poolFor = (serviceId: string, { backends }: ProxiedService, route: Route): Pool => {
+const poolFor = (serviceId: string, { backends, isHeld }: ProxiedService, route: Route): Pool => {
   const [port, protocol] = [route.port, protocolOf(route)];
   const valid = backends.filter((backend) => isAddress(backend.address));
   const { canary = [], former = [] } = Object.groupBy(valid, (task) => (isOfCanary(task) ? "canary" : "former"));
@@ -68,7 +70,7 @@ const poolFor = (serviceId: string, { backends }: ProxiedService, route: Route):
   }
   const [name, tried] = servers.entries().find(([, { task }]) => isOfCanary(task)) ?? [];
   if (tried && protocol !== "tls") servers.set(digest(`preview ${name}`), { ...tried, weight: 0, isPreview: true });
-  return { serviceId, port, protocol, servers };
+  return { serviceId, port, protocol, servers, ...(isHeld && servers.size === 0 && { isHeld }) };
 };
 
 export class Desired {
@@ -239,6 +241,7 @@ export class Desired {
     const [canary] = pool?.servers.entries().find(([, { isPreview }]) => isPreview) ?? [];
     const entries: Entry[] = canary ? [["canaries", backend, canary]] : [];
     if (pool && this.#settings?.unsampled?.has(pool.serviceId)) entries.push(["unsampled", backend, "1"]);
+    if (pool?.isHeld) entries.push(["held", backendsOf(number, pool.protocol)[0]!, "1"]);
     this.#setEntries(`pool ${number}`, entries);
   }
 

@@ -20,6 +20,7 @@ import { Desired } from "./desired.ts";
 import { digest, poolsIn } from "./entries.ts";
 import { RequestWatch } from "./failing-requests.ts";
 import { createFolder, type Folder, findHaproxy, writeShared } from "./folder.ts";
+import { HOLD_FILE, HOLD_SCRIPT } from "./hold.ts";
 import { emptyMaps, mapText, readMap, takeMapChanges, updateMaps } from "./maps.ts";
 import { followOutput, type Output } from "./output.ts";
 import {
@@ -62,7 +63,7 @@ class Haproxy implements RunningProxy {
   };
   readonly #host = { threads: Math.min(availableParallelism(), MAX_THREADS), ipv6: existsSync("/proc/net/if_inet6") };
   readonly #version = digest(
-    `${statSync(findHaproxy()).mtimeMs} ${APR1_SCRIPT} ${UNANSWERED_SCRIPT} ${this.#configFor(NO_FEATURES, 1)}`,
+    `${statSync(findHaproxy()).mtimeMs} ${APR1_SCRIPT} ${UNANSWERED_SCRIPT} ${HOLD_SCRIPT} ${this.#configFor(NO_FEATURES, 1)}`,
   );
   readonly #options: ProxyOptions;
   readonly #folder: Folder;
@@ -276,6 +277,7 @@ class Haproxy implements RunningProxy {
     writeShared(this.#folder, USERS_FILE, JSON.stringify(features.userLists));
     writeShared(this.#folder, APR1_FILE, APR1_SCRIPT);
     writeShared(this.#folder, UNANSWERED_FILE, UNANSWERED_SCRIPT);
+    writeShared(this.#folder, HOLD_FILE, HOLD_SCRIPT);
     takeMapChanges(this.#maps, this.#desired);
     for (const map of MAPS) writeShared(this.#folder, mapFile(map), mapText(this.#maps[map]));
     const saved = this.#certificates.saved();

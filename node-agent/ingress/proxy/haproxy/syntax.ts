@@ -8,6 +8,7 @@ export const MAPS = [
   "sources",
   "canaries",
   "unsampled",
+  "held",
   "routes",
   "restricted",
   "hosts",

@@ -20,6 +20,8 @@ export type ProxiedService = {
   readonly routes: readonly Route[];
   /** The tasks that get requests, each with one address of either family. */
   readonly backends: readonly ProxiedTask[];
+  /** A task is about to come, so requests wait while there is none. */
+  readonly isHeld?: boolean;
 };
 
 export type ProxySettings = {
