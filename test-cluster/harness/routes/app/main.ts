@@ -51,7 +51,7 @@ createHttp2Server()
     stream.pipe(stream);
   })
   .listen(9000);
-server.listen(8000);
+setTimeout(() => server.listen(8000), Number(process.env.LISTEN_AFTER_MS ?? 0));
 
 process.on("SIGTERM", () => {
   server.close();

@@ -1,5 +1,6 @@
 // Sends requests to a route until its standard input closes, and then prints a `LoadResult`. It repeats no request.
 // Usage: main.ts CA_FILE HOST KIND,… ADDRESS…
+// The variable PAUSE_MS sets the time between the requests of one client.
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { connect as connectHttp2 } from "node:http2";
@@ -19,21 +20,22 @@ type Client = (address: string) => () => Promise<void>;
 
 const [caFile, host, kinds, ...addresses] = process.argv.slice(2) as [string, string, string, ...string[]];
 const tls = { ca: readFileSync(caFile), servername: host };
-/** A request is in progress most of the time. It is a POST, which a proxy must not repeat. */
+/** A request is in progress most of the time. Most kinds send a POST, which a proxy must not repeat. */
 const PATH = "/?delay=20";
-const PAUSE_MS = 10;
-const TIMEOUT_MS = 20_000;
+const PAUSE_MS = Number(process.env.PAUSE_MS ?? 10);
+/** Longer than the proxy holds a request. */
+const TIMEOUT_MS = 70_000;
 const GOING_AWAY = 1001;
 const result = { answered: 0, failed: [] as string[], keptConnections: 0 };
 const inTime = (): { signal: AbortSignal } => ({ signal: AbortSignal.timeout(TIMEOUT_MS) });
 
 const http1 =
-  (keepAlive: boolean): Client =>
+  (keepAlive: boolean, method = "POST"): Client =>
   (address) => {
     const agent = new Agent({ ...tls, keepAlive });
     return async () => {
-      const sent = request({ host: address, path: PATH, method: "POST", headers: { host }, agent, ...inTime() }).end(
-        "x",
+      const sent = request({ host: address, path: PATH, method, headers: { host }, agent, ...inTime() }).end(
+        method === "POST" ? "x" : "",
       );
       const [response] = await once(sent, "response");
       if (keepAlive && !sent.reusedSocket) result.keptConnections++;
@@ -75,7 +77,7 @@ const websocket: Client = (address) => {
   };
 };
 
-const CLIENTS = { fresh: http1(false), kept: http1(true), http2, websocket } as const;
+const CLIENTS = { fresh: http1(false), kept: http1(true), get: http1(true, "GET"), http2, websocket } as const;
 
 const clients = addresses.flatMap((address) =>
   kinds.split(",").map((kind) => ({ name: `${kind} ${address}`, send: CLIENTS[kind as LoadKind](address) })),

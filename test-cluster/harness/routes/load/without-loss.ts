@@ -8,16 +8,18 @@ export type Load = {
   readonly host: string;
   readonly kinds: readonly LoadKind[];
   readonly addresses: readonly string[];
+  readonly pauseMs?: number;
 };
 
 /** Runs `action` while a client of each kind sends requests to each address. Fails if one request does. */
 export const withoutLoss = async (
   { enter, ca }: Visitor,
-  { host, kinds, addresses }: Load,
+  { host, kinds, addresses, pauseMs }: Load,
   action: () => unknown,
 ): Promise<LoadResult> => {
   const args = [enter, process.execPath, `${import.meta.dirname}/main.ts`, ca, host, kinds.join(), ...addresses];
-  const child = spawn("nsenter", args, { stdio: ["pipe", "pipe", "inherit"] });
+  const env = { ...process.env, PAUSE_MS: pauseMs?.toString() };
+  const child = spawn("nsenter", args, { env, stdio: ["pipe", "pipe", "inherit"] });
   const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
   try {
     expect((await lines.next()).value).to.equal("ready");

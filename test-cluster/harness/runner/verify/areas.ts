@@ -209,7 +209,7 @@ const FEATURES = [
   area(
     `node-agent/ingress/proxy/** specs/route/** tsctl/route/**
      control-plane/nodes/view/route-items.ts`,
-    `e2e/ingress/{routes,haproxy,behind-proxies,route-failures,route-stacks,acme,route-faults}.long
+    `e2e/ingress/{routes,haproxy,behind-proxies,route-failures,route-stacks,acme,route-faults,no-gap}.long
      e2e/security/route-policy.long release/hosts/routes upgrade:latest`,
   ),
   area(

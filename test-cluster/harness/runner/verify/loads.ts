@@ -45,6 +45,7 @@ export const LOADS: Readonly<Record<string, Partial<Load>>> = {
   "e2e/ingress/acme.long": { minutes: 2 },
   "e2e/ingress/floating-address.long": { ...CALM, minutes: 2 },
   "e2e/ingress/haproxy.long": { minutes: 3, cores: 0.2 },
+  "e2e/ingress/no-gap.long": { minutes: 7 },
   "e2e/ingress/route-failures.long": { ...CALM, minutes: 2 },
   "e2e/ingress/route-faults.long": { minutes: 3 },
   "e2e/ingress/routes.long": { minutes: 2 },
