@@ -4,10 +4,10 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { debianDocker } from "#base/testing/debian-package.ts";
 import { repetitions } from "#base/testing/repetitions.ts";
-import { startCluster } from "#test-cluster/e2e/fixture.ts";
+import { eventually, startCluster } from "#test-cluster/e2e/fixture.ts";
 import { type TestCluster, tsctl } from "#test-cluster/harness/namespaces/cluster.ts";
-import { run } from "#test-cluster/harness/namespaces/system.ts";
-import { APP_SERVICE } from "#test-cluster/harness/routes/app/container.ts";
+import { run, sleep } from "#test-cluster/harness/namespaces/system.ts";
+import { APP, APP_SERVICE } from "#test-cluster/harness/routes/app/container.ts";
 import { withoutLoss } from "#test-cluster/harness/routes/load/without-loss.ts";
 import { type Visitor, visit } from "#test-cluster/harness/routes/visitor.ts";
 
@@ -46,6 +46,8 @@ describe("the only replica behind a route", function () {
     writeFileSync(file, JSON.stringify(stackOf(release)));
     at("stack", "deploy", "-c", file, "s");
   };
+  const taskOf = (name: string): string =>
+    at("service", "ps", "--quiet", "--filter=desired-state=running", name).trim();
   const nodeOf = (name: string): string =>
     at("service", "ps", "--filter=desired-state=running", "--format={{.Node}}", name).trim();
   const statusOf = (name: string): string =>
@@ -89,16 +91,37 @@ describe("the only replica behind a route", function () {
     writeFileSync(secret, "RESTIC_PASSWORD=test\n");
     at("secret", "create", "restic", secret);
     at("cluster", "update", `--backup-repository=${repository}`, "--backup-secret=restic", "--backup-schedule=none");
-    const restarts = (): number => {
-      const id = at("service", "ps", "--quiet", "--filter=desired-state=running", "s_data").trim();
-      return JSON.parse(at("inspect", id))[0].status.restarts ?? 0;
-    };
+    const restarts = (): number => JSON.parse(at("inspect", taskOf("s_data")))[0].status.restarts ?? 0;
     const before = restarts();
     await underLoad(["data"], () => {
       at("backup", "now", "s_data");
       at("service", "wait", "s_data");
     });
     expect(restarts()).to.be.above(before);
+  });
+
+  it("fails no request if a host port or a full network leaves no room for a second task", async () => {
+    at("network", "create", "--driver=overlay", "--subnet=10.217.0.0/24", "--ip-range=10.217.0.8/32", "tiny");
+    const flags = {
+      port: ["--publish=mode=host,published=8099,target=8000", "--constraint=node.hostname==node2"],
+      full: ["--network=tiny", "--endpoint-mode=dnsrr"],
+    };
+    for (const [name, own] of Object.entries(flags)) {
+      at("service", "create", `--name=${name}`, `--publish=${name}.test:8000/https`, ...own, ...APP);
+      await visitor.untilServed(`https://${name}.test/`);
+      await underLoad([name], () => at("service", "update", "--force", name));
+      at("service", "rm", name);
+    }
+  });
+
+  it("gets the connections of an ingress port only when it listens", async () => {
+    at("service", "create", "--name=mesh", "--publish=8098:8000", "--env=LISTEN_AFTER_MS=10000", ...APP);
+    const ask = (): string => JSON.parse(visitor.curl(cluster.layout.nodes[0]!.ipv4, "http://mesh:8098/")).task;
+    const first = await eventually("it listens", 20_000, ask);
+    await eventually("the managers know", 5_000, () => at("inspect", taskOf("mesh")).includes("8000/tcp"));
+    at("service", "update", "--detach", "--force", "mesh");
+    while (ask() === first) await sleep(50);
+    at("service", "rm", "mesh");
   });
 
   it("keeps its defaults when docker sends the service back, and fails no request in a drain", async () => {
