@@ -82,6 +82,15 @@ describe("changed defaults", () => {
       expect(listed(service)).to.equal("");
   });
 
+  it("list the secrets of a job, but not those of a server", () => {
+    const withSecret = (serviceMode) =>
+      Service.fromPartial({
+        spec: { annotations: { name: "m" }, serviceMode, task: { container: { secrets: [{ name: "key" }] } } },
+      });
+    expect(listed(withSecret(ServiceMode.REPLICATED_JOB))).to.match(/^key: .*--force/);
+    expect(listed(withSecret(ServiceMode.REPLICATED))).to.equal("");
+  });
+
   it("list the volumes without a schedule, if the cluster has a repository", () => {
     expect(listed(serviceOf([NAMED]), WITH_REPOSITORY)).to.equal("data: give the volume or mount x-backup: false");
     const scheduled = serviceOf([NAMED], { backups: [{ volume: "data", schedule: "0 * * * *" }] });

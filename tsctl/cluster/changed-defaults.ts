@@ -4,7 +4,7 @@ import { naturalOrder } from "#base/text/natural-order.ts";
 import { type ClusterSpec, FailureAction, type Service, UpdateConfig, UpdateOrder } from "#proto/gen/types.ts";
 import { type DataMount, dataOfService, isDataBind, isUnnamed } from "#proto/model/data.ts";
 import { objectName, STACK_LABEL } from "#proto/model/object-names.ts";
-import { isGlobal } from "#proto/model/service.ts";
+import { isGlobal, isJob } from "#proto/model/service.ts";
 import { needsOneWriter, undecidedData } from "#specs/replica-data.ts";
 import { SAME_NODE_LABEL } from "#specs/same-node.ts";
 import { withEffectivePolicies } from "#specs/update-policy.ts";
@@ -87,6 +87,15 @@ const withOtherPolicy = (field: "order" | "failureAction", detail: string): Rule
     return before!.update === undefined || before!.update[field] === after!.update![field] ? [] : [detail];
   });
 
+const secretsOfMigrations: Rule["find"] = (facts) => {
+  const dependencies = facts.services.flatMap(({ spec }) => spec!.dependsOn);
+  const awaited = new Set(dependencies.flatMap(({ service, completed }) => (completed ? service : [])));
+  const isMigration = (service: Service): boolean =>
+    service.spec!.schedule === undefined && (isJob(service.spec) || awaited.has(objectName(service)));
+  const secretsOf = (service: Service): string[] => service.spec!.task!.container!.secrets.map(({ name }) => name);
+  return servicesWith((service) => (isMigration(service) ? secretsOf(service) : []))(facts);
+};
+
 const RULES: readonly Rule[] = [
   {
     change: "A replica stays on the node with these files, and waits while that is down or drained",
@@ -135,6 +144,11 @@ const RULES: readonly Rule[] = [
     change: "From its next deployment on, a failed update is rolled back, unless the stack file has a failure action",
     keep: "set failure_action: pause in update_config",
     find: withOtherPolicy("failureAction", "rollback"),
+  },
+  {
+    change: "A rotation of these secrets no longer runs the job again",
+    keep: "run tsctl service update --force after the rotation",
+    find: secretsOfMigrations,
   },
 ];
 

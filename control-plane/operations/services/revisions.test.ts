@@ -6,7 +6,14 @@ import { deleteRetiredFiles } from "#control-plane/operations/secrets/files.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
 import { rolloutOf } from "#control-plane/orchestrator/rollout/progress.ts";
 import { DeployStackRequest, RolloutPhase, RunInServiceRequest } from "#proto/gen/control.ts";
-import { FailureAction, RestartCondition, ServiceMode, SharedFileSpec, TaskState } from "#proto/gen/types.ts";
+import {
+  FailureAction,
+  NodeState,
+  RestartCondition,
+  ServiceMode,
+  SharedFileSpec,
+  TaskState,
+} from "#proto/gen/types.ts";
 import { updateState } from "#proto/model/service.ts";
 import { promoteService } from "./traffic.ts";
 
@@ -335,6 +342,17 @@ describe("the stable revision of a service", () => {
     c.rotate("key", "a");
     expect(seen()).to.equal("1 a, 1 a, 1 a");
     expect(ids()).to.include.members(before);
+  });
+
+  it("stays if a task that had missed it fails later", () => {
+    const settings = { ...ROLLS_BACK, replicas: 0, serviceMode: ServiceMode.GLOBAL };
+    const setState = (state) => c.changeNode("n2", (node) => ({ ...node, status: { ...node.status, state } }));
+    deploy("1", "a", settings);
+    setState(NodeState.NODE_DOWN);
+    deploy("2", "a", settings);
+    c.cluster.fate = (task) => (task.nodeId === "n2" && textOf(task) === "2 a" ? "fail" : "run");
+    setState(NodeState.NODE_READY);
+    expect([seen(), state()]).to.eql(["2 a", "paused"]);
   });
 
   it("is a server again after a release of it has exited with 0", () => {
