@@ -22,10 +22,10 @@ import { recordRemoval } from "#control-plane/operations/volumes/removed-service
 import { keepDeclarations } from "#control-plane/operations/volumes/stack-volumes.ts";
 import { volumeWarnings } from "#control-plane/operations/volumes/volume-warnings.ts";
 import { rescheduled } from "#control-plane/orchestrator/jobs/job-runs.ts";
-import { mayCompleteAfter, mayCompleteWith } from "#control-plane/orchestrator/jobs/one-shot.ts";
 import { discountEarlierRuns } from "#control-plane/orchestrator/jobs/retry-failed.ts";
 import { newWaits, waitsAfter } from "#control-plane/orchestrator/rollout/awaited-changes.ts";
 import { afterRollback, hasRunningTask } from "#control-plane/orchestrator/rollout/migrations.ts";
+import { mayCompleteAfter, mayCompleteWith } from "#control-plane/orchestrator/rollout/one-shot.ts";
 import { withSharedCertificates } from "#control-plane/orchestrator/rollout/route-conflicts.ts";
 import { slotsOf } from "#control-plane/orchestrator/slot.ts";
 import { withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";

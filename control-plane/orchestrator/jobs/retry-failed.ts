@@ -7,8 +7,8 @@ import type { Service } from "#proto/gen/types.ts";
 import { isSkipped } from "#proto/model/service.ts";
 import { hasEnded } from "#proto/model/task.ts";
 import { changeTask } from "../apply.ts";
+import { isOneShot } from "../rollout/one-shot.ts";
 import { amend, stop } from "../steps.ts";
-import { isOneShot } from "./one-shot.ts";
 
 /** Turns the tasks of failed slots into history, so that these get new ones. Returns whether there were any. Scheduled jobs have their next run. */
 export const retryFailed = (tx: Tx, service: Service): boolean => {

@@ -10,8 +10,8 @@ import { byAge, createdAt, hasEnded, isRebalanced, observed } from "#proto/model
 import { taskErrorArgs } from "#proto/model/task-error.ts";
 import { isRespread } from "../balance/move-reasons.ts";
 import type { ClassifiedSlot } from "../classify.ts";
-import { completesService, ONE_SHOT } from "../jobs/one-shot.ts";
 import type { View } from "../pass.ts";
+import { completesService, ONE_SHOT } from "../rollout/one-shot.ts";
 import { isStartFirst, updateStateOf } from "../rollout/status.ts";
 import { runsOnce } from "../slot.ts";
 import { abandon, create, nodeReason, type SlotPlan, type Step, stop } from "../steps.ts";

@@ -6,7 +6,7 @@ import { type Service, type ServiceSpec, type Task, type TaskReason, TaskState }
 import { isGlobal } from "#proto/model/service.ts";
 import { observed } from "#proto/model/task.ts";
 import type { View } from "../pass.ts";
-import { updateConfigOf } from "../rollout/status.ts";
+import { updateConfigOf } from "./status.ts";
 
 export const ONE_SHOT: TaskReason = {
   code: "completed",
