@@ -35,6 +35,11 @@ describe("the order and the failure action of updates", () => {
       STOP_FIRST,
       ROLLBACK,
     ],
+    "a route and a device": [
+      { routes, task: { container: { devices: [{ source: "/dev/ttyUSB0" }] } } },
+      STOP_FIRST,
+      ROLLBACK,
+    ],
     "a job": [{ routes, serviceMode: ServiceMode.REPLICATED_JOB }, STOP_FIRST, PAUSE],
     "stated values": [{ routes, update: { order: STOP_FIRST, failureAction: PAUSE } }, STOP_FIRST, PAUSE],
   };
@@ -42,6 +47,11 @@ describe("the order and the failure action of updates", () => {
     it(`follow from ${name}`, () => {
       expect(withEffectivePolicies({ spec: stored(spec) }).update).to.include({ order, failureAction });
     });
+
+  it("let no rollback overlap tasks if the update says that they must not", () => {
+    const spec = stored({ routes, update: { order: STOP_FIRST } });
+    expect(withEffectivePolicies({ spec }).rollback.order).to.equal(STOP_FIRST);
+  });
 
   it("are not stored unless they are stated", () => {
     const { update, rollback } = stored({ routes, update: { parallelism: 2 } });

@@ -20,10 +20,15 @@ const isStatelessServer = (service: Subject): boolean =>
   !isJob(service.spec) && writtenByService(service).length === 0 && !needsOneWriter(service);
 
 const startsFirstByDefault = (service: Subject): boolean => {
-  const { routes, ports, task } = service.spec!;
+  const { routes, ports, task, update } = service.spec!;
   const isPublished = routes.length + ingressPorts(ports).length > 0;
   const runsOnce = task?.restart?.condition === RestartCondition.RESTART_NONE;
-  return isPublished && !runsOnce && !hasPinnedAddress({ spec: task }) && isStatelessServer(service);
+  // A rollback must not overlap tasks either if the user has ruled that out for updates.
+  const isExclusive =
+    update?.order === UpdateOrder.STOP_FIRST ||
+    hasPinnedAddress({ spec: task }) ||
+    Boolean(task?.container?.devices.length);
+  return isPublished && !runsOnce && !isExclusive && isStatelessServer(service);
 };
 
 /**

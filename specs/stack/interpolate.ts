@@ -32,7 +32,7 @@ export type Unset = Problem & { readonly name: string };
 export const notSet = (name: string): Unset => ({
   name,
   reason: `variable ${name} is not set`,
-  remedy: `Set it, or write \${${name}:-} if it may be empty`,
+  remedy: `Set it, or write \${${name}:-} if it may be empty. If it is a variable of a shell in the container, write $$${name}`,
 });
 
 export type Report = {

@@ -117,6 +117,23 @@ describe("the judgement of a rollout", function () {
     );
   });
 
+  it("finds within 10 s that all fail, also after an outage, and if the former version fails meanwhile too", () => {
+    const withOutage = (): Client[] => {
+      const [from, seconds] = [-20 - random.int(260), pick([2, 10, 15])];
+      const isDown = (t) => t >= -1 || (t >= from && t < from + seconds);
+      return [(t) => ({ count: 10, errors: Number(isDown(t)) })];
+    };
+    const { failed, slowest } = many(100, withOutage);
+    expect([failed, slowest <= 10]).to.deep.equal([100, true]);
+  });
+
+  it("waits for requests that hang, and finds them when they fail", () => {
+    const hanging: Client = (t, isNew) => ({ count: isNew && t < 15 ? 0 : 10, errors: Number(isNew) });
+    expect(simulate([hanging]).hasFailed).to.equal(true);
+    const earlier: Client = (t) => ({ count: t === -3 ? 100 : 0, errors: 0 });
+    expect(simulate([earlier])).to.include({ hasFailed: false, seconds: DUE_AT - RUNS_AT });
+  });
+
   it("passes a repair, also a partial one, and a service that always fails", () => {
     expect(many(90, (i) => [steady(10, 1, [0, 0.5, 1][i % 3])])).to.include({ failed: 0, delayed: 0 });
   });

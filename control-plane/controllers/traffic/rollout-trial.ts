@@ -1,5 +1,6 @@
 // What the leader has learned about the requests of one update or rollback, and the write that follows from it. Pure. The nodes
 // answer with sums since the rollout began, so a lost answer or a new leader loses nothing.
+
 import { haltOrRollBack } from "#control-plane/orchestrator/rollout/failure.ts";
 import { newTasksOf } from "#control-plane/orchestrator/rollout/judgement.ts";
 import { amendStatus, updateConfigOf, updateStateOf } from "#control-plane/orchestrator/rollout/status.ts";
@@ -13,6 +14,7 @@ import { isReady } from "#proto/model/node.ts";
 import { REQUEST_SAMPLE } from "#proto/model/requests.ts";
 import { stableRevisionOf, stableSpecOf } from "#proto/model/revision.ts";
 import { isRollback } from "#proto/model/service.ts";
+import { isLive } from "#proto/model/task.ts";
 import { PATIENCE_MS } from "./record-baselines.ts";
 import type { Moment, Write } from "./service-watch.ts";
 import { judgeRollout, type RolloutRequests, STEPPED_PERIODS_MS } from "./verdict.ts";
@@ -56,6 +58,8 @@ export class RolloutTrial {
   readonly #answers = new Map<string, Answer>();
   /** Monotonic. Since when the rollout waits only for the verdict. */
   #dueAt: number | undefined;
+  /** The time that the new tasks have run, divided by the number of replicas. */
+  #servedMs = 0;
 
   /** Begins a round. Returns the question for the nodes, or undefined while there is nothing to judge. */
   question(state: ReadTx, service: Service, { now, monotonic }: Moment): EarlierRequests | undefined {
@@ -65,7 +69,16 @@ export class RolloutTrial {
     const isDue =
       judgement === Judgement.JUDGEMENT_DUE && Math.abs(now - startedAt) >= updateConfigOf(service).monitorMs;
     if (isDue) this.#dueAt ??= monotonic;
-    const fresh = idsOf(newTasksOf(state, service));
+    const tasks = newTasksOf(state, service);
+    const replicas = new Set(
+      state
+        .tasksOfService(service.id)
+        .filter(isLive)
+        .map(({ slot }) => slot),
+    ).size;
+    const ranMs = tasks.reduce((sum, { runningSince = now }) => sum + Math.min(ageMs, now - runningSince), 0);
+    this.#servedMs = ranMs / Math.max(1, replicas);
+    const fresh = idsOf(tasks);
     if (fresh.length === 0 && !judgement && this.#answers.size > 0) return undefined;
     const former = idsOf(formerTasksOf(state, service));
     const ofTasks = [
@@ -90,7 +103,7 @@ export class RolloutTrial {
   decide(state: ReadTx, service: Service, monotonic: number): Write | undefined {
     const maxErrorsPercent = service.spec!.canary?.maxErrorsPercent ?? MAX_ERRORS_PERCENT;
     const seen = sumOf(this.#answers.values());
-    const { kind, text } = judgeRollout(maxErrorsPercent, seen);
+    const { kind, text } = judgeRollout(maxErrorsPercent, seen, this.#servedMs);
     const dueAt = this.#dueAt;
     const isOver = dueAt !== undefined && monotonic >= dueAt + SUSPICION_MS;
     if (kind === "bad" && (isOver || seen.requests.canary.failed >= LEAST_FAILURES)) {

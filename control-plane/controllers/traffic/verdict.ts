@@ -169,11 +169,33 @@ export type RolloutRequests = {
   readonly weight: number;
 };
 
+/** With fewer expected successes, their absence may be chance. */
+const LEAST_EXPECTED = 20;
+
+/**
+ * A client that provokes errors takes no successes away, and an earlier outage does not either. So it is proof without regard to
+ * noise if errors have replaced them. If nothing has, the requests may hang, or the clients may have left.
+ * @param servedMs for how long the new version has had the traffic of the whole service, at least
+ */
+const judgeSuccesses = ({ requests, periods, weight }: RolloutRequests, servedMs: number): Verdict["kind"] => {
+  const successesOf = ({ total, failed }: Tally): number => total - failed;
+  const steps = periods.map((period, i) => successesOf(without(period, periods[i - 1])) / STEP_MS);
+  const steady = Math.min(...steps.slice(0, 3));
+  const usual = Math.max(steady, successesOf(periods.at(-1)!) / STEPPED_PERIODS_MS.at(-1)!);
+  const { canary } = requests;
+  const lacks = (perMs: number, seen: number): boolean =>
+    perMs * servedMs >= Math.max(LEAST_EXPECTED * weight, 10 * seen);
+  const hasWorked = rateOf(periods[2]!) < 0.5;
+  if (hasWorked && lacks(usual, successesOf(canary)) && canary.failed >= (usual * servedMs) / 2) return "bad";
+  return lacks(steady, canary.total) ? "undecided" : "good";
+};
+
 /**
  * Replicas have only seconds, and mostly no former version beside them. So they need no least sample, and the noise of the
  * baseline weakens the evidence against them. Every verdict holds at any time.
  */
-export const judgeRollout = (maxErrorsPercent: number, { requests, periods, weight }: RolloutRequests): Verdict => {
+export const judgeRollout = (maxErrorsPercent: number, seen: RolloutRequests, servedMs: number): Verdict => {
+  const { requests, periods, weight } = seen;
   const margin = maxErrorsPercent / 100;
   const whole = periods.at(-1)!;
   const recent = baselineOf(BASELINE_PERIODS_MS.map((ms) => periods[ms / STEP_MS - 1]!));
@@ -190,5 +212,7 @@ export const judgeRollout = (maxErrorsPercent: number, { requests, periods, weig
   };
   const proof = proofWith(LEAST_EVIDENCE);
   if (proof !== undefined) return { kind: "bad", text: proof };
-  return { kind: proofWith(LEAST_SUSPICION) === undefined ? "good" : "undecided", text: "" };
+  const kind = judgeSuccesses(seen, servedMs);
+  if (kind === "bad") return { kind, text: figuresOf(subject, ["requests", requests]) };
+  return { kind: proofWith(LEAST_SUSPICION) === undefined ? kind : "undecided", text: "" };
 };

@@ -48,5 +48,5 @@ export const refuseOtherVariables = (
   const reason = `release ${number} has another value for ${someOf(changes)}, and the data may need the present one`;
   const remedy =
     "To keep all present settings, add --images-only. To bring these variables back too, add --all-settings";
-  throw fieldError("conflict", "release", reason, remedy);
+  throw fieldError("conflict", "rollback", reason, remedy);
 };

@@ -24,6 +24,12 @@ export function* advisingPrune<T>(rollback: Steps<T>, withPrune: (() => Steps<un
     if (!(error instanceof TswarmError) || error.issues.length === 0 || !withPrune || !(yield* succeeds(withPrune)))
       throw error;
     const reason = error.issues.map((issue) => issue.reason).join("; ");
-    throw fieldError(error.code, "release", reason, "To remove the services that were added since, add --prune", error);
+    throw fieldError(
+      error.code,
+      "rollback",
+      reason,
+      "To remove the services that were added since, add --prune",
+      error,
+    );
   }
 }

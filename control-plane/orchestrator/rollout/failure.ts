@@ -3,7 +3,9 @@
 import { removedSecretOfService } from "#control-plane/scheduler/present-secrets.ts";
 import { FailureAction, RestartCondition, type Service, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { hasCanary } from "#proto/model/canary.ts";
+import { dataOfService, isWritable } from "#proto/model/data.ts";
 import { hasCandidate } from "#proto/model/revision.ts";
+import { isRouted } from "#proto/model/route.ts";
 import { isRollback } from "#proto/model/service.ts";
 import { createdAt, observed } from "#proto/model/task.ts";
 import { failureActionOf } from "#specs/update-policy.ts";
@@ -42,6 +44,10 @@ export const haltOrRollBack = (pass: Pick<Pass, "tx" | "ctx">, service: Service,
   const pause = (why: string): Service => setStatus(pass, service, UpdateState.UPDATE_PAUSED, why);
   const previous = rollbackTarget(pass.tx, service);
   const rollsBack = hasCanary(service) || failureActionOf(service) === FailureAction.FAILURE_ROLLBACK;
+  const [data] =
+    isRouted(service) && !service.spec!.update?.failureAction ? dataOfService(service).filter(isWritable) : [];
+  if (!rollsBack && data !== undefined)
+    return pause(`${reason}; no rollback by default: the service has data in ${data.target}`);
   // Without a candidate, the update only replaces tasks that have missed the stable revision.
   if (!rollsBack || !hasCandidate(service) || previous === undefined) return pause(reason);
   const removed = removedSecretOfService(pass.tx, previous, service.spec);

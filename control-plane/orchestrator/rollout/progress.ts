@@ -12,7 +12,7 @@ import {
   settledSince,
   slotsOf,
 } from "#control-plane/orchestrator/slot.ts";
-import { removedSecretOf } from "#control-plane/scheduler/present-secrets.ts";
+import { removedSecretOf, rotatedSecretOf } from "#control-plane/scheduler/present-secrets.ts";
 import { RolloutPhase, type RolloutReason, ServiceRollout, type SlotRollout } from "#proto/gen/control.ts";
 import { type Service, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { budgetWaitText } from "#proto/model/budget-wait.ts";
@@ -62,7 +62,9 @@ export const rolloutOf = (
   const { service } = target;
   const known = isSkipped(service) ? [] : tasks.map((task) => asKnown(target, task));
   const sorted = [...slotsOf(target, known).values()].sort(byNumber);
-  const all = isAccepted ? sorted.map(withAnyVersion) : sorted;
+  const versions = isAccepted ? sorted.map(withAnyVersion) : sorted;
+  const isRotating = showsRotation(service) && isInProgress(service.rotation!.status!.state);
+  const all = isRotating ? versions.map((slot) => withoutRotated(target, slot)) : versions;
   const slots = all.filter(isOccupied);
   const status = shownStatusOf(service);
   const state = isAccepted || status === undefined ? UpdateState.UPDATE_COMPLETED : status.state;
@@ -117,7 +119,8 @@ export const rotationRolloutOf = (
   if (isPaused(status!.state)) return { ...rollout, phase: RolloutPhase.ROLLOUT_PAUSED, stableInMs: 0 };
   if (live.some((task) => filesErrorOf(task) !== undefined)) return { ...rollout, phase: RolloutPhase.ROLLOUT_FAILED };
   const isWorking = isInProgress(status!.state) || live.some(awaitsFiles);
-  return { ...rollout, phase: isWorking ? RolloutPhase.ROLLOUT_WORKING : RolloutPhase.ROLLOUT_ARRIVED, stableInMs: 0 };
+  if (isWorking) return { ...rollout, phase: RolloutPhase.ROLLOUT_WORKING };
+  return { ...rollout, phase: RolloutPhase.ROLLOUT_ARRIVED, stableInMs: 0 };
 };
 
 /** Counts tasks of all versions as current. A running one decides, because its successor may never start. */
@@ -125,6 +128,11 @@ const withAnyVersion = (slot: Slot): Slot => {
   const running = slot.live.filter(isRunning);
   return { ...slot, current: running.length > 0 ? running : slot.tasks };
 };
+
+const withoutRotated = ({ tx, service }: ServiceInState, slot: Slot): Slot => ({
+  ...slot,
+  current: slot.current.filter(({ spec }) => rotatedSecretOf(tx, service, spec) === undefined),
+});
 
 /** A task that keeps its slot only because the leader is in doubt does not count as running. */
 const asKnown = ({ tx }: ServiceInState, task: Task): Task => {

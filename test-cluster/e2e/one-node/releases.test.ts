@@ -53,7 +53,7 @@ describe("the releases of a stack", function () {
   });
 
   it("are planned, brought back and listed", async () => {
-    expect(await ended("stack rollback --plan --to 1 rel")).to.match(/^1.*V=2 -> V=1/s);
+    expect(await ended("stack rollback --plan --show-values --to 1 rel")).to.match(/^1.*V=2 -> V=1/s);
     expect(await ended("stack rollback --plan --to 7 rel")).to.match(/^255.*keeps no release 7/s);
     expect(await ended("stack rollback --to 1 rel")).to.match(/^0/);
     expect(seen()).to.equal("1 good");

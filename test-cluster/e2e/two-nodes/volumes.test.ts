@@ -14,7 +14,6 @@ services:
     image: localhost/tools:1
     command: sh -c 'mkdir -p /data/sub && echo kept > /data/sub/file && df -k /cache && sleep infinity'
     volumes: [data:/data, cache:/cache]
-    logging: { driver: fluentd, options: { fluentd-address: "10.0.0.5" } }
     deploy: { placement: { constraints: [node.hostname==node2] } }
   reader:
     image: localhost/tools:1

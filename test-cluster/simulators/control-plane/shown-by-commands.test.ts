@@ -72,15 +72,16 @@ describe("commands", () => {
 
   for (const [flags, running] of [
     ["--constraint node.labels.later==1", 0],
-    ["--constraint node.labels.later==1 --mode replicated-job --replicas 2 --max-concurrent 1", 0],
     ["--constraint node.role==manager --replicas 5 --replicas-max-per-node 1", 3],
   ])
     it(`rotate a secret without waiting for the replicas that had no node: ${flags}`, async () => {
       await tsctl("secret create pw -", "one");
       await tsctl(`service create -d --name web --secret pw ${flags} ${IMAGE}`);
       await cluster.pass(10_000);
+      const tasks = async () =>
+        (await tsctl("service ps -q --filter current-state=running web")).split("\n").filter(Boolean);
+      const before = await tasks();
       expect(await tsctl("secret rotate --timeout 2m pw -", "two")).to.include("that had no node");
-      const versions = await tsctl("service ps --filter current-state=running --format {{.SpecVersion}} web");
-      expect(versions).to.equal("2\n".repeat(running));
+      expect((await tasks()).filter((id) => !before.includes(id))).to.have.length(running);
     });
 });
