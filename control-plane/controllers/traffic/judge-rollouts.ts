@@ -1,4 +1,4 @@
-// Asks the nodes about the requests of each update and rollback of a service with routes, and writes the verdict.
+// Asks the nodes about the requests of each rollout of a service with routes, and writes the verdict.
 import { sleepWith } from "#base/sleep.ts";
 import { askNodes, type Question } from "#control-plane/nodes/dispatcher/ask-nodes.ts";
 import { isJudged } from "#control-plane/orchestrator/rollout/judgement.ts";
@@ -6,6 +6,7 @@ import type { EarlierRequests, NodeRouteStats } from "#proto/gen/traffic.ts";
 import type { Service } from "#proto/gen/types.ts";
 import { isReady } from "#proto/model/node.ts";
 import { objectName } from "#proto/model/object-names.ts";
+import { shownStatusOf } from "#proto/model/service.ts";
 import type { Options } from "./record-baselines.ts";
 import { RolloutTrial } from "./rollout-trial.ts";
 
@@ -17,7 +18,7 @@ type Answer = { readonly nodeId: string; readonly hostname: string; readonly sta
 /** `asked` has the ids of the nodes that have yet to answer. */
 type Rollout = { readonly key: string; readonly trial: RolloutTrial; readonly asked: Set<string> };
 
-const keyOf = ({ specVersion, updateStatus }: Service): string => `${specVersion} ${updateStatus!.startedAt}`;
+const keyOf = (service: Service): string => `${service.specVersion} ${shownStatusOf(service)!.startedAt}`;
 
 const ask = async (
   options: Options,
@@ -81,7 +82,8 @@ export const judgeRollouts = (options: Options, signal: AbortSignal): ((id: stri
   const pauses = new Map<string, AbortController>();
   return async (id) => {
     const current = (): Service | undefined => replicated.state.get("service", id);
-    if (pauses.has(id)) return current()?.updateStatus?.judgement ? pauses.get(id)!.abort() : undefined;
+    const isDue = (service: Service | undefined): boolean => Boolean(service && shownStatusOf(service)?.judgement);
+    if (pauses.has(id)) return isDue(current()) ? pauses.get(id)!.abort() : undefined;
     let rollout: Rollout | undefined;
     for (let service = current(); !signal.aborted && isJudged(service); service = current()) {
       const [key, pause, name] = [keyOf(service), new AbortController(), objectName(service)];

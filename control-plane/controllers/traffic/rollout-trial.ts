@@ -1,9 +1,8 @@
-// What the leader has learned about the requests of one update or rollback, and the write that follows from it. Pure. The nodes
+// What the leader has learned about the requests of one rollout, and the write that follows from it. Pure. The nodes
 // answer with sums since the rollout began, so a lost answer or a new leader loses nothing.
 
-import { haltOrRollBack } from "#control-plane/orchestrator/rollout/failure.ts";
-import { newTasksOf } from "#control-plane/orchestrator/rollout/judgement.ts";
-import { amendStatus, updateConfigOf, updateStateOf } from "#control-plane/orchestrator/rollout/status.ts";
+import { failRollout, newTasksOf, setJudgement } from "#control-plane/orchestrator/rollout/judgement.ts";
+import { updateConfigOf } from "#control-plane/orchestrator/rollout/status.ts";
 import { isCurrent } from "#control-plane/orchestrator/slot.ts";
 import { acceptRate } from "#control-plane/state/reports/node-report.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
@@ -13,7 +12,7 @@ import { addTally, noSides } from "#proto/model/canary.ts";
 import { isReady } from "#proto/model/node.ts";
 import { REQUEST_SAMPLE } from "#proto/model/requests.ts";
 import { stableRevisionOf, stableSpecOf } from "#proto/model/revision.ts";
-import { isRollback } from "#proto/model/service.ts";
+import { shownStatusOf } from "#proto/model/service.ts";
 import { isLive } from "#proto/model/task.ts";
 import { PATIENCE_MS } from "./record-baselines.ts";
 import type { Moment, Write } from "./service-watch.ts";
@@ -33,7 +32,8 @@ const accepted = ({ total = 0, failed = 0 }: Partial<Tally> = {}): Tally => ({ t
 
 /** A release that has failed a minute ago must not excuse the next one. A rollback only has to beat what it replaces. */
 const formerTasksOf = (tx: ReadTx, service: Service): Task[] => {
-  const others = tx.tasksOfService(service.id).filter(({ specVersion }) => specVersion !== service.specVersion);
+  const fresh = new Set(newTasksOf(tx, service));
+  const others = tx.tasksOfService(service.id).filter((task) => !fresh.has(task));
   const [stable, spec] = [stableRevisionOf(service), stableSpecOf(service)];
   if (stable === undefined || spec === undefined) return others;
   const before = { tx, service: { ...service, spec, specVersion: stable.specVersion } };
@@ -63,7 +63,7 @@ export class RolloutTrial {
 
   /** Begins a round. Returns the question for the nodes, or undefined while there is nothing to judge. */
   question(state: ReadTx, service: Service, { now, monotonic }: Moment): EarlierRequests | undefined {
-    const { startedAt, judgement } = service.updateStatus!;
+    const { startedAt, judgement } = shownStatusOf(service)!;
     const ageMs = Math.max(0, Math.ceil(now - startedAt));
     // The tasks of a continued update are stable already, but have yet to show that they fail no longer.
     const isDue =
@@ -107,14 +107,12 @@ export class RolloutTrial {
     const dueAt = this.#dueAt;
     const isOver = dueAt !== undefined && monotonic >= dueAt + SUSPICION_MS;
     if (kind === "bad" && (isOver || seen.requests.canary.failed >= LEAST_FAILURES)) {
-      const setting = isRollback(updateStateOf(service)) ? "rollback_config" : "update_config";
-      const reason = `${text} (if that is intended, set failure_action: continue in ${setting})`;
-      return (tx, ctx) => haltOrRollBack({ tx, ctx }, service, reason);
+      return (tx, ctx) => failRollout({ tx, ctx }, service, text);
     }
     if (dueAt === undefined || (kind !== "good" && !isOver)) return undefined;
     const hasAnswered = (id: string): boolean => (this.#answers.get(id)?.askedAt ?? -Infinity) >= dueAt;
     const isComplete = [...state.all("node")].every((node) => !isReady(node) || hasAnswered(node.id));
     if (!isComplete && monotonic < dueAt + PATIENCE_MS) return undefined;
-    return (tx) => amendStatus(tx, service, { judgement: Judgement.JUDGEMENT_PASSED });
+    return (tx) => setJudgement(tx, service, Judgement.JUDGEMENT_PASSED);
   }
 }

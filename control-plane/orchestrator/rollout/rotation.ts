@@ -6,13 +6,14 @@ import { rotatedSecretOf, withRotatedSecrets } from "#control-plane/scheduler/pr
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { FailureAction, type Rotation, type Service, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { hasCandidate, stableSpecOf } from "#proto/model/revision.ts";
-import { isInProgress, isJob, isPaused, isUnfinished } from "#proto/model/service.ts";
+import { isInProgress, isJob, isPaused, isUnfinished, showsRotation } from "#proto/model/service.ts";
 import { isAssigned, isLive, isWorking, observed } from "#proto/model/task.ts";
 import type { ClassifiedSlot } from "../classify.ts";
 import type { Pass, View } from "../pass.ts";
 import { isFinal, type ServiceInState, withNewFiles } from "../slot.ts";
 import { type Advance, proceed, resume, slotsToAdvance } from "./advance.ts";
 import type { Batch } from "./batch.ts";
+import { awaitsJudgement } from "./judgement.ts";
 import { isMigration } from "./migrations.ts";
 import { stableTaskSpec } from "./stable-revision.ts";
 import { DEFAULT_UPDATE, nextStatus } from "./status.ts";
@@ -114,6 +115,7 @@ export const advanceRotation = (pass: Pass, others: ReadonlySet<ClassifiedSlot>)
   const advance = isPaused(rotation.status!.state) ? resume(view, slots) : proceed(view, slots);
   // Tasks that take a secret over with a signal have yet to be told.
   const isEarly = advance.isDone && dueSecretOf(tx, service, pass.tasks()) !== undefined;
-  if (!isEarly) record({ ...rotation, status: statusAfter(advance, ctx.now) });
+  const mustWait = isEarly || (advance.isDone && showsRotation(service) && awaitsJudgement(tx, service));
+  if (!mustWait) record({ ...rotation, status: statusAfter(advance, ctx.now) });
   return { view, batch: advance.batch, evicted };
 };

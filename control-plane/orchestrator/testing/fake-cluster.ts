@@ -4,6 +4,7 @@
 import { assert } from "#base/assert.ts";
 import type { Random } from "#base/random.ts";
 import { seededRandom } from "#base/testing/seeded-random.ts";
+import { setJudgement } from "#control-plane/orchestrator/rollout/judgement.ts";
 import { schedule } from "#control-plane/scheduler/schedule.ts";
 import { createState } from "#control-plane/state/state.ts";
 import { reportRecords } from "#control-plane/state/testing/reported-records.ts";
@@ -26,9 +27,9 @@ import {
   TaskStatus,
 } from "#proto/gen/types.ts";
 import { isLost } from "#proto/model/node.ts";
+import { shownStatusOf } from "#proto/model/service.ts";
 import { hasEnded, isStandalone, observed } from "#proto/model/task.ts";
 import { type Dirty, type Limits, orchestrate } from "../orchestrate.ts";
-import { amendStatus } from "../rollout/status.ts";
 
 export type FakeCluster = {
   readonly state: State;
@@ -176,8 +177,8 @@ export const createFakeCluster = (
 
   /** No task gets requests, so each rollout passes. */
   const passRequests = (): boolean => {
-    const due = [...state.all("service")].find((each) => each.updateStatus?.judgement === Judgement.JUDGEMENT_DUE);
-    if (due) cluster.commit((tx) => amendStatus(tx, due, { judgement: Judgement.JUDGEMENT_PASSED }));
+    const due = [...state.all("service")].find((each) => shownStatusOf(each)?.judgement === Judgement.JUDGEMENT_DUE);
+    if (due) cluster.commit((tx) => setJudgement(tx, due, Judgement.JUDGEMENT_PASSED));
     return due !== undefined;
   };
 

@@ -82,6 +82,20 @@ describe("the rollout of a service with a route", function () {
     expect(alert.content.title).to.equal("The update of shop_web in release 4 has failed, and is rolled back");
   });
 
+  it("pauses if it is a rotation to a wrong secret, also when that is repeated", async () => {
+    await tsctl("secret create key -", "right");
+    await create("a", "--secret key --replicas 3");
+    const values = () =>
+      tasks().map(({ spec }) => String(cluster.reference.state.get("file", spec.container.secrets[0].id).spec.data));
+    statusOf = (_, n) => (values()[n % tasks().length] === "wrong" ? 500 : 200);
+    for (let attempt = 0; attempt < 2; attempt++) {
+      const { code, err } = await tsctl("secret rotate key -", "wrong");
+      expect(err).to.match(/rotation of service web is paused: the new version failed/);
+      expect([code, values().filter((value) => value === "right").length > 0]).to.eql([1, true]);
+    }
+    expect([(await tsctl("secret rotate key -", "other")).code, values()]).to.eql([0, ["other", "other", "other"]]);
+  });
+
   it("stops at its first replica", async () => {
     await create("a", "--replicas 3");
     const { code } = await update("bad", " --update-failure-action pause");
