@@ -4,6 +4,7 @@ import { sameData } from "#base/same-data.ts";
 import { avoids } from "#control-plane/scheduler/anti-affinity.ts";
 import { withRotatedSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
+import type { Route } from "#proto/gen/route.ts";
 import {
   type FileReference,
   RestartCondition,
@@ -14,8 +15,10 @@ import {
   TaskState,
 } from "#proto/gen/types.ts";
 import { isLost } from "#proto/model/node.ts";
+import { routedPorts } from "#proto/model/route.ts";
 import { isGlobal } from "#proto/model/service.ts";
 import { avoidedBy, hasEnded, isLive, isWanted, isWorking, observed } from "#proto/model/task.ts";
+import { isNotListening } from "#proto/model/task-error.ts";
 import { withPlainName } from "#proto/model/used-images.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { hostPorts, ingressPorts, samePort } from "#specs/network/ports.ts";
@@ -168,6 +171,12 @@ const meetsAvoided = (tx: Pick<ReadTx, "tasksOfNode">, task: Task): boolean =>
   avoidedBy(task.spec).length > 0 &&
   tx.tasksOfNode(task.nodeId).some((other) => (isWanted(other) || !hasEnded(other)) && avoids(task, other));
 
+/** The task has listened on other ports than all those of these routes. Only a new one shows whether they work. */
+export const missesRoutes = ({ status }: Task, routes: readonly Route[]): boolean => {
+  const [open, routed] = [status?.listening?.ports ?? [], routedPorts(routes)];
+  return open.length > 0 && routed.length > 0 && !routed.some((port) => open.includes(`${port}/tcp`));
+};
+
 /**
  * Checks whether the task has the wanted host ports and, if the service has ingress ports or routes, an attachment to the ingress
  * network. That network is not part of the spec. A task with host ports may be attached to it too. Other attachments
@@ -184,6 +193,7 @@ const hasWantedPorts = ({ spec }: Service, task: Task, mesh: string | undefined)
     return had !== undefined && samePort({ ...port, published: port.published || had.published }, had);
   });
   if (!same || ports.length !== task.ports.length) return false;
+  if (missesRoutes(task, routes) || isNotListening(task)) return false;
   const onMesh = task.attachments.some((attachment) => attachment.networkId === mesh);
   return ingressPorts(wanted).length + routes.length > 0 ? onMesh : !onMesh || task.ports.length > 0;
 };

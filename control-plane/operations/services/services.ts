@@ -27,7 +27,7 @@ import { newWaits, waitsAfter } from "#control-plane/orchestrator/rollout/awaite
 import { afterRollback, hasRunningTask } from "#control-plane/orchestrator/rollout/migrations.ts";
 import { mayCompleteAfter, mayCompleteWith } from "#control-plane/orchestrator/rollout/one-shot.ts";
 import { withSharedCertificates } from "#control-plane/orchestrator/rollout/route-conflicts.ts";
-import { slotsOf } from "#control-plane/orchestrator/slot.ts";
+import { missesRoutes, slotsOf } from "#control-plane/orchestrator/slot.ts";
 import { withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import { checkServiceUsers } from "#control-plane/scheduler/user-namespaces.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
@@ -50,8 +50,9 @@ import {
 } from "#proto/gen/types.ts";
 import { nodeNameOr, specName } from "#proto/model/object-names.ts";
 import { coded, nameTaken } from "#proto/model/reasons.ts";
+import { routedPorts } from "#proto/model/route.ts";
 import { isJob } from "#proto/model/service.ts";
-import { observed } from "#proto/model/task.ts";
+import { isLive, observed } from "#proto/model/task.ts";
 import { withPlainName } from "#proto/model/used-images.ts";
 import { checkSysctlsOnDrivers } from "#specs/container/container.ts";
 import { usesLanAddresses } from "#specs/network/network.ts";
@@ -246,7 +247,10 @@ const isPrepared = (tx: ReadTx, service: Service): boolean => {
 const needsNewTasks = (tx: ReadTx, service: Service, spec: ServiceSpec): boolean => {
   const before = service.spec;
   const [task, taskBefore] = [spec.task, before?.task].map(withoutLiveSettings);
+  const former = routedPorts(before?.routes ?? []);
+  const hasMoved = former.length > 0 && !routedPorts(spec.routes).some((port) => former.includes(port));
   return (
+    (hasMoved && tx.tasksOfService(service.id).some((each) => isLive(each) && missesRoutes(each, spec.routes))) ||
     !sameData(concerningRunning(task), concerningRunning(taskBefore)) ||
     !samePorts(hostPorts(spec.ports), hostPorts(before?.ports ?? [])) ||
     needsIngress(tx, spec.task, spec.ports, spec.routes) !==

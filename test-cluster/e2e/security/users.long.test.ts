@@ -171,7 +171,7 @@ networks: { ${SHARED} }`;
     expect(events).to.include("user build ci: shop-web:latest");
     expect(users).to.match(/ci +deployer +shop +2 +expires in/);
     expect(at("describe service shop_web")).to.include("by ci from");
-    expect(at("events --filter event=refuse")).to.include("user refuse previews: BuildImage");
+    expect(at("events --filter event=refuse")).to.include("user refuse previews: PlanStack");
     expect(at("whoami --format {{.Name}}")).to.equal("root\n");
   });
 
