@@ -78,9 +78,9 @@ export const MUTANTS: readonly OperatorMutant[] = [
   {
     name: "G4: new tasks keep the former version of a secret",
     file: "control-plane/scheduler/present-secrets.ts",
-    from: 'tx.get("file", secret.id)?.retired !== false && !isKept(tx, secret);',
-    to: "false;",
-    seed: 10,
+    from: "(isFormer(tx, secret) && tx.fileByName(",
+    to: "(false && tx.fileByName(",
+    seed: 45,
   },
   {
     name: "G5: a rollback lifts a policy without a warning",
