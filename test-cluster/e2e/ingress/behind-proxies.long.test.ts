@@ -193,6 +193,7 @@ listen stats
           `${cluster.node("node2").ipv4}:443`,
         ]);
       await eventually("its connections have ended", 5_000, () => open() === "");
+      at("node", "update", "--availability=drain", "--wait", "node2");
       await cluster.kill("node2");
       for (let i = 0; i < 10; i++) expect(statusOf(FRONT, "https://a.test", OFFICE)).to.equal("200");
     });
