@@ -32,7 +32,7 @@ const CLI = {
 /** The defaults that the managers store. */
 const DEFAULTS = {
   RestartPolicy: { Condition: "any", Delay: 5e9, MaxAttempts: 0, Window: 0 },
-  UpdateConfig: { Parallelism: 1, FailureAction: "", Monitor: 5e9, MaxFailureRatio: 0, Order: "" },
+  UpdateConfig: { Parallelism: 1, Monitor: 5e9, MaxFailureRatio: 0, Order: "" },
 };
 
 /** The spec as it is shown after it was stored. */

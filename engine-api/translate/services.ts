@@ -63,7 +63,6 @@ const modeToDocker = ({ serviceMode, replicas, maxConcurrent }: Mode): object =>
 const updateToDocker = (config: UpdateConfig): object => ({
   Parallelism: 0,
   ...omitEmpty({ Delay: delayToDocker(config) }),
-  FailureAction: "",
   Monitor: 0,
   MaxFailureRatio: 0,
   Order: "",
