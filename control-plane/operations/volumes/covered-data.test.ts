@@ -170,6 +170,27 @@ describe("a change of the mount at the path of a replica's data", () => {
     });
   }
 
+  it("is refused after a time in which the replica has only read its files, but not if it has never written them", () => {
+    const reading = (mount) => ({ ...mount, readOnly: true });
+    for (const mount of [named("old"), bind("/srv/db")]) {
+      start(mount);
+      for (let i = 0; i < 2; i++) update(reading(mount))();
+      expect(update(named("new"))).to.throw("new would begin without them");
+      update(mount)();
+    }
+    c = operatedCluster(1);
+    c.create("db", specOf([reading(named("old"))]));
+    record("old", 10, false);
+    update(reading(named("new")))();
+  });
+
+  it("to another device is refused also after a mount without options", () => {
+    start(device("/dev/sdb"));
+    c.run((tx) => tx.put("volume", { ...tx.get("volume", "n1/old"), hasOptions: true }));
+    for (let i = 0; i < 2; i++) update(named("old"))();
+    expect(update(device("/dev/sdc"))).to.throw("tswarm.former-mounts=old:/data");
+  });
+
   it("needs no label while the volume does not exist", () => {
     c = operatedCluster(1);
     c.create("db", specOf([named("old")]));

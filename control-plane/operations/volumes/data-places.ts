@@ -77,25 +77,45 @@ export const placesOf = (service: Service): Place[] => {
 
 const keepsWrites = ({ holds, readOnly }: Place): boolean => !readOnly && (holds === "local" || holds === "shared");
 
+/** The volumes of all replicas for a place. Those of a global service have no owners, but one name. */
+export const copiesOf = (
+  tx: ReadTx,
+  former: Pick<Former, "name" | "isGlobal">,
+  { source }: DataPlace,
+): VolumeRecord[] =>
+  former.isGlobal
+    ? volumesBy(tx, volumeKey.name(source))
+    : volumesBy(tx, volumeKey.owner(former.name)).filter(({ name }) => mayBeVolume(source, name));
+
+/** The mounts that the service only reads, as they would be if it wrote there. */
+const readPlacesOf = (service: Service): Place[] => {
+  const { task } = service.spec!;
+  const read = task!.container!.mounts.filter(({ readOnly }) => readOnly);
+  const container = { ...task!.container!, mounts: read.map((mount) => ({ ...mount, readOnly: false })) };
+  const data = { name: service.data?.name ?? "", imageVolumes: [] };
+  return placesOf({ ...service, data, spec: { ...service.spec!, task: { ...task!, container } } });
+};
+
+/** A spec may not show what an earlier one has done, so the records of the volumes count too. */
 export const asFormer = (tx: ReadTx, service: Service): Former => {
-  const places = placesOf(service).filter(keepsWrites);
+  const owner = { name: objectName(service), isGlobal: isGlobal(service.spec) };
+  const wasWritten = (place: Place): boolean => !owner.isGlobal && copiesOf(tx, owner, place).length > 0;
+  const places = [...placesOf(service).filter(keepsWrites), ...readPlacesOf(service).filter(wasWritten)];
   const tasks = places.some(({ isShared }) => isShared) ? tx.tasksOfService(service.id) : [];
   // Nothing records a server's files. But one with which no task could start may be mistyped.
   const hasFailed =
     tasks.length > 0 && !tasks.some(({ status }) => status?.startedAt || status?.state === TaskState.TASK_RUNNING);
+  // Only its node knows the device that a volume has kept, so the volume's name stands for it.
+  const deviceOf = (place: Place): string =>
+    place.device || (copiesOf(tx, owner, place).some(({ hasOptions }) => hasOptions) ? place.source : "");
   return {
-    name: objectName(service),
-    isGlobal: isGlobal(service.spec),
+    ...owner,
     imageVolumes: service.data?.imageVolumes ?? [],
-    places: places.filter(({ isShared }) => !(isShared && hasFailed)).map((place) => DataPlace.fromPartial(place)),
+    places: places
+      .filter(({ isShared }) => !(isShared && hasFailed))
+      .map((place) => DataPlace.fromPartial({ ...place, device: deviceOf(place) })),
   };
 };
-
-/** The volumes of all replicas for a place. Those of a global service have no owners, but one name. */
-export const copiesOf = (tx: ReadTx, former: Former, { source }: DataPlace): VolumeRecord[] =>
-  former.isGlobal
-    ? volumesBy(tx, volumeKey.name(source))
-    : volumesBy(tx, volumeKey.owner(former.name)).filter(({ name }) => mayBeVolume(source, name));
 
 /** Whether both show the same files at the deeper one of their targets. */
 const showSameFiles = (place: DataPlace, next: DataPlace): boolean => {
