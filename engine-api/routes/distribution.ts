@@ -17,9 +17,14 @@ const findLoaded = ({ local }: Api, ref: string): Promise<InspectImageResponse |
  */
 const unresolved = new WeakMap<Socket, string>();
 
-/** Whether the client has failed to resolve this image for its present request. Each failure counts once. */
-export const takeFailedLookup = ({ request: { socket } }: Call, image = ""): boolean =>
-  unresolved.get(socket) === familiarName(image) && unresolved.delete(socket);
+/**
+ * As in `CreateServiceRequest`. True if the client has failed to resolve this image for its present request: each failure counts once.
+ * Otherwise false for `docker`, which only leaves out the lookup if its user says so. Libraries leave it out by default.
+ */
+export const takeMustResolve = ({ request: { socket, headers } }: Call, image = ""): boolean | undefined => {
+  if (unresolved.get(socket) === familiarName(image)) return unresolved.delete(socket);
+  return headers["user-agent"]?.startsWith("Docker-Client/") ? false : undefined;
+};
 
 export const distributionRoutes: readonly Route[] = [
   {

@@ -4,7 +4,7 @@ import { versionOf, withObject } from "#engine-api/http/objects.ts";
 import { readCluster } from "#engine-api/http/own-cluster.ts";
 import { filtersOf, flagOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Route } from "#engine-api/http/route.ts";
-import { takeFailedLookup } from "#engine-api/routes/distribution.ts";
+import { takeMustResolve } from "#engine-api/routes/distribution.ts";
 import { requireExternalVolumes } from "#engine-api/routes/external-volumes.ts";
 import { jsonList } from "#engine-api/routes/json-list.ts";
 import { checkServiceBody } from "#engine-api/translate/container/ignored-settings.ts";
@@ -126,7 +126,7 @@ export const serviceRoutes: readonly Route[] = [
       const request = {
         spec,
         allowMissingImage: true,
-        ...(takeFailedLookup(call, spec.task?.container?.image) && { mustResolve: true }),
+        mustResolve: takeMustResolve(call, spec.task?.container?.image),
         deployedWith: { ids },
         ...registryAuthOf(call, spec),
       };
@@ -145,7 +145,7 @@ export const serviceRoutes: readonly Route[] = [
       const ignored = checkServiceBody(fieldsOf(body));
       const cluster = await readCluster(api);
       const sent = serviceFromDocker(body);
-      const mustResolve = takeFailedLookup(call, sent.task?.container?.image);
+      const mustResolve = takeMustResolve(call, sent.task?.container?.image);
       const updated = updatedService(stored!, body, mustResolve);
       const spec = withTaskDefaults(keepingForms(updated, body), cluster.spec!, stored);
       await requireExternalVolumes(api, body, spec, stored);
@@ -156,7 +156,8 @@ export const serviceRoutes: readonly Route[] = [
         ...registryAuthOf(call, spec),
         rollback: isRollback(call.query),
         allowMissingImage: true,
-        ...(mustResolve ? { mustResolve } : { noResolveImage: repeatsImage(stored!, sent) }),
+        mustResolve,
+        noResolveImage: !mustResolve && repeatsImage(stored!, sent),
       };
       const { warnings } = await withObject("service", id, () => api.control.updateService(request));
       const Warnings = [...ignored, ...warnings];

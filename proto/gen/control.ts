@@ -592,7 +592,8 @@ export interface ProcessRow {
 /**
  * `no_resolve_image`: don't ask a registry for the digest of the image. `registry_auth`: credentials for nodes that pull the
  * image. They are stored as secrets. `allow_missing_image`: the request comes from Docker's API. An image that can't be found causes
- * a warning instead of an error, except with `must_resolve`: the client has tried to resolve the image, and has failed.
+ * a warning instead of an error, except with `must_resolve`: the client has tried to resolve the image, and has failed. If it
+ * is present and false, the user has turned that off, and the image of the nodes will do if the registry fails.
  */
 export interface CreateServiceRequest {
   spec: ServiceSpec | undefined;

@@ -102,13 +102,15 @@ describe("the image of a registry", () => {
         expect(digest()).to.equal(digestOf("two"));
       });
 
-    it("is refused after the client's own lookup has failed, and only then", async () => {
+    it("is refused if the registry fails, unless its name stays or the user has turned the lookup off", async () => {
       await release();
       cluster.registry.failure = FAILURES[0];
       expect(await failure(send("/distribution/{name}/json"))).to.equal(FAILURES[0].message);
       expect(await failure(update({ Env: ["A=1"] }))).to.contain("--resolve-image changed");
       await update({ Env: ["A=2"] });
       await cluster.build("m1", "loaded", { name: "registry.example/app:2" });
+      expect(await failure(update({ Image: "registry.example/app:2" }))).to.contain("or write IMAGE@DIGEST");
+      request.headers["user-agent"] = "Docker-Client/28.0.0 (linux)";
       const { body } = await update({ Image: "registry.example/app:2" });
       expect([digest(), body.Warnings[0]]).to.eql([
         digestOf("loaded"),

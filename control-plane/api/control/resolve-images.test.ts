@@ -99,7 +99,7 @@ describe("images of new services", () => {
   it("can stay without a digest if nobody has them, with a warning", () => {
     const pinned = (image: string) => {
       const refused = new Map([["none", fieldError("not_found", "image", "unknown", "Check the name")]]);
-      const { answers, warnings } = allowMissingImages(state, ContainerSpec.fromPartial({ image }), refused);
+      const { answers, warnings } = allowMissingImages(state, ContainerSpec.fromPartial({ image }), refused, false);
       return [pinImage(state, image, "image", answers), warnings.length];
     };
     expect(["none", "localhost/none:1", "loaded:1"].map(pinned)).to.deep.equal([

@@ -217,7 +217,7 @@ export const registryRefusal = (
     return missing(image, field, failure);
   const otherwise = isUsed
     ? "To keep the service's image, deploy with --resolve-image changed, or update it without --image"
-    : "To use the image that nodes have, deploy with --resolve-image never, or use --no-resolve-image for a service";
+    : "To use the image that nodes have, deploy with --resolve-image never, use --no-resolve-image for a service, or write IMAGE@DIGEST";
   const remedy = `${failure.issues[0]?.remedy ?? "Try again when it answers"}. ${otherwise}`;
   return fieldError(codeOf(failure), field, `the registry of ${image} can't be used: ${reasonOf(failure)}`, remedy);
 };
@@ -328,13 +328,15 @@ export const pinImage = (
 };
 
 /**
- * For a client of Docker's API that has not asked for the lookup of its images: a registry that has failed counts as not asked,
- * and an image that no node has stays unpinned. Returns a warning for each of these, which begins with Docker's words.
+ * For a client of Docker's API that has not asked for the lookup of its images: an image that no node has stays unpinned. Returns a
+ * warning for each image whose registry counts as not asked, which begins with Docker's words.
+ * @param allowsCopies its user has turned the lookup off, so the image of the nodes will do although it may be an old one
  */
 export const allowMissingImages = (
   tx: ReadTx,
   container: ContainerSpec | undefined,
   given: RegistryAnswers,
+  allowsCopies: boolean,
 ): { readonly answers: RegistryAnswers; readonly warnings: string[] } => {
   const { platforms, silentManagers, limits, stack } = given;
   const answers = Object.assign(new Map(given), {
@@ -349,7 +351,7 @@ export const allowMissingImages = (
     const answer = answers.get(image);
     if (typeof answer === "string" || imageDigest !== "") continue;
     const isKnown = isId(tx, image) || having(tx, image).length > 0 || tagOf(tx, image)?.images.some(isCurrent);
-    if (isKnown && answer === undefined) continue;
+    if (answer === undefined ? isKnown : !allowsCopies && (isKnown || digestOfServices(tx, image))) continue;
     if (isLoadedName(tx, image, stack)) {
       answers.delete(image);
       answers.loaded.add(image);

@@ -3,7 +3,7 @@ import { createFakeCluster, makeSpec, setSpec } from "#control-plane/orchestrato
 import { Service } from "#proto/gen/types.ts";
 import { volumesOfService } from "#proto/model/data.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
-import { followRenames, followSingleRename } from "./renamed-services.ts";
+import { followRenames, followSingleRename, refuseNewTwin } from "./renamed-services.ts";
 
 const NAMED = { type: "volume", source: "s_pgdata", target: "/data" };
 const KINDS = {
@@ -75,5 +75,31 @@ describe("a service of a stack that is created by itself", () => {
     const worker = specOf("s_worker", [NAMED]);
     worker.task.container.args = ["work"];
     expect(create([NAMED], worker)).to.eql(["s_pgdata"]);
+  });
+});
+
+describe("an update of a service beside another one that writes a volume", () => {
+  const update = (before, after) => {
+    const { state, commit } = createFakeCluster(1, 1);
+    commit((tx) => setSpec(tx, "s_db", specOf("s_db", [NAMED])));
+    commit((tx) => setSpec(tx, "s_pg", before));
+    const tx = state.begin();
+    const next = { ...tx.get("service", "s_pg"), spec: after };
+    tx.put("service", next);
+    return [() => followRenames(state, tx, "s", [next]), () => refuseNewTwin(tx, state.get("service", "s_pg"), next)];
+  };
+  const writer = specOf("s_pg", [NAMED]);
+
+  it("is refused if it begins to write there too, in a deployment and by itself", () => {
+    for (const before of [
+      specOf("s_pg", []),
+      specOf("s_pg", [{ ...NAMED, readOnly: true }]),
+      { ...writer, replicas: 0 },
+    ])
+      for (const check of update(before, writer)) expect(check).to.throw(/s_db.*both .*write to volume s_pgdata/);
+  });
+
+  it("is accepted if both have written there before, or if it does not run", () => {
+    for (const check of [...update(writer, writer), ...update(specOf("s_pg", []), { ...writer, replicas: 0 })]) check();
   });
 });

@@ -91,6 +91,16 @@ const refuseSecondWriter = (former: Service, next: Service, mount: DataMount): n
   throw fieldError("conflict", "services", `${old} is not in this release, but stays, so ${outcome}`, remedy);
 };
 
+/** The volume with a name to which both services write, unless it is declared as shared. */
+const writtenByBoth = (tx: ReadTx, one: Service, other: Service): DataMount | undefined => {
+  const mount = keepsRunning(one) && keepsRunning(other) ? commonData(tx, one, other) : undefined;
+  return mount === undefined || isUnnamed(mount) || isSharedVolume(mount) ? undefined : mount;
+};
+
+/** The volume of `other` to which a service begins to write with an update. */
+const joinedVolume = (tx: ReadTx, other: Service, before: Service, next: Service): DataMount | undefined =>
+  isJob(next.spec) || writtenByBoth(tx, other, before) ? undefined : writtenByBoth(tx, other, next);
+
 const refuseAmbiguous = (formers: readonly Service[], nexts: readonly Service[]): never => {
   const [olds, names] = [formers, nexts].map((services) => services.map(objectName).join(" or "));
   const reason = `${names} may be the new name of ${olds}, so it is unclear which service gets the data`;
@@ -161,6 +171,11 @@ export const followRenames = (
     .filter((service) => !service.pendingDelete && !isJob(service.spec) && !names.has(objectName(service)))
     .map(({ id }) => tx.get("service", id)!);
   const added = deployed.filter((service) => before.serviceByName(objectName(service))?.pendingDelete ?? true);
+  for (const next of deployed.filter((service) => !added.includes(service)))
+    for (const former of left) {
+      const mount = joinedVolume(tx, former, before.serviceByName(objectName(next))!, next);
+      if (mount !== undefined) refuseSecondWriter(former, next, mount);
+    }
   const renames = possibleRenames(tx, left, added);
   // A label or an earlier life has given these their volumes already.
   const formerNames = new Set(left.map(dataNameOfService));
@@ -214,9 +229,24 @@ const refuseTwin = (tx: ReadTx, former: Service, next: Service, isInFile: boolea
         `${objectName(next)} would begin without its files in ${mount.target}`,
         `, and give it the deploy label ${label}. ${toBeginEmpty(next)}`,
       ]
-    : [`both would write to ${filesOf(mount)}`, ". To run both, deploy the stack with tsctl"];
+    : [
+        `both would write to ${filesOf(mount)}`,
+        ", or remove the former service. To run both, deploy the stack with tsctl",
+      ];
   const reason = `${objectName(former)} has the same image, and ${outcome}`;
   throw fieldError("conflict", "name", reason, `If it was renamed, add --prune${remedy}`);
+};
+
+const othersOfStack = (tx: ReadTx, service: Service): Service[] =>
+  tx
+    .servicesOfStack(stackOf(service))
+    .filter(({ id, spec, pendingDelete }) => id !== service.id && !isJob(spec) && !pendingDelete);
+
+/** For a service of a stack that is updated by itself. Throws `conflict` if it begins to write the volume of its twin. */
+export const refuseNewTwin = (tx: ReadTx, before: Service, next: Service): void => {
+  if (stackOf(next) === "") return;
+  for (const other of othersOfStack(tx, next))
+    if (joinedVolume(tx, other, before, next) !== undefined) refuseTwin(tx, other, next, true);
 };
 
 /** Whether a part of the stack is from before this time. Otherwise the whole stack was removed, and any service may return. */
@@ -238,9 +268,7 @@ export const followSingleRename = (
 ): Service => {
   const stack = stackOf(next);
   if (stack === "" || isJob(next.spec)) return next;
-  const others = tx
-    .servicesOfStack(stack)
-    .filter(({ id, spec, pendingDelete }) => id !== next.id && !isJob(spec) && !pendingDelete);
+  const others = othersOfStack(tx, next);
   for (const other of others) refuseTwin(tx, other, next, deployedWith.includes(other.id));
   const isPruned = ({ at }: RemovedService): boolean => now - at <= SAME_DEPLOYMENT_MS && hasLastedSince(tx, stack, at);
   followRemoved(tx, next, (removed) => removed.fingerprint.equals(fingerprintOf(next)) && isPruned(removed));

@@ -16,7 +16,7 @@ import { lostOptionWarnings } from "#control-plane/operations/routes/checks.ts";
 import { rollbackWarnings } from "#control-plane/operations/services/rollback.ts";
 import { rollbackRefusal } from "#control-plane/operations/services/rollback-refusal.ts";
 import { promoteService } from "#control-plane/operations/services/traffic.ts";
-import { followSingleRename } from "#control-plane/operations/stacks/renamed-services.ts";
+import { followSingleRename, refuseNewTwin } from "#control-plane/operations/stacks/renamed-services.ts";
 import { repeatFailedOfStack } from "#control-plane/operations/stacks/repeated-deployment.ts";
 import { skippedWarnings } from "#control-plane/orchestrator/rollout/awaited-changes.ts";
 import { skippedRunWarnings } from "#control-plane/orchestrator/rollout/migrations.ts";
@@ -82,7 +82,7 @@ export const serviceHandlers = (
       auths: request.registryAuth?.items,
     });
     return request.allowMissingImage && !request.mustResolve
-      ? allowMissingImages(state, container, answers)
+      ? allowMissingImages(state, container, answers, request.mustResolve === false)
       : { answers, warnings: [] };
   };
 
@@ -130,6 +130,7 @@ export const serviceHandlers = (
           spec,
           answers,
         });
+        refuseNewTwin(tx, service, updated);
         const skipped = request.rollback ? skippedRunWarnings(updated) : skippedWarnings(service, updated);
         const repeated = viaDocker ? repeatFailedOfStack(tx, service, updated) : [];
         // Part of the result, so that a repeated request gets them too.
