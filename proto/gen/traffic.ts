@@ -217,6 +217,10 @@ export interface Tallies {
   periods: Tally[];
   /** successful requests of the service were sampled in that time or since */
   isSample: boolean;
+  /** of all requests in the last period together */
+  durationMs: number;
+  /** requests to which these tasks have not begun to answer */
+  waiting: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -243,7 +247,6 @@ export interface RouteTraffic_DurationsEntry {
 export interface NodeRouteStats {
   routes: RouteTraffic[];
   earlier: Tally[];
-  /** empty if the node has no requests of the service */
   ofTasks: Tallies[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -2239,7 +2242,7 @@ export const TaskPeriods: MessageFns<TaskPeriods> = {
 };
 
 function createBaseTallies(): Tallies {
-  return { periods: [], isSample: false };
+  return { periods: [], isSample: false, durationMs: 0, waiting: 0 };
 }
 
 export const Tallies: MessageFns<Tallies> = {
@@ -2249,6 +2252,12 @@ export const Tallies: MessageFns<Tallies> = {
     }
     if (message.isSample !== false) {
       writer.uint32(16).bool(message.isSample);
+    }
+    if (message.durationMs !== 0) {
+      writer.uint32(24).uint64(message.durationMs);
+    }
+    if (message.waiting !== 0) {
+      writer.uint32(32).uint64(message.waiting);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2290,6 +2299,22 @@ export const Tallies: MessageFns<Tallies> = {
             message.isSample = reader.bool();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.durationMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.waiting = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2321,6 +2346,8 @@ export const Tallies: MessageFns<Tallies> = {
     const message = createBaseTallies();
     message.periods = object.periods?.map((e) => Tally.fromPartial(e)) || [];
     message.isSample = object.isSample ?? false;
+    message.durationMs = object.durationMs ?? 0;
+    message.waiting = object.waiting ?? 0;
     return message;
   },
 };

@@ -10,8 +10,8 @@ const SEED = Number(process.env.SEED ?? 1);
 /** In seconds after the update has begun. */
 const [RUNS_AT, DUE_AT] = [1, 6];
 
-/** The requests that a client sends in the second `t`, and the chance that each fails. */
-type Client = (t: number, isNew: boolean) => { count: number; errors: number; weight?: number };
+/** The requests that a client sends in the second `t`, the chance that each fails, and how long it takes. */
+type Client = (t: number, isNew: boolean) => { count: number; errors: number; weight?: number; seconds?: number };
 
 describe("the judgement of a rollout", function () {
   this.timeout(120_000);
@@ -32,23 +32,30 @@ describe("the judgement of a rollout", function () {
 
   const simulate = (clients: Client[]) => {
     const [trial, histories] = [new RolloutTrial(), nodeIds.map(() => new RequestHistory())];
+    let open = [];
     for (let t = -300; ; t++) {
       const task = { taskId: (t < RUNS_AT ? former : fresh).id };
       if (t >= 0 && t % 2 === 0) {
         const present = t < DUE_AT ? service : due;
         const question = trial.question(c.state, present, { now: timeAt(t), monotonic: 1_000 * t });
-        for (const [i, id] of nodeIds.entries()) trial.add(id, histories[i].answer(question, timeAt(t)), 1_000 * t);
+        const waiting = new Map([[fresh.id, open.filter(({ task }) => task.taskId === fresh.id).length]]);
+        for (const [i, id] of nodeIds.entries())
+          trial.add(id, histories[i].answer(question, timeAt(t), i === 0 ? waiting : new Map()), 1_000 * t);
         const tx = c.state.begin();
         trial.decide(c.state, present, 1_000 * t)?.(tx, c.ctx);
         const { judgement, message } = tx.get("service", service.id).updateStatus;
         if (judgement || message) return { hasFailed: !judgement, seconds: t - RUNS_AT, message };
       }
-      for (const { count, errors, weight = 1 } of clients.map((client) => client(t, t >= RUNS_AT)))
+      for (const { count, errors, weight = 1, seconds = 0.01 } of clients.map((client) => client(t, t >= RUNS_AT)))
         for (let i = 0; i < count; i++) {
           const fails = random.float() < errors;
           if (!fails && random.int(weight) > 0) continue;
-          histories[random.int(2)].add({ at: timeAt(t), status: fails ? 500 : 200, task, weight: fails ? 1 : weight });
+          const times = { at: timeAt(t + seconds), durationMs: 1_000 * seconds };
+          open.push({ ...times, status: fails ? 500 : 200, task, weight: fails ? 1 : weight });
         }
+      const { true: ended = [], false: others = [] } = Object.groupBy(open, ({ at }) => at < timeAt(t + 1));
+      for (const request of ended) histories[random.int(2)].add(request);
+      open = others;
     }
   };
   const many = (count, clientsOf: (i: number) => Client[]) => {
@@ -85,11 +92,25 @@ describe("the judgement of a rollout", function () {
     return (t) => ({ count: t >= since ? perSecond : 0, errors: 1 });
   };
 
+  const slow =
+    (perSecond, mean): Client =>
+    (t) => ({ ...steady(perSecond, 0)(t, false), seconds: -mean * Math.log(1 - random.float()) });
+  /** It has ended before the update. */
+  const outage = (perSecond, after = 0): Client => {
+    const [end, seconds] = [-10 - random.int(200), pick([2, 10, 60])];
+    return (t, isNew) => ({ count: perSecond, errors: isNew ? after : Number(t < end && t >= end - seconds) });
+  };
+
   const GOOD: Record<string, () => Client[]> = {
     "steady errors": () => [steady(pick([1, 10, 30]), pick([0.001, 0.01, 0.05, 0.2, 0.5]))],
     "a noisy baseline": () => [noisy(pick([2, 10, 30]), pick([0.005, 0.02, 0.1]), pick([1, 5, 15]))],
     "little traffic": () => [steady(pick([0.01, 0.05, 0.2, 1]), pick([0.01, 0.1, 0.3]))],
     "bursts of provoked errors": () => [steady(pick([0, 1, 10]), 0.002), bursts(pick([5, 20, 100]), pick([3, 10, 30]))],
+    "long polls and slow requests": () => [
+      steady(pick([0, 1, 10]), 0.002),
+      slow(pick([0.05, 0.5, 5]), pick([2, 20, 60])),
+    ],
+    "an earlier outage": () => [noisy(pick([2, 10, 30]), pick([0.005, 0.02]), pick([1, 5, 15])), outage(10)],
     "a client that has begun to provoke errors": () => [steady(pick([0, 1, 10]), 0.002), provoking(pick([1, 5, 20]))],
   };
   for (const [name, clientsOf] of Object.entries(GOOD))
@@ -125,6 +146,24 @@ describe("the judgement of a rollout", function () {
     };
     const { failed, slowest } = many(100, withOutage);
     expect([failed, slowest <= 10]).to.deep.equal([100, true]);
+  });
+
+  it("finds that a fifth of them fail after an outage", () => {
+    expect(many(300, () => [outage(10, 0.2)]).failed).to.be.at.least(294);
+  });
+
+  it("finds requests that hang for ever: all, a fifth, or those of a client that waits for each", () => {
+    const hanging =
+      (before, after = before): Client =>
+      (t, isNew) => ({ count: isNew && t > RUNS_AT ? after : before, errors: 0, seconds: isNew ? 1e6 : 0.01 });
+    const inTurn: Client = (t, isNew) => (isNew ? hanging(1, 0)(t, isNew) : { count: 10, errors: 0, seconds: 0.1 });
+    for (const clients of [[hanging(10)], [hanging(2), steady(8, 0)], [inTurn]])
+      expect(simulate(clients).message).to.match(/^the new version has not answered \d+ of \d+ requests/);
+  });
+
+  it("waits for a program that answers only after 20 s", () => {
+    const late: Client = (t, isNew) => ({ count: 10, errors: 0, seconds: isNew ? Math.max(0.01, 20 - t) : 0.01 });
+    expect(simulate([late])).to.include({ hasFailed: false, seconds: 21 });
   });
 
   it("waits for requests that hang, and finds them when they fail", () => {

@@ -6,7 +6,7 @@ import { updateConfigOf } from "#control-plane/orchestrator/rollout/status.ts";
 import { isCurrent } from "#control-plane/orchestrator/slot.ts";
 import { acceptRate } from "#control-plane/state/reports/node-report.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { type EarlierRequests, Judgement, type NodeRouteStats, type Tally } from "#proto/gen/traffic.ts";
+import { type EarlierRequests, Judgement, type NodeRouteStats, type Tallies, type Tally } from "#proto/gen/traffic.ts";
 import type { Service, Task } from "#proto/gen/types.ts";
 import { addTally, noSides } from "#proto/model/canary.ts";
 import { isReady } from "#proto/model/node.ts";
@@ -15,18 +15,22 @@ import { stableRevisionOf, stableSpecOf } from "#proto/model/revision.ts";
 import { shownStatusOf } from "#proto/model/service.ts";
 import { isLive } from "#proto/model/task.ts";
 import { PATIENCE_MS } from "./record-baselines.ts";
+import {
+  judgeRollout,
+  LATEST_PERIODS_MS,
+  LEAST_FAILURES,
+  type RolloutRequests,
+  STEPPED_PERIODS_MS,
+} from "./rollout-verdict.ts";
 import type { Moment, Write } from "./service-watch.ts";
-import { judgeRollout, type RolloutRequests, STEPPED_PERIODS_MS } from "./verdict.ts";
 
 /** Unless the service has a canary with its own. */
 const MAX_ERRORS_PERCENT = 1;
 /** A rollout that is still only suspicious after this time passes. */
 const SUSPICION_MS = 30_000;
-/** Fewer may be those of a program that warms up, so they only count at the end of that time. */
-const LEAST_FAILURES = 10;
 
 /** `askedAt` is monotonic. */
-type Answer = RolloutRequests & { readonly askedAt: number };
+type Answer = Readonly<Record<"fresh" | "former" | "before", Tallies | undefined>> & { readonly askedAt: number };
 
 const accepted = ({ total = 0, failed = 0 }: Partial<Tally> = {}): Tally => ({ total: acceptRate(total), failed });
 
@@ -43,12 +47,16 @@ const formerTasksOf = (tx: ReadTx, service: Service): Task[] => {
 const idsOf = (tasks: readonly Task[]): string[] => tasks.map(({ id }) => id);
 
 const sumOf = (answers: Iterable<Answer>): RolloutRequests => {
-  const sum = { requests: noSides(), periods: STEPPED_PERIODS_MS.map(() => accepted()), weight: 1 };
-  for (const { requests, periods, weight } of answers) {
-    addTally(sum.requests.canary, requests.canary);
-    addTally(sum.requests.former, requests.former);
-    for (const [i, period] of periods.entries()) addTally(sum.periods[i]!, period);
-    sum.weight = Math.max(sum.weight, weight);
+  const [periods, latest] = [STEPPED_PERIODS_MS.map(() => accepted()), LATEST_PERIODS_MS.map(() => accepted())];
+  const sum = { requests: noSides(), periods, latest, formerMs: 0, waiting: 0, weight: 1 };
+  for (const { fresh, former, before } of answers) {
+    addTally(sum.requests.canary, accepted(fresh?.periods[0]));
+    addTally(sum.requests.former, accepted(former?.periods[0]));
+    for (const [i, period] of periods.entries()) addTally(period, accepted(before?.periods[i]));
+    for (const [i, period] of latest.entries()) addTally(period, accepted(fresh?.periods[i + 1]));
+    sum.formerMs += (before?.durationMs ?? 0) + (former?.durationMs ?? 0);
+    sum.waiting += acceptRate(fresh?.waiting ?? 0);
+    if (fresh?.isSample) sum.weight = REQUEST_SAMPLE.oneIn;
   }
   return sum;
 };
@@ -82,7 +90,7 @@ export class RolloutTrial {
     if (fresh.length === 0 && !judgement && this.#answers.size > 0) return undefined;
     const former = idsOf(formerTasksOf(state, service));
     const ofTasks = [
-      { taskIds: fresh, ageMs: 0, periodsMs: [ageMs] },
+      { taskIds: fresh, ageMs: 0, periodsMs: [ageMs, ...LATEST_PERIODS_MS.map((ms) => Math.min(ms, ageMs))] },
       { taskIds: former, ageMs: 0, periodsMs: [ageMs] },
       { taskIds: former, ageMs, periodsMs: [...STEPPED_PERIODS_MS] },
     ];
@@ -91,12 +99,7 @@ export class RolloutTrial {
 
   /** The first baseline of a node stays, because the node forgets it during a long rollout. */
   add(nodeId: string, { ofTasks: [fresh, former, before] }: NodeRouteStats, askedAt: number): void {
-    this.#answers.set(nodeId, {
-      askedAt,
-      requests: { canary: accepted(fresh?.periods[0]), former: accepted(former?.periods[0]) },
-      periods: this.#answers.get(nodeId)?.periods ?? STEPPED_PERIODS_MS.map((_, i) => accepted(before?.periods[i])),
-      weight: fresh?.isSample ? REQUEST_SAMPLE.oneIn : 1,
-    });
+    this.#answers.set(nodeId, { askedAt, fresh, former, before: this.#answers.get(nodeId)?.before ?? before });
   }
 
   /** Ends a round. Undefined if nothing has to change. */

@@ -1,7 +1,7 @@
 // Judges a new version by its failures, those of the former version, and those before the update. The side `canary` is the new
 // version, whether it runs in additional tasks or in replicas. Pure.
 import type { CanaryConfig, Tally } from "#proto/gen/traffic.ts";
-import { noSides, type Sides } from "#proto/model/canary.ts";
+import type { Sides } from "#proto/model/canary.ts";
 
 /** A promotion needs so many requests or connections of the canary. */
 export const LEAST_SAMPLE = 100;
@@ -10,23 +10,17 @@ export const LEAST_SAMPLE = 100;
  * A rollback needs figures that are e^7 or about 1,000 times as likely for a worse canary as for an acceptable one. A single test
  * would need less, but this one is repeated every few seconds.
  */
-const LEAST_EVIDENCE = 7;
+export const LEAST_EVIDENCE = 7;
 /** With this much, a canary waits. The baseline gets no more requests, so a lower limit would hold up good releases for ever. */
 const LEAST_DOUBT = 3;
-/** With this much, a rollout waits. That is only for a while, and a short rollout has had few requests. */
-const LEAST_SUSPICION = 0.7;
-/** Five minutes seldom include the worst burst. In simulations, this keeps wrong verdicts below 1 in 1,000. */
-const NOISE_RESERVE = 1.5;
 const SEARCH_STEPS = 40;
-/** Stands in for a baseline that has too few requests to prove anything. */
-const HALF: Tally = { total: 2e6, failed: 1e6 };
 
 export type Observations = Readonly<Record<"requests" | "connections", Sides>>;
 
 /** The text of "undecided" has no figures, because each change of it is a write. */
 export type Verdict = { readonly kind: "bad" | "good" | "undecided"; readonly text: string };
 
-const rateOf = ({ total, failed }: Tally): number => (total === 0 ? 0 : failed / total);
+export const rateOf = ({ total, failed }: Tally): number => (total === 0 ? 0 : failed / total);
 
 /** Of the binomial distribution, without its constant. */
 const logLikelihood = ({ total, failed }: Tally, rate: number): number =>
@@ -50,23 +44,20 @@ const evidenceOf = ({ canary, former }: Sides, margin: number): number => {
 const tallyText = (tally: Tally, what: string): string =>
   `${tally.failed} of ${tally.total} ${what} (${(100 * rateOf(tally)).toFixed(1)}%)`;
 
-const figuresOf = (subject: string, [what, { canary, former }]: [string, Sides]): string => {
+export const figuresOf = (subject: string, [what, { canary, former }]: [string, Sides]): string => {
   const own = `${subject} failed ${tallyText(canary, what)}`;
   return former.total === 0 ? own : `${own}, and the former version ${tallyText(former, what)}`;
 };
 
-const isWorse = (sides: Sides, margin: number, least = LEAST_EVIDENCE): boolean =>
+export const isWorse = (sides: Sides, margin: number, least = LEAST_EVIDENCE): boolean =>
   looksWorse(sides, margin) && evidenceOf(sides, margin) >= least;
 
 const isBetter = (one: Tally, other: Tally): boolean => isWorse({ canary: other, former: one }, 0);
 
 /** The baseline is taken from the last 5, 15, 60 or 300 s before an update. */
 export const BASELINE_PERIODS_MS: readonly number[] = [5_000, 15_000, 60_000, 300_000];
-const STEP_MS = 5_000;
-/** The same time in steps, which show how much the rate of failures varies. */
-export const STEPPED_PERIODS_MS: readonly number[] = Array.from({ length: 60 }, (_, i) => (i + 1) * STEP_MS);
 
-const without = (whole: Tally, part: Tally | undefined): Tally => ({
+export const without = (whole: Tally, part: Tally | undefined): Tally => ({
   total: whole.total - (part?.total ?? 0),
   failed: whole.failed - (part?.failed ?? 0),
 });
@@ -86,12 +77,12 @@ export const baselineOf = (periods: readonly Tally[]): Tally => {
 };
 
 /** Without a baseline, that is the only sign of a deployment that has broken both versions. */
-const failsMostly = (canary: Tally, margin: number): boolean => rateOf(canary) > Math.max(0.5, margin);
+export const failsMostly = (canary: Tally, margin: number): boolean => rateOf(canary) > Math.max(0.5, margin);
 
 type Standard = { readonly baseline: Tally; readonly margin: number; readonly least: number };
 
 /** The figures that show with the evidence `least` that the new version is worse. */
-const proofAgainst = (
+export const proofAgainst = (
   subject: string,
   seen: Observations,
   { baseline, margin, least }: Standard,
@@ -142,77 +133,4 @@ export const judgeCanary = (
       return { kind: "undecided", text: `most of its ${what} fail, as do those of the former version` };
   }
   return { kind: "good", text: figuresOf("the canary", enough) };
-};
-
-/**
- * Failures come in bursts, and each burst is only one piece of evidence. This is by what factor the rate has varied more than by
- * chance (Pearson's dispersion), for the span in which it has varied most.
- * @param periods for `STEPPED_PERIODS_MS`
- */
-const noiseOf = (periods: readonly Tally[]): number => {
-  const rate = rateOf(periods.at(-1)!);
-  const dispersionOf = (steps: number): number => {
-    const ends = periods.filter((_, i) => (i + 1) % steps === 0);
-    const spans = ends.map((end, i) => without(end, ends[i - 1])).filter(({ total }) => total > 0);
-    const squares = spans.reduce((sum, { total, failed }) => sum + (failed - total * rate) ** 2 / total, 0);
-    return squares / (rate * (1 - rate) * Math.max(1, spans.length - 1));
-  };
-  return rate > 0 && rate < 1 ? Math.max(1, NOISE_RESERVE * Math.max(dispersionOf(1), dispersionOf(3))) : 1;
-};
-
-export type RolloutRequests = {
-  /** Since the rollout began. */
-  readonly requests: Sides;
-  /** Before it, for `STEPPED_PERIODS_MS`. */
-  readonly periods: readonly Tally[];
-  /** A logged request may stand for so many. */
-  readonly weight: number;
-};
-
-/** With fewer expected successes, their absence may be chance. */
-const LEAST_EXPECTED = 20;
-
-/**
- * A client that provokes errors takes no successes away, and an earlier outage does not either. So it is proof without regard to
- * noise if errors have replaced them. If nothing has, the requests may hang, or the clients may have left.
- * @param servedMs for how long the new version has had the traffic of the whole service, at least
- */
-const judgeSuccesses = ({ requests, periods, weight }: RolloutRequests, servedMs: number): Verdict["kind"] => {
-  const successesOf = ({ total, failed }: Tally): number => total - failed;
-  const steps = periods.map((period, i) => successesOf(without(period, periods[i - 1])) / STEP_MS);
-  const steady = Math.min(...steps.slice(0, 3));
-  const usual = Math.max(steady, successesOf(periods.at(-1)!) / STEPPED_PERIODS_MS.at(-1)!);
-  const { canary } = requests;
-  const lacks = (perMs: number, seen: number): boolean =>
-    perMs * servedMs >= Math.max(LEAST_EXPECTED * weight, 10 * seen);
-  const hasWorked = rateOf(periods[2]!) < 0.5;
-  if (hasWorked && lacks(usual, successesOf(canary)) && canary.failed >= (usual * servedMs) / 2) return "bad";
-  return lacks(steady, canary.total) ? "undecided" : "good";
-};
-
-/**
- * Replicas have only seconds, and mostly no former version beside them. So they need no least sample, and the noise of the
- * baseline weakens the evidence against them. Every verdict holds at any time.
- */
-export const judgeRollout = (maxErrorsPercent: number, seen: RolloutRequests, servedMs: number): Verdict => {
-  const { requests, periods, weight } = seen;
-  const margin = maxErrorsPercent / 100;
-  const whole = periods.at(-1)!;
-  const recent = baselineOf(BASELINE_PERIODS_MS.map((ms) => periods[ms / STEP_MS - 1]!));
-  // What has provoked errors before may only be pausing.
-  const baseline = rateOf(recent) > rateOf(whole) ? recent : whole;
-  const noise = Math.max(weight, noiseOf(periods));
-  const hasNoExcuse = whole.failed === 0 && !failsMostly(requests.former, margin);
-  const subject = "the new version";
-  const proofWith = (evidence: number): string | undefined => {
-    const least = evidence * noise;
-    const proof = proofAgainst(subject, { requests, connections: noSides() }, { baseline, margin, least });
-    const failsAlone = hasNoExcuse && isWorse({ canary: requests.canary, former: HALF }, margin, least);
-    return proof ?? (failsAlone ? figuresOf(subject, ["requests", requests]) : undefined);
-  };
-  const proof = proofWith(LEAST_EVIDENCE);
-  if (proof !== undefined) return { kind: "bad", text: proof };
-  const kind = judgeSuccesses(seen, servedMs);
-  if (kind === "bad") return { kind, text: figuresOf(subject, ["requests", requests]) };
-  return { kind: proofWith(LEAST_SUSPICION) === undefined ? kind : "undecided", text: "" };
 };

@@ -96,7 +96,7 @@ export const answer = async (
   else if (request?.$case === "load") await serveLoad(request.value, context.load, out, signal);
   else if (request?.$case === "requestLogs") await context.requests.serve(request.value, out, signal);
   else if (request?.$case === "routeStats")
-    out.push({ frame: { $case: "routeStats", value: context.requests.lastMinute(request.value) } });
+    out.push({ frame: { $case: "routeStats", value: await context.requests.stats(request.value) } });
   else if (request?.$case === "capture") await serveCapture(request.value, context, out, input);
   else if (request?.$case === "tunnel") await serveTunnel(request.value, context, out, input);
   else if (request?.$case === "debug")

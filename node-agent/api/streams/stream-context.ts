@@ -2,7 +2,7 @@ import type { Logger } from "#base/log.ts";
 import type { Queue } from "#base/queue.ts";
 import type { Tracer } from "#node-agent/api/streams/tracer.ts";
 import type { Runtime } from "#node-agent/containers/runtime/runtime.ts";
-import type { RequestLog } from "#node-agent/ingress/proxy/requests/request-log.ts";
+import type { HostProxy } from "#node-agent/ingress/proxy/proxy-on-host.ts";
 import type { VpnClients } from "#node-agent/ingress/vpn/clients.ts";
 import type { FaultInjector } from "#node-agent/network/faults/injector.ts";
 import type { FlowMeter } from "#node-agent/network/flows/flow-meter.ts";
@@ -57,7 +57,7 @@ export type StreamContext = {
   readonly meter: Meter;
   readonly flowMeter: FlowMeter;
   readonly load: LoadSources;
-  readonly requests: Pick<RequestLog, "serve" | "lastMinute">;
+  readonly requests: HostProxy["requests"];
   readonly disk: DiskOptions;
   /** Sends the node's description again. Resolves when the managers have it. */
   readonly describe: () => Promise<void>;

@@ -16,6 +16,7 @@ import type {
   ProxySettings,
   RunningProxy,
   ServiceCounters,
+  WaitingRequests,
 } from "#node-agent/ingress/proxy/haproxy/types.ts";
 import type { RequestLog } from "#node-agent/ingress/proxy/requests/request-log.ts";
 import { type ProxyProcess, proxyEndpointOf } from "#node-agent/network/desired/proxy-attachment.ts";
@@ -114,6 +115,10 @@ export class NodeProxy {
       if (counted !== this.#running) [counted, take] = [this.#running, this.#running?.countAttempts(serviceId)];
       return take?.() ?? { requests: noSides(), previewConnections: 0 };
     };
+  }
+
+  async waitingRequests(serviceId: string): Promise<WaitingRequests> {
+    return this.#running?.waitingRequests(serviceId) ?? new Map();
   }
 
   async failingRequests(): Promise<FailingRequests[]> {

@@ -8,6 +8,7 @@ import { transitAliases } from "#node-agent/ingress/proxy/own-clients.ts";
 import { RequestLog } from "#node-agent/ingress/proxy/requests/request-log.ts";
 import { proxyTaskOf } from "#node-agent/network/desired/proxy-attachment.ts";
 import type { HostReconciler } from "#node-agent/network/reconciler/host-reconciler.ts";
+import type { NodeRouteStats, RouteStatsRequest } from "#proto/gen/traffic.ts";
 import { type PortConfig, PortProtocol, type ProxyStatus } from "#proto/gen/types.ts";
 import { PROXY_PORTS } from "#proto/model/route.ts";
 import { isWanted } from "#proto/model/task.ts";
@@ -94,7 +95,12 @@ export const startHostProxy = (host: HostReconciler, netnsPath: (taskId: string)
   const proxy = proxyOn(host, netnsPath, options, requests);
   return {
     ...proxyReports(proxy, host, logger),
-    requests,
+    requests: {
+      serve: requests.serve.bind(requests),
+      totals: requests.totals.bind(requests),
+      stats: async ({ host, earlier }: RouteStatsRequest): Promise<NodeRouteStats> =>
+        earlier ? requests.earlier(earlier, await proxy.waitingRequests(earlier.serviceId)) : requests.lastMinute(host),
+    },
     update: proxy.update.bind(proxy),
     whenApplied: proxy.whenApplied.bind(proxy),
     failingRequests: proxy.failingRequests.bind(proxy),

@@ -25,7 +25,12 @@ describe("the rollout of a service with a route", function () {
       await cluster.pass(100);
       const task = tasks()[++count % tasks().length];
       if (task === undefined) continue;
-      const request = { at: cluster.time.now, status: statusOf(task.spec.container.env.V, count), weight: 1 };
+      const request = {
+        at: cluster.time.now,
+        status: statusOf(task.spec.container.env.V, count),
+        weight: 1,
+        durationMs: 1,
+      };
       histories[count % histories.length].add({ ...request, task: { taskId: task.id } });
     }
   };
@@ -49,7 +54,7 @@ describe("the rollout of a service with a route", function () {
     cluster = new QuietCluster({ workers: 1 });
     histories = cluster.hosts.map(() => new RequestHistory());
     for (const [i, host] of cluster.hosts.entries())
-      host.requestsOf = (asked) => histories[i].answer(asked, cluster.time.now);
+      host.requestsOf = (asked) => histories[i].answer(asked, cluster.time.now, new Map());
     count = 0;
     statusOf = (version, n) => (version.startsWith("bad") || (version === "fifth" && n % 5 === 0) ? 500 : 200);
     await cluster.pass(3_000);

@@ -3,7 +3,7 @@ import { addTally, isOfCanary, noSides } from "#proto/model/canary.ts";
 import { backendsOf, isPassedThrough, poolOf, REJECTIONS } from "./config.ts";
 import type { Pool } from "./desired.ts";
 import type { Ask } from "./runtime-api.ts";
-import type { CountedAttempts, ServiceCounters } from "./types.ts";
+import type { CountedAttempts, ServiceCounters, WaitingRequests } from "./types.ts";
 
 const CLASSES = ["1xx", "2xx", "3xx", "4xx", "5xx"];
 const COLUMNS = ["stot", ...CLASSES.map((name) => `hrsp_${name}`), "scur"];
@@ -83,6 +83,25 @@ export class Counters {
     return readColumns(this.#ask, selection, "backends", COLUMNS);
   }
 }
+
+/** Streams are open too, but have their status. Requests without one may also have ended. */
+export const readWaiting = async (ask: Ask, pools: Iterable<[number, Pool]>): Promise<WaitingRequests> => {
+  const waiting = new Map<string, number>();
+  for (const [number, { servers }] of pools)
+    for (const backend of backendsOf(number).filter((name) => !isPassedThrough(name)))
+      for (const [name, [begun = 0, ...counts]] of await readColumns(ask, backend, "servers", COLUMNS)) {
+        const [id, open] = [servers.get(name)?.task.taskId ?? "", counts.pop()!];
+        waiting.set(
+          id,
+          (waiting.get(id) ?? 0) +
+            Math.min(
+              open,
+              counts.reduce((rest, count) => rest - count, begun),
+            ),
+        );
+      }
+  return waiting;
+};
 
 /** The connection has failed, the answer has, or the request was passed on to another task. */
 const UNANSWERED = ["econ", "eresp", "wredis"];

@@ -15,8 +15,8 @@ import { routeKey } from "#proto/model/route.ts";
 import { APR1_FILE, APR1_SCRIPT, type UserLists } from "./basic-auth.ts";
 import { Certificates } from "./certificates.ts";
 import { commonConfig, type Features, NO_FEATURES, poolConfig } from "./config.ts";
-import { Attempts, Counters } from "./counters.ts";
-import { Desired } from "./desired.ts";
+import { Attempts, Counters, readWaiting } from "./counters.ts";
+import { Desired, type Pool } from "./desired.ts";
 import { digest, poolsIn } from "./entries.ts";
 import { RequestWatch } from "./failing-requests.ts";
 import { createFolder, type Folder, findHaproxy, writeShared } from "./folder.ts";
@@ -38,7 +38,14 @@ import { openRequestPipe, type RequestPipe, watchDroppedLines } from "./request-
 import { type Ask, askAt } from "./runtime-api.ts";
 import { Servers } from "./servers.ts";
 import { MAPS, mapFile } from "./syntax.ts";
-import type { CountedAttempts, ProxyChanges, ProxyOptions, RunningProxy, ServiceCounters } from "./types.ts";
+import type {
+  CountedAttempts,
+  ProxyChanges,
+  ProxyOptions,
+  RunningProxy,
+  ServiceCounters,
+  WaitingRequests,
+} from "./types.ts";
 import { UNANSWERED_FILE, UNANSWERED_SCRIPT } from "./unanswered.ts";
 
 const USERS_FILE = "users.json";
@@ -177,8 +184,15 @@ class Haproxy implements RunningProxy {
 
   countAttempts(serviceId: string): () => Promise<CountedAttempts> {
     const attempts = new Attempts(this.#ask);
-    const pools = () => this.#desired.pools.entries().filter(([, pool]) => pool.serviceId === serviceId);
-    return () => this.#mutex.run(() => attempts.take(pools()));
+    return () => this.#mutex.run(() => attempts.take(this.#poolsOf(serviceId)));
+  }
+
+  waitingRequests(serviceId: string): Promise<WaitingRequests> {
+    return this.#mutex.run(() => readWaiting(this.#ask, this.#poolsOf(serviceId)));
+  }
+
+  #poolsOf(serviceId: string): Iterable<[number, Pool]> {
+    return this.#desired.pools.entries().filter(([, pool]) => pool.serviceId === serviceId);
   }
 
   async failingRequests(): Promise<FailingRequests[]> {

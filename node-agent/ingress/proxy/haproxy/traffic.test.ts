@@ -75,6 +75,21 @@ describe("the traffic at HAProxy", () => {
     expect((await take()).requests.former).to.deep.equal({ total: 1, failed: 1 });
   });
 
+  it("tells how many requests wait for an answer, without streams and abandoned ones", async () => {
+    await site.open({ web: service([2], { scheme: "http" }) });
+    const waiting = async () => [...(await site.proxy.waitingRequests("web")).values()];
+    const curls = [1, 2, 3].map(() => site.run(["curl", "-sm", "20", "--connect-to", "::127.0.0.1:", `${URL}hold`]));
+    const { held } = site;
+    await until(() => held.length === 3);
+    expect(await waiting()).to.eql([3]);
+    held[0].write("a stream");
+    await until(async () => (await waiting())[0] === 2);
+    for (const response of held) response.end();
+    await Promise.all(curls);
+    await site.run(["curl", "-sm", "1", "--connect-to", "::127.0.0.1:", `${URL}hold`]);
+    await until(async () => (await waiting())[0] === 0);
+  });
+
   it("counts the refusals of a canary, although another task answers the client", async () => {
     site.netns.exec(
       "nft",

@@ -74,6 +74,9 @@ export type ServiceCounters = {
   readonly responses: Readonly<Record<string, number>>;
 };
 
+/** By the id of a task: the number of requests to which it has not begun to answer. */
+export type WaitingRequests = ReadonlyMap<string, number>;
+
 export type RunningProxy = {
   /** Resolves when new requests follow the changes. Calls are queued. After a rejection, close and open the proxy. */
   update(changes: ProxyChanges): Promise<void>;
@@ -83,6 +86,7 @@ export type RunningProxy = {
   counters(): Promise<ServiceCounters[]>;
   /** Returns a function that counts the attempts at the tasks of a service since its previous call. */
   countAttempts(serviceId: string): () => Promise<CountedAttempts>;
+  waitingRequests(serviceId: string): Promise<WaitingRequests>;
   /** The ports of services whose requests keep failing. It does not wait long for a process that hangs. */
   failingRequests(): Promise<FailingRequests[]>;
   /** Resolves with the reason if the process ends. Then close and open the proxy. */

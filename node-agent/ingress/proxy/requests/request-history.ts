@@ -1,5 +1,5 @@
 // Counts the requests for each replica of one service in each of the last seconds. New versions are judged by them. Pure.
-import type { ServedRequest } from "#node-agent/ingress/proxy/haproxy/types.ts";
+import type { ServedRequest, WaitingRequests } from "#node-agent/ingress/proxy/haproxy/types.ts";
 import type { EarlierRequests, NodeRouteStats, Tally } from "#proto/gen/traffic.ts";
 import { addTally, isOfCanary } from "#proto/model/canary.ts";
 
@@ -8,13 +8,14 @@ const SECONDS = 600;
 
 const secondAt = (ms: number): number => Math.floor(ms / 1_000);
 
-/** Three rings with the same indexes. */
-type Rings = Readonly<Record<"seconds" | "total" | "failed", Uint32Array>> & { lastSecond: number };
+/** Rings with the same indexes. */
+type Rings = Readonly<Record<"seconds" | "total" | "failed" | "durationMs", Uint32Array>> & { lastSecond: number };
 
 const newRings = (): Rings => ({
   seconds: new Uint32Array(SECONDS),
   total: new Uint32Array(SECONDS),
   failed: new Uint32Array(SECONDS),
+  durationMs: new Uint32Array(SECONDS),
   lastSecond: 0,
 });
 
@@ -30,12 +31,15 @@ const sumsOf = (tasks: readonly Rings[], last: number, periodsMs: readonly numbe
   return periodsMs.map((ms) => byAge[Math.min(Math.max(1, Math.ceil(ms / 1_000)), SECONDS) - 1]!);
 };
 
+const durationOf = ({ seconds, durationMs }: Rings, first: number, last: number): number =>
+  durationMs.reduce((sum, ms, index) => (seconds[index]! >= first && seconds[index]! <= last ? sum + ms : sum), 0);
+
 export class RequestHistory {
   /** By the id of a task, or "" for what the proxy has answered. */
   readonly #tasks = new Map<string, Rings>();
   #lastSampled = Number.NEGATIVE_INFINITY;
 
-  add({ at, status, task, weight }: ServedRequest): void {
+  add({ at, status, durationMs, task, weight }: ServedRequest): void {
     // The proxy's own redirects and refusals say nothing about the service.
     if (task === undefined ? status < 500 : isOfCanary(task)) return;
     const second = secondAt(at);
@@ -46,22 +50,34 @@ export class RequestHistory {
       rings.seconds[index] = second;
       rings.total[index] = 0;
       rings.failed[index] = 0;
+      rings.durationMs[index] = 0;
     }
     rings.lastSecond = second;
     rings.total[index]! += weight;
+    rings.durationMs[index] = Math.min(rings.durationMs[index]! + weight * durationMs, 2 ** 32 - 1);
     if (status === 0 || status >= 500) rings.failed[index]! += weight;
     if (weight > 1) this.#lastSampled = second;
   }
 
   /** @param now in ms */
-  answer({ ageMs, periodsMs, ofTasks }: EarlierRequests, now: number): Omit<NodeRouteStats, "routes"> {
+  answer(
+    { ageMs, periodsMs, ofTasks }: EarlierRequests,
+    now: number,
+    waiting: WaitingRequests,
+  ): Omit<NodeRouteStats, "routes"> {
     return {
       earlier: sumsOf([...this.#tasks.values()], secondAt(now - ageMs) - 1, periodsMs),
       ofTasks: ofTasks.map((asked) => {
         const tasks = asked.taskIds.flatMap((id) => this.#tasks.get(id) ?? []);
         const end = now - asked.ageMs;
         const isSample = asked.periodsMs.some((ms) => this.#lastSampled >= secondAt(end - ms));
-        return { periods: sumsOf(tasks, secondAt(end), asked.periodsMs), isSample };
+        const first = secondAt(end - (asked.periodsMs.at(-1) ?? 0));
+        return {
+          periods: sumsOf(tasks, secondAt(end), asked.periodsMs),
+          isSample,
+          durationMs: tasks.reduce((sum, rings) => sum + durationOf(rings, first, secondAt(end)), 0),
+          waiting: asked.taskIds.reduce((sum, id) => sum + (waiting.get(id) ?? 0), 0),
+        };
       }),
     };
   }

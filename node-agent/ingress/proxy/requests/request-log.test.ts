@@ -79,7 +79,7 @@ describe("the request log of a node", () => {
   it("counts a sample for all that it stands for, and says that it is one", () => {
     add("shop", "/", 200, 3, 20);
     add("shop", "/", 500, 7);
-    expect(log.lastMinute({ host: "" }).routes[0]).to.deep.include({
+    expect(log.lastMinute("").routes[0]).to.deep.include({
       requests: 21,
       errors: 1,
       durations: { 3: 20, 7: 1 },
@@ -131,7 +131,7 @@ describe("the request log of a node", () => {
     add("shop", "/", 500);
     await clock.pass(70_000);
     for (let ms = 1; ms <= 120; ms++) add("shop", "/", ms % 10 === 0 ? 502 : 404, ms * 10);
-    const [{ requests, errors, requestsPerSecond, durations }] = log.lastMinute({ host: "" }).routes;
+    const [{ requests, errors, requestsPerSecond, durations }] = log.lastMinute("").routes;
     const counts = new Map(Object.entries(durations).map(([ms, count]) => [Number(ms), count]));
     expect([
       requests,
@@ -173,8 +173,7 @@ describe("the request log of a node", () => {
     log.add([ago(612, 500), ago(50, 200, { weight: 50 }), ago(12, 404), ago(12, 0), ago(12, 503, { task: undefined })]);
     log.add([ago(12, 308, { task: undefined }), ago(12, 500, { task: { canaryShare: 10 } }), ago(10, 500)]);
     expect(
-      log.lastMinute({ earlier: { serviceId: "shop", ageMs: 10_000, periodsMs: [5_000, 60_000], ofTasks: [] } })
-        .earlier,
+      log.earlier({ serviceId: "shop", ageMs: 10_000, periodsMs: [5_000, 60_000], ofTasks: [] }, new Map()).earlier,
     ).to.deep.equal([
       { total: 3, failed: 2 },
       { total: 53, failed: 2 },
@@ -185,18 +184,20 @@ describe("the request log of a node", () => {
     const now = 1_800_000_000_000;
     const history = new RequestHistory();
     const add = (seconds, taskId, status, weight = 1) =>
-      history.add({ at: now - seconds * 1_000, status, task: { taskId }, weight });
+      history.add({ at: now - seconds * 1_000, status, task: { taskId }, weight, durationMs: 2 });
+    const waiting = new Map([["new", 3]]);
     const ask = (taskIds, ageMs, ms) =>
-      history.answer({ ageMs: 0, periodsMs: [], ofTasks: [{ taskIds, ageMs, periodsMs: [ms] }] }, now).ofTasks[0];
+      history.answer({ ageMs: 0, periodsMs: [], ofTasks: [{ taskIds, ageMs, periodsMs: [ms] }] }, now, waiting)
+        .ofTasks[0];
     add(700, "gone", 500);
     expect(ask(["gone"], 690_000, 60_000).periods).to.deep.equal([{ total: 1, failed: 1 }]);
     add(30, "old", 200, 50);
     add(1, "old", 500);
     add(0, "new", 500);
     expect([ask(["new"], 0, 5_000), ask(["old", "unknown"], 0, 60_000), ask(["gone"], 690_000, 60_000)]).to.deep.equal([
-      { periods: [{ total: 1, failed: 1 }], isSample: false },
-      { periods: [{ total: 51, failed: 1 }], isSample: true },
-      { periods: [{ total: 0, failed: 0 }], isSample: true },
+      { periods: [{ total: 1, failed: 1 }], isSample: false, durationMs: 2, waiting: 3 },
+      { periods: [{ total: 51, failed: 1 }], isSample: true, durationMs: 102, waiting: 0 },
+      { periods: [{ total: 0, failed: 0 }], isSample: true, durationMs: 0, waiting: 0 },
     ]);
   });
 });

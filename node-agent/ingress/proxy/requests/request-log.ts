@@ -5,14 +5,14 @@ import type { Queue } from "#base/queue.ts";
 import { sameData } from "#base/same-data.ts";
 import { matchesWildcard } from "#base/text/wildcard.ts";
 import { emptyView, ingressOf, type View } from "#node-agent/cluster/session/view.ts";
-import type { ServedRequest } from "#node-agent/ingress/proxy/haproxy/types.ts";
+import type { ServedRequest, WaitingRequests } from "#node-agent/ingress/proxy/haproxy/types.ts";
 import type { AgentFrame } from "#proto/gen/dispatcher.ts";
 import type { RoutedService } from "#proto/gen/route_view.ts";
 import {
-  NodeRouteStats,
+  type EarlierRequests,
+  type NodeRouteStats,
   type RequestLogsRequest,
   RequestLogsResponse,
-  type RouteStatsRequest,
 } from "#proto/gen/traffic.ts";
 import { isOfCanary } from "#proto/model/canary.ts";
 import { wildcardOf } from "#proto/model/certificate.ts";
@@ -121,11 +121,13 @@ export class RequestLog {
     return this.#stats.totals();
   }
 
-  /** With `earlier`, those periods instead. */
-  lastMinute({ host, earlier }: RouteStatsRequest): NodeRouteStats {
+  earlier(question: EarlierRequests, waiting: WaitingRequests): NodeRouteStats {
+    const history = this.#histories.get(question.serviceId) ?? new RequestHistory();
+    return { routes: [], ...history.answer(question, this.#options.clock.now(), waiting) };
+  }
+
+  lastMinute(host: string): NodeRouteStats {
     const now = this.#options.clock.now();
-    if (earlier !== undefined)
-      return NodeRouteStats.fromPartial(this.#histories.get(earlier.serviceId)?.answer(earlier, now) ?? {});
     const networkId = ingressOf(this.#view)?.id ?? "";
     const canariesOf = (serviceId: string): string[] =>
       [...(this.#view.backends.get(backendsKey(networkId, serviceId))?.values() ?? [])]
