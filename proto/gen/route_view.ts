@@ -31,6 +31,20 @@ export interface RoutedService {
     | undefined;
   /** a planned change is bringing a replica back, so requests wait while there is no backend */
   isHeld?: boolean | undefined;
+  detours?: Detours | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Tasks that an update has yet to replace get the requests for a moved port at the one on which they listen. */
+export interface Detours {
+  items: Detour[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface Detour {
+  taskId: string;
+  port: number;
+  listensOn: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -89,6 +103,9 @@ export const RoutedService: MessageFns<RoutedService> = {
     }
     if (message.isHeld !== undefined) {
       writer.uint32(56).bool(message.isHeld);
+    }
+    if (message.detours !== undefined) {
+      Detours.encode(message.detours, writer.uint32(66).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -170,6 +187,14 @@ export const RoutedService: MessageFns<RoutedService> = {
             message.isHeld = reader.bool();
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.detours = Detours.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -208,6 +233,183 @@ export const RoutedService: MessageFns<RoutedService> = {
       : undefined;
     message.prefersSite = object.prefersSite ?? undefined;
     message.isHeld = object.isHeld ?? undefined;
+    message.detours = (object.detours !== undefined && object.detours !== null)
+      ? Detours.fromPartial(object.detours)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseDetours(): Detours {
+  return { items: [] };
+}
+
+export const Detours: MessageFns<Detours> = {
+  encode(message: Detours, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.items) {
+      Detour.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Detours {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDetours();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.items.push(Detour.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Detours>): Detours {
+    return Detours.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Detours>): Detours {
+    const message = createBaseDetours();
+    message.items = object.items?.map((e) => Detour.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseDetour(): Detour {
+  return { taskId: "", port: 0, listensOn: 0 };
+}
+
+export const Detour: MessageFns<Detour> = {
+  encode(message: Detour, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.taskId !== "") {
+      writer.uint32(10).string(message.taskId);
+    }
+    if (message.port !== 0) {
+      writer.uint32(16).uint32(message.port);
+    }
+    if (message.listensOn !== 0) {
+      writer.uint32(24).uint32(message.listensOn);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Detour {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDetour();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.taskId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.port = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.listensOn = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Detour>): Detour {
+    return Detour.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Detour>): Detour {
+    const message = createBaseDetour();
+    message.taskId = object.taskId ?? "";
+    message.port = object.port ?? 0;
+    message.listensOn = object.listensOn ?? 0;
     return message;
   },
 };

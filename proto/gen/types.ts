@@ -1674,6 +1674,10 @@ export interface Service {
   mayComplete?:
     | boolean
     | undefined;
+  /** by the last change of its routes */
+  movedPorts?:
+    | MovedPorts
+    | undefined;
   /** Only control-plane/state/migrations/012-rollouts.ts reads these. */
   rotated?: boolean | undefined;
   previousCompleted?: boolean | undefined;
@@ -1704,6 +1708,20 @@ export interface Rotation {
   secret: string;
   /** they were down beside a candidate, so their failures say nothing about the value */
   downSlots: number[];
+  /** ms; when the first attempt began whose requests have failed */
+  suspectSince?: number | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Ports of containers that have taken the place of each other in otherwise equal routes. */
+export interface MovedPorts {
+  items: MovedPort[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface MovedPort {
+  from: number;
+  to: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -15329,6 +15347,9 @@ export const Service: MessageFns<Service> = {
     if (message.mayComplete !== undefined) {
       writer.uint32(624).bool(message.mayComplete);
     }
+    if (message.movedPorts !== undefined) {
+      MovedPorts.encode(message.movedPorts, writer.uint32(642).fork()).join();
+    }
     if (message.rotated !== undefined) {
       writer.uint32(240).bool(message.rotated);
     }
@@ -15601,6 +15622,14 @@ export const Service: MessageFns<Service> = {
             message.mayComplete = reader.bool();
             continue;
           }
+          case 80: {
+            if (tag !== 642) {
+              break;
+            }
+
+            message.movedPorts = MovedPorts.decode(reader, reader.uint32());
+            continue;
+          }
           case 30: {
             if (tag !== 240) {
               break;
@@ -15748,6 +15777,9 @@ export const Service: MessageFns<Service> = {
       ? Rotation.fromPartial(object.rotation)
       : undefined;
     message.mayComplete = object.mayComplete ?? undefined;
+    message.movedPorts = (object.movedPorts !== undefined && object.movedPorts !== null)
+      ? MovedPorts.fromPartial(object.movedPorts)
+      : undefined;
     message.rotated = object.rotated ?? undefined;
     message.previousCompleted = object.previousCompleted ?? undefined;
     message.completedBefore = object.completedBefore ?? undefined;
@@ -15872,6 +15904,9 @@ export const Rotation: MessageFns<Rotation> = {
       }
       writer.join();
     }
+    if (message.suspectSince !== undefined) {
+      writer.uint32(32).uint64(message.suspectSince);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -15930,6 +15965,14 @@ export const Rotation: MessageFns<Rotation> = {
 
             break;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.suspectSince = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -15964,6 +16007,169 @@ export const Rotation: MessageFns<Rotation> = {
       : undefined;
     message.secret = object.secret ?? "";
     message.downSlots = object.downSlots?.map((e) => e) || [];
+    message.suspectSince = object.suspectSince ?? undefined;
+    return message;
+  },
+};
+
+function createBaseMovedPorts(): MovedPorts {
+  return { items: [] };
+}
+
+export const MovedPorts: MessageFns<MovedPorts> = {
+  encode(message: MovedPorts, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.items) {
+      MovedPort.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MovedPorts {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMovedPorts();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.items.push(MovedPort.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<MovedPorts>): MovedPorts {
+    return MovedPorts.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<MovedPorts>): MovedPorts {
+    const message = createBaseMovedPorts();
+    message.items = object.items?.map((e) => MovedPort.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseMovedPort(): MovedPort {
+  return { from: 0, to: 0 };
+}
+
+export const MovedPort: MessageFns<MovedPort> = {
+  encode(message: MovedPort, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.from !== 0) {
+      writer.uint32(8).uint32(message.from);
+    }
+    if (message.to !== 0) {
+      writer.uint32(16).uint32(message.to);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MovedPort {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMovedPort();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.from = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.to = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<MovedPort>): MovedPort {
+    return MovedPort.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<MovedPort>): MovedPort {
+    const message = createBaseMovedPort();
+    message.from = object.from ?? 0;
+    message.to = object.to ?? 0;
     return message;
   },
 };

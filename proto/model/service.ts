@@ -57,6 +57,10 @@ const UPDATE_STATES = {
 export const isUnfinished = (status: UpdateStatus | undefined): boolean =>
   status !== undefined && (isInProgress(status.state) || isPaused(status.state));
 
+/** Since when new tasks may have a wrong secret: the requests of a rotation have failed, and no later attempt has completed. */
+export const suspectSinceOf = ({ rotation }: Service): number | undefined =>
+  isUnfinished(rotation?.status) ? rotation!.suspectSince : undefined;
+
 /** The status that users see: that of an unfinished update, or else that of the last rollout, which may be a rotation. */
 export const shownStatusOf = ({ updateStatus, rotation }: Service): UpdateStatus | undefined => {
   if (rotation === undefined || isUnfinished(updateStatus)) return updateStatus;

@@ -64,7 +64,7 @@ const runRound = async (options: Options, service: Service, rollout: Rollout, si
   await Promise.race([asking, sleepWith(clock)(ROUND_MS, answered.signal)]);
   const present = replicated.state.get("service", service.id);
   if (signal.aborted || !isJudged(present) || keyOf(present) !== rollout.key) return;
-  const write = rollout.trial.decide(replicated.state, present, clock.monotonic());
+  const write = rollout.trial.decide(replicated.state, present, { now: clock.now(), monotonic: clock.monotonic() });
   if (write === undefined) return;
   // A rollback relies on the routes and networks of others.
   await replicated.write(

@@ -42,7 +42,7 @@ describe("the judgement of a rollout", function () {
         for (const [i, id] of nodeIds.entries())
           trial.add(id, histories[i].answer(question, timeAt(t), i === 0 ? waiting : new Map()), 1_000 * t);
         const tx = c.state.begin();
-        trial.decide(c.state, present, 1_000 * t)?.(tx, c.ctx);
+        trial.decide(c.state, present, { now: timeAt(t), monotonic: 1_000 * t })?.(tx, c.ctx);
         const { judgement, message } = tx.get("service", service.id).updateStatus;
         if (judgement || message) return { hasFailed: !judgement, seconds: t - RUNS_AT, message };
       }

@@ -12,8 +12,9 @@ import { addTally, noSides } from "#proto/model/canary.ts";
 import { isReady } from "#proto/model/node.ts";
 import { REQUEST_SAMPLE } from "#proto/model/requests.ts";
 import { stableRevisionOf, stableSpecOf } from "#proto/model/revision.ts";
-import { shownStatusOf } from "#proto/model/service.ts";
+import { isRollback, shownStatusOf, suspectSinceOf } from "#proto/model/service.ts";
 import { isLive } from "#proto/model/task.ts";
+import { neighboursServeAt } from "./neighbours.ts";
 import { PATIENCE_MS } from "./record-baselines.ts";
 import {
   judgeRollout,
@@ -34,10 +35,13 @@ type Answer = Readonly<Record<"fresh" | "former" | "before", Tallies | undefined
 
 const accepted = ({ total = 0, failed = 0 }: Partial<Tally> = {}): Tally => ({ total: acceptRate(total), failed });
 
-/** A release that has failed a minute ago must not excuse the next one. A rollback only has to beat what it replaces. */
+/** A release or a rotation that has failed a minute ago must not excuse the next one. A rollback only has to beat what it replaces. */
 const formerTasksOf = (tx: ReadTx, service: Service): Task[] => {
   const fresh = new Set(newTasksOf(tx, service));
-  const others = tx.tasksOfService(service.id).filter((task) => !fresh.has(task));
+  const suspectSince = isRollback(shownStatusOf(service)!.state) ? undefined : suspectSinceOf(service);
+  const others = tx
+    .tasksOfService(service.id)
+    .filter((task) => !fresh.has(task) && task.meta!.createdAt < (suspectSince ?? Infinity));
   const [stable, spec] = [stableRevisionOf(service), stableSpecOf(service)];
   if (stable === undefined || spec === undefined) return others;
   const before = { tx, service: { ...service, spec, specVersion: stable.specVersion } };
@@ -68,14 +72,16 @@ export class RolloutTrial {
   #dueAt: number | undefined;
   /** The time that the new tasks have run, divided by the number of replicas. */
   #servedMs = 0;
+  /** Earlier requests don't count, because they may have failed for lack of a neighbour. */
+  #counted: Moment = { now: 0, monotonic: -Infinity };
 
   /** Begins a round. Returns the question for the nodes, or undefined while there is nothing to judge. */
   question(state: ReadTx, service: Service, { now, monotonic }: Moment): EarlierRequests | undefined {
     const { startedAt, judgement } = shownStatusOf(service)!;
-    const ageMs = Math.max(0, Math.ceil(now - startedAt));
+    const since = Math.max(startedAt, this.#counted.now);
+    const ageMs = Math.max(0, Math.ceil(now - since));
     // The tasks of a continued update are stable already, but have yet to show that they fail no longer.
-    const isDue =
-      judgement === Judgement.JUDGEMENT_DUE && Math.abs(now - startedAt) >= updateConfigOf(service).monitorMs;
+    const isDue = judgement === Judgement.JUDGEMENT_DUE && Math.abs(now - since) >= updateConfigOf(service).monitorMs;
     if (isDue) this.#dueAt ??= monotonic;
     const tasks = newTasksOf(state, service);
     const replicas = new Set(
@@ -92,21 +98,29 @@ export class RolloutTrial {
     const ofTasks = [
       { taskIds: fresh, ageMs: 0, periodsMs: [ageMs, ...LATEST_PERIODS_MS.map((ms) => Math.min(ms, ageMs))] },
       { taskIds: former, ageMs: 0, periodsMs: [ageMs] },
-      { taskIds: former, ageMs, periodsMs: [...STEPPED_PERIODS_MS] },
+      { taskIds: former, ageMs: Math.max(0, Math.ceil(now - startedAt)), periodsMs: [...STEPPED_PERIODS_MS] },
     ];
     return { serviceId: service.id, ageMs: 0, periodsMs: [], ofTasks };
   }
 
   /** The first baseline of a node stays, because the node forgets it during a long rollout. */
   add(nodeId: string, { ofTasks: [fresh, former, before] }: NodeRouteStats, askedAt: number): void {
+    if (askedAt <= this.#counted.monotonic) return;
     this.#answers.set(nodeId, { askedAt, fresh, former, before: this.#answers.get(nodeId)?.before ?? before });
   }
 
   /** Ends a round. Undefined if nothing has to change. */
-  decide(state: ReadTx, service: Service, monotonic: number): Write | undefined {
+  decide(state: ReadTx, service: Service, { now, monotonic }: Moment): Write | undefined {
     const maxErrorsPercent = service.spec!.canary?.maxErrorsPercent ?? MAX_ERRORS_PERCENT;
     const seen = sumOf(this.#answers.values());
     const { kind, text } = judgeRollout(maxErrorsPercent, seen, this.#servedMs);
+    const servesAt = kind === "good" ? 0 : neighboursServeAt(state, service);
+    if (servesAt > Math.max(this.#counted.now, shownStatusOf(service)!.startedAt)) {
+      [this.#counted, this.#dueAt] = [{ now: Math.min(now, servesAt), monotonic }, undefined];
+      for (const [id, answer] of this.#answers)
+        this.#answers.set(id, { ...answer, fresh: undefined, former: undefined });
+      return undefined;
+    }
     const dueAt = this.#dueAt;
     const isOver = dueAt !== undefined && monotonic >= dueAt + SUSPICION_MS;
     if (kind === "bad" && (isOver || seen.requests.canary.failed >= LEAST_FAILURES)) {

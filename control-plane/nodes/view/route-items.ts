@@ -1,6 +1,7 @@
 // The items of the ingress network from which the proxies of nodes serve routes.
 
 import { servedPem } from "#base/node/key-and-chain.ts";
+import { detoursOf } from "#control-plane/operations/routes/moved-ports.ts";
 import { findsNoNode } from "#control-plane/orchestrator/classify.ts";
 import { slotKey } from "#control-plane/state/keys.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
@@ -29,6 +30,7 @@ export const routesItem = (state: ReadTx, networkId: string, serviceId: string):
   const { routes, requestLog, task } = service.spec;
   const stack = stackOf(service);
   const forwarding = requestLog && { logging: task?.container?.logging, withQuery: requestLog === "query" };
+  const detours = detoursOf(state, service);
   const value = {
     serviceId,
     name: specName(service.spec),
@@ -37,6 +39,7 @@ export const routesItem = (state: ReadTx, networkId: string, serviceId: string):
     ...(service.spec.loadBalancing === "site-first" && { prefersSite: true }),
     ...(state.plannedReplacements(serviceId).some((one) => isOnItsWay(state, one)) && { isHeld: true }),
     ...(forwarding && { forwarding }),
+    ...(detours.length > 0 && { detours: { items: detours } }),
   };
   return shared({ $case: "routes", value });
 };

@@ -14,6 +14,7 @@ import type { Restored } from "#control-plane/operations/releases/restore.ts";
 import { checkWildcards } from "#control-plane/operations/routes/acme.ts";
 import { resolveCertificates } from "#control-plane/operations/routes/certificates.ts";
 import { checkRoutable, refuseRouteConflicts, routeWarnings } from "#control-plane/operations/routes/checks.ts";
+import { movedPortsAfter } from "#control-plane/operations/routes/moved-ports.ts";
 import { resolveUsers } from "#control-plane/operations/routes/users.ts";
 import { resolveReferences } from "#control-plane/operations/secrets/files.ts";
 import { checkData, checkRollbackData } from "#control-plane/operations/volumes/data-checks.ts";
@@ -457,6 +458,7 @@ export const updateService = (
     imagePlatforms,
     previousSpec: input.rollback ? undefined : formerSpec(service, spec, changed),
     mayComplete,
+    movedPorts: movedPortsAfter(service, spec),
     rotation: input.rollback ? service.rotation : rotationAfter(tx, service, spec, options),
     lostData: changed || (spec.replicas === 0 && service.spec?.replicas !== 0) ? undefined : service.lostData,
     specVersion: service.specVersion + (changed ? 1 : 0),

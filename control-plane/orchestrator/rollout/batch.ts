@@ -4,7 +4,7 @@ import { formerSecretsOf } from "#control-plane/scheduler/present-secrets.ts";
 import { createRoom, type Obstacle, type Room } from "#control-plane/scheduler/replacement.ts";
 import { hasVolumes } from "#control-plane/scheduler/volumes.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { isRollback } from "#proto/model/service.ts";
+import { isRollback, suspectSinceOf } from "#proto/model/service.ts";
 import { changedAt, isAssigned, isLive, isRecovering, isRunning, isWorking } from "#proto/model/task.ts";
 import { insistsOnStartFirst } from "#specs/update-policy.ts";
 import { absenceOf, plannedReplacement } from "../absence.ts";
@@ -122,7 +122,7 @@ const paceOf = (
   ];
   const unproven = updated.filter((slot) => !isStable(view, slot, config.monitorMs)).length;
   const proven = view.omitted.counts.current + updated.length - unproven;
-  const isUntried = proven === 0 && bringsUntriedSecret(view);
+  const isUntried = proven === 0 && (suspectSinceOf(view.service) !== undefined || bringsUntriedSecret(view));
   const retried = isUntried ? current.filter(isRetried) : [];
   if (retried.length > 0) return { turns: 0, inProgress: retried };
   const size = isUntried ? 1 : batchSize(config);
@@ -214,7 +214,10 @@ export const nextBatch = (view: View, progress: Progress): Batch => {
   if (outdated.length === 0) return { slots: [], failed };
   const groups = Object.groupBy(outdated, (slot) => conditionOf(view, progress, slot));
   const { down = [], unhealthy = [], running = [] } = groups;
-  const works = (slot: Slot): number => Number(slot.live.some(isWorking));
+  // Those that a wrong secret has reached already are no loss.
+  const since = suspectSinceOf(view.service) ?? Infinity;
+  const works = ({ live }: Slot): number =>
+    Number(live.some((task) => isWorking(task) && task.meta!.createdAt < since));
   running.sort((a, b) => works(a) - works(b) || Number(evicted.has(b)) - Number(evicted.has(a)));
   const { turns, inProgress } = paceOf(view, progress, down);
 

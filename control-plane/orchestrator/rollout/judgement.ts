@@ -8,7 +8,7 @@ import { FailureAction, type Service, type Task, UpdateState, type UpdateStatus 
 import { hasCanary } from "#proto/model/canary.ts";
 import { hasCandidate } from "#proto/model/revision.ts";
 import { isRouted } from "#proto/model/route.ts";
-import { isInProgress, isRollback, shownStatusOf, showsRotation } from "#proto/model/service.ts";
+import { isInProgress, isRollback, shownStatusOf, showsRotation, suspectSinceOf } from "#proto/model/service.ts";
 import type { Pass } from "../pass.ts";
 import { haltOrRollBack } from "./failure.ts";
 import { nextStatus, ROTATED, updateConfigOf } from "./status.ts";
@@ -46,9 +46,16 @@ export const setJudgement = (tx: Tx, service: Service, judgement: Judgement): vo
 export const failRollout = (pass: Pick<Pass, "tx" | "ctx">, service: Service, figures: string): void => {
   const status = shownStatusOf(service)!;
   const setting = isRollback(status.state) ? "rollback_config" : "update_config";
-  const reason = `${figures} (if that is intended, set failure_action: continue in ${setting})`;
-  if (!showsRotation(service)) haltOrRollBack(pass, service, reason);
-  else pass.tx.put("service", withStatus(service, nextStatus(status, UpdateState.UPDATE_PAUSED, reason, pass.ctx.now)));
+  const isRotation = showsRotation(service);
+  const hint =
+    suspectSinceOf(service) && !isRotation
+      ? `the rotation of secret ${service.rotation!.secret} has failed too: rotate it again first`
+      : `if that is intended, set failure_action: continue in ${setting}`;
+  const reason = `${figures} (${hint})`;
+  if (!isRotation) return void haltOrRollBack(pass, service, reason);
+  const paused = nextStatus(status, UpdateState.UPDATE_PAUSED, reason, pass.ctx.now);
+  const suspectSince = suspectSinceOf(service) ?? status.startedAt;
+  pass.tx.put("service", { ...service, rotation: { ...service.rotation!, status: paused, suspectSince } });
 };
 
 /** For a rollout that could complete now. Returns whether it must wait, and if so asks for the verdict. */

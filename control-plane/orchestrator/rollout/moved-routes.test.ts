@@ -1,4 +1,5 @@
 import { expect } from "chai";
+import { routesItem } from "#control-plane/nodes/view/route-items.ts";
 import { createNetwork } from "#control-plane/operations/networks/networks.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
 import { NetworkAttachment, NetworkSpec } from "#proto/gen/types.ts";
@@ -34,6 +35,19 @@ describe("an update that changes only the ports of routes", () => {
     c.settle();
     const web = c.service("web");
     expect([updateState(web), web.spec.routes[0].port, ids()]).to.eql(["rollback_completed", 80, before]);
+  });
+
+  it("leads the requests of the old task to its former port, if the route is otherwise the same", () => {
+    const [taskId] = ids();
+    c.cluster.fate = ({ id }) => (id === taskId ? "run" : "hang");
+    const detoursAfter = (changes) => {
+      c.update("web", { routes: [{ ...to(80).routes[0], ...changes }] });
+      c.settle();
+      return routesItem(c.state, c.state.ingressNetwork().id, c.service("web").id).item.value.detours?.items;
+    };
+    expect(detoursAfter({ port: 8081 })).to.eql([{ taskId, port: 8081, listensOn: 80 }]);
+    expect(detoursAfter({ port: 8080 })).to.eql([{ taskId, port: 8080, listensOn: 80 }]);
+    expect(detoursAfter({ port: 8080, host: "other.test" })).to.equal(undefined);
   });
 
   it("keeps the task if it listens on one of them", () => {

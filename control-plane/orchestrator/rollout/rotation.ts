@@ -6,7 +6,7 @@ import { rotatedSecretOf, withRotatedSecrets } from "#control-plane/scheduler/pr
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { FailureAction, type Rotation, type Service, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { hasCandidate, stableSpecOf } from "#proto/model/revision.ts";
-import { isInProgress, isJob, isPaused, isUnfinished, showsRotation } from "#proto/model/service.ts";
+import { isInProgress, isJob, isPaused, isUnfinished, showsRotation, suspectSinceOf } from "#proto/model/service.ts";
 import { isAssigned, isLive, isWorking, observed } from "#proto/model/task.ts";
 import type { ClassifiedSlot } from "../classify.ts";
 import type { Pass, View } from "../pass.ts";
@@ -57,6 +57,7 @@ export const beginRotation = (tx: ReadTx, service: Service, secret: string, now:
   status: nextStatus(undefined, UpdateState.UPDATE_UPDATING, "", now),
   secret,
   downSlots: downSlotsOf(tx, service),
+  suspectSince: suspectSinceOf(service),
 });
 
 /** The service as the engine should see it, with the settings of the version that runs. */
@@ -80,9 +81,16 @@ const presentRotation = ({ tx, ctx, tasks }: Pass, service: Service): Rotation |
     return due === undefined ? rotation : beginRotation(tx, service, due, ctx.now);
   const { state, startedAt } = rotation.status!;
   if ((updateStatus?.completedAt ?? 0) <= startedAt) return rotation;
-  if (due === undefined && !isPaused(updateStatus!.state)) return undefined;
+  // A rollback passes if it fails no more than what it replaces, so it says nothing about a suspect value.
+  const isProven = suspectSinceOf(service)
+    ? updateStatus!.state === UpdateState.UPDATE_COMPLETED
+    : !isPaused(updateStatus!.state);
+  if (due === undefined && isProven) return undefined;
   return isInProgress(state)
-    ? beginRotation(tx, { ...service, rotation: undefined }, rotation.secret, ctx.now)
+    ? {
+        ...beginRotation(tx, { ...service, rotation: undefined }, rotation.secret, ctx.now),
+        suspectSince: rotation.suspectSince,
+      }
     : rotation;
 };
 

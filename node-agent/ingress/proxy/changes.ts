@@ -45,11 +45,13 @@ const proxied = (view: View, networkId: string, routed: RoutedService, aliases: 
   const routes = routed.routes.map((route) => ({ ...route, allowFrom: withAliases(route.allowFrom, aliases) }));
   const all = [...(view.backends.get(backendsKey(networkId, serviceId)) ?? NONE).values()];
   const backends = routed.prefersSite ? siteFirst(all, view.site) : all;
+  const detours = Map.groupBy(routed.detours?.items ?? [], ({ taskId }) => taskId);
   const tasks = backends.map(({ taskId, taskName, ipv4, ipv6, canaryShare }) => ({
     taskId,
     name: taskName,
     address: ipv4 || ipv6,
     ...(canaryShare !== undefined && { canaryShare }),
+    ...(detours.has(taskId) && { detours: detours.get(taskId)! }),
   }));
   return { name, routes, backends: tasks, ...(routed.isHeld && { isHeld: true }) };
 };

@@ -19,6 +19,8 @@ describe("the rollout of a service with a route", function () {
   const web = () => [...cluster.reference.state.all("service")][0];
   const tasks = () => (web() ? cluster.reference.state.tasksOfService(web().id).filter(isWorking) : []);
   const versions = () => tasks().map(({ spec }) => spec.container.env.V);
+  const secretOf = ({ spec }) => String(cluster.reference.state.get("file", spec.container.secrets[0].id).spec.data);
+  const values = () => tasks().map(secretOf);
   /** Sends 10 requests a second, to each proxy in turn. */
   const pass = async (ms) => {
     for (let passed = 0; passed < ms; passed += 100) {
@@ -90,8 +92,6 @@ describe("the rollout of a service with a route", function () {
   it("pauses if it is a rotation to a wrong secret, also when that is repeated", async () => {
     await tsctl("secret create key -", "right");
     await create("a", "--secret key --replicas 3");
-    const values = () =>
-      tasks().map(({ spec }) => String(cluster.reference.state.get("file", spec.container.secrets[0].id).spec.data));
     statusOf = (_, n) => (values()[n % tasks().length] === "wrong" ? 500 : 200);
     for (let attempt = 0; attempt < 2; attempt++) {
       const { code, err } = await tsctl("secret rotate key -", "wrong");
@@ -99,6 +99,63 @@ describe("the rollout of a service with a route", function () {
       expect([code, values().filter((value) => value === "right").length > 0]).to.eql([1, true]);
     }
     expect([(await tsctl("secret rotate key -", "other")).code, values()]).to.eql([0, ["other", "other", "other"]]);
+  });
+
+  for (const replicas of [1, 3])
+    it(`is not excused by a wrong secret, and spreads none among ${replicas} replicas`, async () => {
+      await tsctl("secret create key -", "right");
+      await create("a", `--secret key --replicas ${replicas}`);
+      statusOf = (_, n) => (values()[n % tasks().length].startsWith("wrong") ? 500 : 200);
+      const rotate = (value) => () => tsctl("secret rotate key -", value);
+      for (const change of [rotate("wrong"), rotate("wrong2"), () => update("b"), () => update("c")]) {
+        const { code, err } = await change();
+        await pass(60_000);
+        expect([code, values().filter((value) => value === "right").length], err).to.eql([1, replicas - 1]);
+        expect(err).to.match(/rotation/);
+      }
+      expect([(await rotate("right")()).code, (await update("d")).code]).to.eql([0, 0]);
+    });
+
+  describe("beside a database that needs 8 s to start", () => {
+    const deploy = (V, ofDb = V) => {
+      const common = { image: IMAGE, secrets: ["key"] };
+      const services = {
+        web: { ...common, environment: { V }, "x-ports": ["a.test:80/http"], deploy: { replicas: 3 } },
+        db: { ...common, image: "localhost/db:1", environment: { V: ofDb }, restart: "always" },
+      };
+      return tsctl("stack deploy -c - shop", JSON.stringify({ services, secrets: { key: { external: true } } }));
+    };
+    beforeEach(async () => {
+      for (const { images } of cluster.hosts) images.add("sha256:db", ["localhost/db:1"]);
+      await tsctl("secret create key -", "first");
+      await deploy("a");
+      const requestsSeen = new Map();
+      statusOf = (version, n) => {
+        const { state } = cluster.reference;
+        const [db] = state.tasksOfService(state.serviceByName("shop_db").id).filter(isWorking);
+        if (db === undefined) return 500;
+        if (!requestsSeen.has(db.id)) requestsSeen.set(db.id, n);
+        const isUp = n - requestsSeen.get(db.id) > 80;
+        return isUp && secretOf(db) === values()[n % tasks().length] && version !== "bad" ? 200 : 500;
+      };
+      await pass(310_000);
+    });
+
+    it("passes if the same release restarts that", async () => {
+      const { code, err } = await deploy("b");
+      expect([code, versions()], err).to.eql([0, ["b", "b", "b"]]);
+    });
+
+    it("passes if the same rotation does", async () => {
+      const { code, err } = await tsctl("secret rotate key -", "second");
+      expect([code, values()], err).to.eql([0, ["second", "second", "second"]]);
+    });
+
+    it("fails if its errors outlast that", async () => {
+      expect((await deploy("bad", "b")).code).to.equal(1);
+      await pass(30_000);
+      expect(versions()).to.eql(["a", "a", "a"]);
+    });
   });
 
   it("stops at its first replica", async () => {

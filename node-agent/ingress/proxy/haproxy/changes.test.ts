@@ -39,6 +39,14 @@ describe("changes of HAProxy", () => {
     assert.ok(!existsSync(site.folder));
   });
 
+  it("reaches a task at its former port after the route has got another one", async () => {
+    const [{ port }] = web.routes;
+    const moved = service([2], { port: port + 7 });
+    const detours = [{ taskId: "", port: port + 7, listensOn: port }];
+    await site.update({ web: { ...moved, backends: [{ ...moved.backends[0], detours }] } });
+    assert.equal(await site.reach(URL), 2);
+  });
+
   it("lets a removed task finish its requests, then closes its connections and forgets it", async () => {
     await site.update({ web: service([3], {}) });
     const client = await site.connectTls("a.test");

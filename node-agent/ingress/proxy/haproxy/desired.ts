@@ -60,7 +60,7 @@ const poolFor = (serviceId: string, { backends, isHeld }: ProxiedService, route:
   const weights = canaryWeights(canary[0]?.canaryShare ?? 0, canary.length, former.length);
   const servers = new Map<string, Server>();
   for (const task of [...former, ...canary]) {
-    const target = withPort(task.address, port);
+    const target = withPort(task.address, task.detours?.find((each) => each.port === port)?.listensOn ?? port);
     const weight = isOfCanary(task) ? weights.canary : weights.former;
     servers.set(digest(`${task.taskId} ${target}${protocol === "http" ? "" : ` ${protocol}`}`), {
       target,

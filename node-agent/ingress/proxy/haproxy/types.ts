@@ -3,7 +3,7 @@
 import type { Logger } from "#base/log.ts";
 import type { FailingRequests } from "#proto/gen/control.ts";
 import type { Route } from "#proto/gen/route.ts";
-import type { ServedCertificate } from "#proto/gen/route_view.ts";
+import type { Detour, ServedCertificate } from "#proto/gen/route_view.ts";
 import type { LoggedRequest } from "#proto/gen/traffic.ts";
 import type { Sides } from "#proto/model/canary.ts";
 
@@ -13,6 +13,7 @@ export type ProxiedTask = {
   readonly name: string;
   /** As in `Endpoint`. */
   readonly canaryShare?: number | undefined;
+  readonly detours?: readonly Detour[];
 };
 
 export type ProxiedService = {

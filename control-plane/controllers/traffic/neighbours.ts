@@ -1,0 +1,45 @@
+// A release or a rotation may start a database together with its clients, whose requests then fail for a while. Pure.
+
+import { repositoryOf } from "#control-plane/operations/volumes/removed-services.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
+import type { Service, Task } from "#proto/gen/types.ts";
+import { stackOf } from "#proto/model/object-names.ts";
+import { isJob, shownStatusOf, showsRotation } from "#proto/model/service.ts";
+import { isLive, isWorking } from "#proto/model/task.ts";
+
+/** Without a health check or a published port, a task counts as running before its program serves. */
+const START_MS = 15_000;
+const RECONNECT_MS = 2_000;
+/** A neighbour that never starts must not hold up the verdict. */
+const LONGEST_MS = 300_000;
+
+const servesAt = (task: Task): number => {
+  if (!isWorking(task)) return Infinity;
+  const isProven = task.status!.health !== undefined || Boolean(task.status!.listening?.ports.length);
+  return (task.runningSince ?? 0) + (isProven ? RECONNECT_MS : START_MS);
+};
+
+/**
+ * Since or from when all neighbours of a service in a rollout have a replica that serves. They are the other programs of its stack,
+ * and those that have the same rotation. One that crashes, or has been down before, does not count.
+ */
+export const neighboursServeAt = (state: ReadTx, service: Service): number => {
+  const secret = showsRotation(service) ? service.rotation!.secret : undefined;
+  const isNeighbour = (other: Service): boolean =>
+    (stackOf(other) === stackOf(service) || (secret !== undefined && other.rotation?.secret === secret)) &&
+    !isJob(other.spec) &&
+    repositoryOf(other) !== repositoryOf(service);
+  const { startedAt } = shownStatusOf(service)!;
+  const isInTrouble = (task: Task): boolean =>
+    task.attempts > 0 || (!isWorking(task) && task.meta!.createdAt < startedAt - START_MS);
+  let latest = 0;
+  for (const other of Iterator.from(state.all("service")).filter(isNeighbour)) {
+    const tasks = state.tasksOfService(other.id).filter(isLive);
+    if (tasks.length === 0 || tasks.some(isInTrouble)) continue;
+    latest = Math.max(
+      latest,
+      tasks.reduce((first, task) => Math.min(first, servesAt(task)), Infinity),
+    );
+  }
+  return Math.min(latest, startedAt + LONGEST_MS);
+};
