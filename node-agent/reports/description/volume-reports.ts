@@ -152,9 +152,9 @@ export class VolumeReports {
     const { volumes, used, expect, logger } = this.#options;
     const inUse = used();
     // It may have been removed during the call.
-    for (const { name, owners, hasOptions } of names.flatMap((each) => volumes().get(each) ?? []))
+    for (const { name, owners } of names.flatMap((each) => volumes().get(each) ?? []))
       try {
-        if (!hasOptions && (owners.length > 0 || inUse.has(name))) expect(name);
+        if (owners.length > 0 || inUse.has(name)) expect(name);
       } catch (error) {
         logger.warn("failed to note that a service has a volume", { name, error });
       }

@@ -25,6 +25,7 @@ import {
 import {
   containerWith,
   newSpec,
+  notePlace,
   recordUse,
   type TaskVolumesOptions,
   type VolumeOpener,
@@ -103,9 +104,12 @@ export const followContainers = (options: TaskVolumesOptions, opener: VolumeOpen
     const name = mount.source;
     const container = filesInContainer(task, taskDir, mount);
     if (container === undefined) {
-      // 0.4.0 has recorded neither bind mounts, nor the owners of volumes with options.
+      // 0.4.0 has recorded neither bind mounts, nor the owners and disks of volumes with options.
       if (mount.kind === "bind" && !isVolume(join(dir, name))) opener.recordBind(mount, task);
-      else if (hasOptions(mount.driverOpts)) recordUse(options, name, task);
+      else if (hasOptions(mount.driverOpts)) {
+        notePlace(options, name);
+        recordUse(options, name, task);
+      }
     } else if (holderOf(mount) === undefined) {
       const spec = { ...newSpec(mount, task), driverOpts: {}, container };
       for (const changed of await pointToContainer(dir, name, spec)) onChange(changed);

@@ -156,6 +156,75 @@ describe("the data of a replica", () => {
       await run();
     });
 
+  describe("at a path of the host", () => {
+    const withOptions = (driverOpts) => ({ type: "volume", source: "files", driverOpts });
+    const withBind = (device) => withOptions({ type: "none", o: "bind", device });
+    /** Runs a task to its end. The managers have recorded its volume meanwhile. */
+    const run = async (mount) => {
+      const task = replica("a", [{ ...mount, target: "/data", noCopy: true }]);
+      await start(task).finally(() => tasks.pop());
+      for (const name of volumes.inventory.records.keys()) volumes.inventory.expect(name);
+      await volumes.release(task);
+    };
+    const runWithDisk = (mount) => {
+      execFileSync("mount", ["-t", "tmpfs", "none", disk]);
+      return run(mount).finally(() => execFileSync("umount", [disk]));
+    };
+    let disk: string;
+    beforeEach(() => {
+      disk = join(dir, "disk");
+      mkdirSync(disk);
+    });
+
+    for (const [kind, mountOf] of Object.entries({
+      "a bind mount": (source) => ({ type: "bind", source }),
+      "a volume with the option bind": withBind,
+    }))
+      for (const isLater of [false, true])
+        it(`is missing without its ${isLater ? "later" : "first"} disk, in ${kind}`, async () => {
+          if (isLater) await run(mountOf(disk));
+          await runWithDisk(mountOf(disk));
+          startAgent();
+          const [name] = volumes.inventory.records.keys();
+          expect(await refusal(run(mountOf(disk)))).to.include("are missing");
+          expect((await volumes.list({ size: false }))[0].error).to.include("are missing");
+          await runWithDisk(mountOf(disk));
+          await volumes.forget(name);
+          for (const _task of [1, 2]) await run(mountOf(disk));
+        });
+
+    it("keeps its options when its loss is accepted", async () => {
+      await runWithDisk(withBind(disk));
+      startAgent();
+      await volumes.forget("files");
+      expect((await volumes.list({ size: false }))[0].driverOpts.device).to.equal(disk);
+    });
+
+    it("is recorded for a container that exists already", async () => {
+      await volumes.create({ name: "files", driverOpts: withBind(disk).driverOpts, labels: {} });
+      await volumes.adopt(replica("a", [{ ...withBind(disk), target: "/data" }]), dir);
+      volumes.inventory.expect("files");
+      expect(volumes.inventory.isExpected("files")).to.equal(true);
+    });
+
+    it("is never replaced by the empty folder with which its volume was created", async () => {
+      await volumes.create({ name: "files", driverOpts: {}, labels: {} });
+      write(join(disk, "rows"), "1");
+      for (const _task of [1, 2]) await run(withBind(disk));
+      expect(contents(disk)).to.eql({ rows: "1" });
+    });
+
+    it("no longer needs that path when its volume has another device", async () => {
+      const inMemory = withOptions({ type: "tmpfs", device: "tmpfs" });
+      await run({ ...inMemory, source: "other" });
+      expect(volumes.inventory.isExpected("other")).to.equal(false);
+      await run(withBind(disk));
+      await run(inMemory);
+      rmSync(disk, { recursive: true });
+      await run(inMemory);
+    });
+  });
+
   it("is not written while the node can't record its owner", async () => {
     const disk = join(dir, "volumes");
     execFileSync("mount", ["-t", "tmpfs", "-o", "size=8k", "none", disk]);
@@ -233,17 +302,6 @@ describe("the data of a replica", () => {
       expect(existsSync(join(dir, "srv/db"))).to.equal(false);
       await volumes.forget(nameOf());
       expect(contents(await start(bound("c")))).to.eql({});
-    });
-
-    it("is missing without its disk", async () => {
-      const disk = join(dir, "disk");
-      mkdirSync(disk);
-      execFileSync("mount", ["-t", "tmpfs", "none", disk]);
-      await start(bound("a", disk)).finally(() => {
-        volumes.inventory.expect(nameOf(bound("a", disk)));
-        execFileSync("umount", [disk]);
-      });
-      expect(await refusal(start(bound("b", disk)))).to.include("are missing");
     });
 
     it("is put in its place after a move, but never over other files", async () => {

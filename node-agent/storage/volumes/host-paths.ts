@@ -15,6 +15,7 @@ import { SINGLE_FILE } from "#node-agent/storage/volumes/subpath.ts";
 import { copyIntoVolume, replaceFiles } from "#node-agent/storage/volumes/volume-files.ts";
 import {
   filesPath,
+  hasOptions,
   hasOwnFiles,
   hostPathOf,
   REMOVED,
@@ -23,7 +24,7 @@ import {
   writeSpec,
 } from "#node-agent/storage/volumes/volume-folder.ts";
 import { formerName } from "#proto/model/backup.ts";
-import { isInside, isNetworkType } from "#proto/model/data.ts";
+import { boundPath, isInside, isNetworkType } from "#proto/model/data.ts";
 
 /** Where the host has mounted filesystems of servers. */
 export const networkMounts = (): string[] => mountsOfTypes(isNetworkType);
@@ -50,6 +51,21 @@ export const placeAt = (path: string): Pick<VolumeSpec, "hostPath" | "disk"> => 
 export const hasHostFiles = ({ hostPath, disk }: Partial<VolumeSpec> = {}): boolean =>
   hostPath !== undefined &&
   (isOnServer(hostPath) || (existsSync(hostPath) && (disk === undefined || mountPoints(disk).includes(disk))));
+
+/** Records where the files of a volume are now: a disk may have been mounted there since. Returns whether that has changed. */
+export const recordPlace = (folder: string): boolean => {
+  const spec = readSpec(folder);
+  // With a `hostPath`, the folder's own files would replace those of the host.
+  if (spec === undefined || hasOwnFiles(folder)) return false;
+  const path = hasOptions(spec.driverOpts) ? boundPath(spec.driverOpts) : (spec.hostPath ?? "");
+  // A disk stays on record while it is unmounted, or a server covers it.
+  if (resolve(path) === spec.hostPath && (isOnServer(path) || !hasHostFiles(spec))) return false;
+  const isLocal = path !== "" && !isOnServer(path) && existsSync(path);
+  const { hostPath, disk } = isLocal ? placeAt(path) : {};
+  if (hostPath === spec.hostPath && disk === spec.disk) return false;
+  writeSpec(folder, { ...spec, hostPath, disk });
+  return true;
+};
 
 const isOccupied = async (path: string): Promise<boolean> => {
   const stats = statSync(path, { throwIfNoEntry: false });

@@ -17,6 +17,7 @@ import {
   isVolume,
   lastUse,
   readSpec,
+  type VolumeSpec,
 } from "#node-agent/storage/volumes/volume-folder.ts";
 import { VolumeRecord } from "#proto/gen/types.ts";
 import { isNetworkType } from "#proto/model/data.ts";
@@ -24,7 +25,14 @@ import { lossRemedy } from "#proto/model/lost-data.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
 import { isVolumeName } from "#specs/container/mount-text.ts";
 
-const hasAnyFiles = (folder: string): boolean => hasOwnFiles(folder) || hasHostFiles(readSpec(folder));
+/** Its files are on a server or a device. If that is gone, the mount fails. */
+const isRemote = (spec: VolumeSpec | undefined): boolean => hasOptions(spec?.driverOpts ?? {}) && !spec?.hostPath;
+
+const hasAnyFiles = (folder: string): boolean => {
+  if (hasOwnFiles(folder)) return true;
+  const spec = readSpec(folder);
+  return isRemote(spec) || hasHostFiles(spec);
+};
 
 export class Inventory {
   readonly #dir: string;
@@ -97,6 +105,7 @@ export class Inventory {
   expect(name: string): void {
     if (this.#expected.has(name)) return;
     const folder = join(this.#dir, name);
+    if (this.#records.get(name)?.hasOptions && isRemote(readSpec(folder))) return;
     const mounts = mountPoints(this.#dir);
     if (this.#hasDisk(name, mounts)) {
       this.#onDisks.add(name);

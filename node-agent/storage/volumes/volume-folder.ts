@@ -40,7 +40,7 @@ export type VolumeSpec = {
   readonly createdAt: number;
   /** Missing until a replica writes to the volume. */
   readonly owners?: readonly Owner[];
-  /** Of a bind mount: where its files are, unless the folder has `_data`. */
+  /** Of a bind mount, or a volume with the option `bind`: where its files are, unless the folder has `_data`. */
   readonly hostPath?: string | undefined;
   /** The mount point of the filesystem with `hostPath`. */
   readonly disk?: string | undefined;

@@ -14,7 +14,13 @@ import {
   type DriverOptions,
   mountFilesystem,
 } from "#node-agent/storage/volumes/filesystem.ts";
-import { deliverFiles, isFileOrFolder, isOnServer, placeAt } from "#node-agent/storage/volumes/host-paths.ts";
+import {
+  deliverFiles,
+  isFileOrFolder,
+  isOnServer,
+  placeAt,
+  recordPlace,
+} from "#node-agent/storage/volumes/host-paths.ts";
 import { createFiles, fillIfEmpty, type ImageFolder, isEmpty } from "#node-agent/storage/volumes/image-files.ts";
 import { withOwner } from "#node-agent/storage/volumes/owners.ts";
 import { markPristine, stageRenewal, stagingOf } from "#node-agent/storage/volumes/pristine-volumes.ts";
@@ -102,9 +108,14 @@ export const noteUse = (options: TaskVolumesOptions, name: string, task: Task): 
   }
 };
 
+export const notePlace = ({ dir, onChange }: TaskVolumesOptions, name: string): void => {
+  if (!isMounted(join(dir, name)) && recordPlace(join(dir, name))) onChange(name);
+};
+
 /** A task must not write without the record, or an older copy could later count as the newest. */
 const beginUse = (options: TaskVolumesOptions, name: string, task: Task): void => {
   try {
+    notePlace(options, name);
     (writtenVolumes(task).includes(name) ? recordUse : noteUse)(options, name, task);
   } catch (error) {
     const reason = `failed to record the use of ${name}: ${TswarmError.from(error).message}`;
@@ -287,8 +298,10 @@ export class VolumeOpener {
     } else await createFiles(folder, image, true);
     // Now it also sees the first files of a new disk.
     this.#requireFiles(name);
-    if (existing === undefined) this.#create(name, newSpec(mount, task));
-    else {
+    if (existing === undefined) {
+      this.#create(name, newSpec(mount, task));
+      notePlace(this.#options, name);
+    } else {
       // New options of a service apply to its new tasks and to later mounts without options. In Docker they would have
       // no effect. A volume with files of its own never gets options, so these files can't disappear.
       const hasNewOptions = !hasOwnFiles(folder) && !isDeepStrictEqual(driverOpts, existing.driverOpts);

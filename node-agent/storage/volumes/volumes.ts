@@ -235,9 +235,10 @@ const clearMissing = async (inventory: Inventory, dir: string, name: string): Pr
   if (inventory.refresh(name)?.isMissing === false)
     throw fieldError("conflict", "volume", `the files of ${name} are back`, "Nothing is lost");
   // The next volume must have another identity.
-  const spec = hasOwnFiles(folder) ? attempt(() => readSpec(folder)) : undefined;
-  if (spec === undefined) rmSync(join(folder, SPEC), { force: true });
-  else writeSpec(folder, { ...spec, createdAt: Date.now() });
+  const spec = attempt(() => readSpec(folder));
+  if (spec !== undefined && (hasOwnFiles(folder) || hasOptions(spec.driverOpts)))
+    writeSpec(folder, { ...spec, createdAt: Date.now(), hostPath: undefined, disk: undefined });
+  else rmSync(join(folder, SPEC), { force: true });
   inventory.giveUp(name);
 };
 

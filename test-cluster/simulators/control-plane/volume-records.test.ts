@@ -83,6 +83,10 @@ describe("the records of volumes", () => {
     expect(lostVolumes(c.state).nodesWithUnknownVolumes).to.eql([]);
   });
 
+  it("let the node expect a volume with options, which may stand for a folder of the host", async () => {
+    expect((await agentOf("n1", [{ ...DATA, hasOptions: true }])).expected).to.eql(["data"]);
+  });
+
   it("are incomplete until the agent has sent what the description of its session leaves out", async () => {
     const volumes = new Map(LEFTOVERS.map((each) => [each.name, VolumeRecord.fromPartial(each)]));
     openSession("n1", volumes);
