@@ -4,7 +4,7 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import { MovePhase, RestorePhase, type Task, type TaskSpec } from "#proto/gen/types.ts";
 import { isLive } from "#proto/model/task.ts";
 import { awaitedBy } from "./awaited-copies.ts";
-import { volumesFor } from "./volumes.ts";
+import { neededVolumes } from "./volumes.ts";
 
 /** Whether a task with this spec and these host ports takes something away from others. */
 export const competes = ({ reservations }: TaskSpec, ports: readonly unknown[]): boolean =>
@@ -25,7 +25,7 @@ const keptNodeIds = (tx: ReadTx): string[] => {
   ];
   if (works.length === 0) return [];
   const held = tx.unplacedTasks().filter((task) => isLive(task) && needsRoom(task));
-  const awaited = new Set(held.flatMap((task) => [...volumesFor(tx, task)]));
+  const awaited = new Set(held.flatMap((task) => neededVolumes(tx, task)));
   return works.flatMap(({ volumes, nodeIds }) => (volumes.some((name) => awaited.has(name)) ? nodeIds : []));
 };
 

@@ -19,7 +19,7 @@ import { competes } from "./kept-room.ts";
 import { rivalsOf } from "./rivals.ts";
 import { nodeGroupOf } from "./same-node.ts";
 import { type Allowed, refusalText, requirementsOf, withData, withGroup } from "./schedule.ts";
-import { hasVolumes, MOVE_VOLUME } from "./volumes.ts";
+import { MOVE_VOLUME, needsData } from "./volumes.ts";
 
 /**
  * From the mildest to the worst:
@@ -176,7 +176,7 @@ export const createRoom = (tx: ReadTx, trial?: Plan): Room => {
     };
 
     const group = to === "" ? nodeGroupOf(tx, service.id) : undefined;
-    const isFree = to === "" && group === undefined && !hasVolumes(task);
+    const isFree = to === "" && group === undefined && !needsData(tx, task);
     // This runs for each step of an update. Usually the first node is the answer, however many there are.
     const first = tx.get("node", to || old.nodeId);
     if (first !== undefined && (isFree || to !== "") && kindOn(first) === undefined) return settleOn(first);
@@ -193,7 +193,7 @@ export const createRoom = (tx: ReadTx, trial?: Plan): Room => {
     const reason = (): string => {
       const common = kind === "lasting" ? commonReason([...tx.all("node")], wanted) : undefined;
       const nodes = allowed.nodes.map(({ node }) => candidateFor(node));
-      const needsMove = kind === "lasting" && hasVolumes(task) && allowed.because.length > 0 && nodes.length > 0;
+      const needsMove = kind === "lasting" && needsData(tx, task) && allowed.because.length > 0 && nodes.length > 0;
       return (
         common ??
         `no node can replace ${old.name} (${refusalText({ ...allowed, nodes }, wanted)})${needsMove ? `. ${MOVE_VOLUME}` : ""}`

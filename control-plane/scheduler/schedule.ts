@@ -3,10 +3,12 @@
 
 import type { CodedText } from "#base/coded-text.ts";
 import { homeOf } from "#control-plane/state/keys.ts";
+import { hasVolume } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { FileReference, Network, Node, PortConfig, Task, TaskSpec } from "#proto/gen/types.ts";
 import { TaskState, TaskStatus } from "#proto/gen/types.ts";
-import { volumesOn } from "#proto/model/data.ts";
+import { isBindVolume, volumesOn } from "#proto/model/data.ts";
+import { writesTo } from "#proto/model/nested-paths.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { avoidedBy, isStandalone, isWanted, observed } from "#proto/model/task.ts";
 import { errorFields, taskError } from "#proto/model/task-error.ts";
@@ -34,7 +36,7 @@ import { type NodeGroup, nodeGroupOf, nodesOfGroup } from "./same-node.ts";
 import { spread } from "./spread.ts";
 import { getsUserNamespace } from "./user-namespaces.ts";
 import { nodesForSharing } from "./volume-sharing.ts";
-import { hasVolumes, nodesWithData, volumesFor } from "./volumes.ts";
+import { followsData, neededVolumes, needsData, nodesWithData } from "./volumes.ts";
 
 export type Scope = {
   readonly tasks: Iterable<string>;
@@ -68,12 +70,18 @@ export const schedule = (
   // A primary matters more than the replicas that avoid it. A global service could leave its rivals no node at all.
   const yields = (task: Task): number =>
     task.fixedNodeId !== "" && hasRivals(task) ? 2 : Number(avoidedBy(task.spec).length > 0);
-  waiting.sort((a, b) => Number(b.replacesRunning) - Number(a.replacesRunning) || yields(a) - yields(b));
+  const followers = new Set(waiting.filter((task) => followsData(tx, task)));
+  waiting.sort(
+    (a, b) =>
+      Number(b.replacesRunning) - Number(a.replacesRunning) ||
+      yields(a) - yields(b) ||
+      Number(followers.has(a)) - Number(followers.has(b)),
+  );
   const nodes = known.in(tx, only);
   const services = new Set(waiting.map(({ serviceId }) => serviceId));
   const tied = new Map([...services].map((id) => [id, nodeGroupOf(tx, id)]));
   const isAlone = (task: Task): boolean =>
-    isStandalone(task) || task.fixedNodeId !== "" || task.moveTo !== "" || hasVolumes(task) || hasRivals(task);
+    isStandalone(task) || task.fixedNodeId !== "" || task.moveTo !== "" || needsData(tx, task) || hasRivals(task);
   const groups = Map.groupBy(waiting, (task) =>
     isAlone(task) || tied.get(task.serviceId)
       ? `task/${task.id}`
@@ -129,7 +137,7 @@ const allowedNodes = (tx: Tx, task: Task, nodes: readonly Candidate[]): Allowed 
   if (task.fixedNodeId !== "") return { nodes: nodes.filter(({ node }) => node.id === task.fixedNodeId), because: [] };
   const chosen = task.moveTo === "" ? undefined : nodes.find(({ node }) => node.id === task.moveTo);
   if (chosen !== undefined && task.spec && fitsTask(tx, task)(chosen)) return { nodes: [chosen], because: [] };
-  return hasVolumes(task) ? withData(tx, task, nodes, fitsTask(tx, task)) : { nodes, because: [] };
+  return needsData(tx, task) ? withData(tx, task, nodes, fitsTask(tx, task)) : { nodes, because: [] };
 };
 
 export const withGroup = <C extends Pick<Candidate, "node">>(
@@ -145,13 +153,15 @@ export const withGroup = <C extends Pick<Candidate, "node">>(
 
 /** Leaves out the nodes that moves, restores and backups of the task's volumes have closed. */
 const withFences = (tx: Tx, task: Task, allowed: Allowed): Allowed => {
-  if (!hasVolumes(task)) return allowed;
-  const names = volumesFor(tx, task);
+  if (!needsData(tx, task)) return allowed;
+  const names = new Set(neededVolumes(tx, task));
   const dependsOnNode = task.spec!.container!.mounts.some(({ source }) => source.includes(".Node."));
   const volumesAt = (node: Node): ReadonlySet<string> =>
     dependsOnNode ? new Set(volumesOn({ ...task, expanded: expandedOn(tx, task, node) })) : names;
+  const reaches = (node: Node, name: string): boolean =>
+    volumesAt(node).has(name) || (isBindVolume(name) && hasVolume(tx, node.id, name) && writesTo(task, name));
   return fencesIn(tx).reduce((before, { volumes, text, closes }): Allowed => {
-    const isClosed = (node: Node): boolean => volumes.some((name) => volumesAt(node).has(name)) && closes(node, task);
+    const isClosed = (node: Node): boolean => volumes.some((name) => reaches(node, name)) && closes(node, task);
     const nodes = before.nodes.filter(({ node }) => !isClosed(node));
     return nodes.length === before.nodes.length ? before : { nodes, because: [...before.because, text] };
   }, allowed);
@@ -174,7 +184,7 @@ const withRivals = (tx: Tx, task: Task, all: readonly Candidate[], allowed: Allo
 
 /** A task that is free to choose goes where the services that share volumes with it can join it. */
 const withSharers = (tx: Tx, task: Task, allowed: Allowed): Allowed => {
-  if (!hasVolumes(task) || allowed.because.length > 0 || allowed.nodes.length < 2) return allowed;
+  if (!needsData(tx, task) || allowed.because.length > 0 || allowed.nodes.length < 2) return allowed;
   return { ...allowed, nodes: nodesForSharing(tx, task, allowed.nodes, fitsTask(tx, task)) };
 };
 

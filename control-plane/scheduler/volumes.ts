@@ -32,6 +32,7 @@ import { matchesPlacement } from "#specs/constraint.ts";
 import { sharedVolumes } from "#specs/same-node.ts";
 import { expandText, newBudget } from "#specs/templates.ts";
 import { awaitedBy } from "./awaited-copies.ts";
+import { followedData, followedVolumes } from "./followed-data.ts";
 import { formerNodeOf, lacksServer, mayBeOwnPath, ownVolumeFor, type ServedMount, servedMounts } from "./host-paths.ts";
 import { movesOf, staleNodeOf } from "./moving-volumes.ts";
 import { restoresOf, staleNodesOf } from "./saved-volumes.ts";
@@ -83,8 +84,19 @@ export const isOtherReplica = (owners: readonly VolumeOwner[], task: Task): bool
   return isReplica(task) && slots.length > 0 && !slots.includes(task.slot) && !isShared && !isFull(owners);
 };
 
-/** Such tasks are placed one by one. */
 export const hasVolumes = (task: Task): boolean => dataOf(task).length > 0;
+
+export const followsData = (tx: ReadTx, { serviceId, spec }: Task): boolean =>
+  followedData(tx, serviceId, spec).length > 0;
+
+/** Such tasks are placed one by one. */
+export const needsData = (tx: ReadTx, task: Task): boolean => hasVolumes(task) || followsData(tx, task);
+
+/** The names of a task's own volumes, and of those that it follows. */
+export const neededVolumes = (tx: ReadTx, task: Task): string[] => [
+  ...volumesFor(tx, task),
+  ...followedVolumes(tx, task.serviceId, task.spec),
+];
 
 /** The task may have created its volumes, whether or not its node has reported them. */
 const mayHaveCreated = (task: Task, node: Node): boolean => {
@@ -288,6 +300,11 @@ const ifLeft = (nodes: readonly Candidate[]): string =>
     ? `, which has left the cluster. Once its host has joined again, run tsctl node rm ${nodes[0]!.node.id}`
     : "";
 
+const placementOn = <C extends Candidate>(nodes: readonly C[], volumes: readonly string[]): DataPlacement<C> => ({
+  nodes,
+  text: `the data of volume ${volumes.join(", ")} is on ${namesOf(nodes)}${ifLeft(nodes)}`,
+});
+
 const splitData = (
   nodes: readonly Candidate[],
   holders: ReadonlyMap<string, ReadonlySet<string>>,
@@ -316,12 +333,7 @@ const nodesWithVolumes = <C extends Candidate>(
   const names = new Set(mounts.map(({ source }) => source));
   if (names.size === 0) return undefined;
   const only = (allowed: readonly C[]): DataPlacement<C> | undefined =>
-    allowed.length === 0
-      ? undefined
-      : {
-          nodes: allowed,
-          text: `the data of volume ${[...names].join(", ")} is on ${namesOf(allowed)}${ifLeft(allowed)}`,
-        };
+    allowed.length === 0 ? undefined : placementOn(allowed, [...names]);
   const service = tx.get("service", task.serviceId);
   const sharers = [...tx.all("service")].filter(
     (other) => other.id !== task.serviceId && volumesOfService(other).some((name) => names.has(name)),
@@ -405,6 +417,30 @@ const nodesWithVolumes = <C extends Candidate>(
   return only(newest.filter((holder) => having("same slot").includes(holder))) ?? only(newest);
 };
 
+/** Narrows the nodes of a task's own data to those with the volumes that it follows. A volume that none of them has is skipped. */
+const besideFollowed = <C extends Candidate>(
+  tx: ReadTx,
+  task: Task,
+  nodes: readonly C[],
+  own: DataPlacement<C> | undefined,
+): DataPlacement<C> | undefined => {
+  const mounts = followedData(tx, task.serviceId, task.spec);
+  if (mounts.length === 0) return own;
+  const writers = tasksNear(tx, task, [...new Set(mounts.map(({ service }) => service))]);
+  const holders = holdersOf(tx, new Set(mounts.map(({ source }) => source)), nodes, writers);
+  dropUntied(tx, task, mounts, holders);
+  const places = [
+    ...awaitedBy(tx, task).flatMap(({ volume, nodeId }) =>
+      holders.get(volume)?.has(nodeId) ? { name: volume, ids: new Set([nodeId]) } : [],
+    ),
+    ...[...holders.keys()].sort().map((name) => ({ name, ids: writtenCopies(name, holders.get(name)!, writers) })),
+  ];
+  return places.reduce((before, { name, ids }) => {
+    const left = (before?.nodes ?? nodes).filter(({ node }) => ids.has(node.id));
+    return left.length === 0 || left.length === before?.nodes.length ? before : placementOn(left, [name]);
+  }, own);
+};
+
 /** Like `nodesWithVolumes`, but without the nodes that lack a network filesystem of the task, where it would begin empty. */
 export const nodesWithData = <C extends Candidate>(
   tx: ReadTx,
@@ -418,9 +454,9 @@ export const nodesWithData = <C extends Candidate>(
   const all = mounts.map((mount) => served.find(({ target }) => target === mount.target) ?? mount);
   const placement = nodesWithVolumes(tx, task, all, nodes, (node) => hasServers(node) && fits(node));
   const allowed = placement?.nodes ?? nodes;
-  if (allowed.every(hasServers)) return placement;
+  if (allowed.every(hasServers)) return besideFollowed(tx, task, nodes, placement);
   const paths = served.map(({ hostPath, source }) => hostPath || `volume ${source}`);
   const remedy = `To use a node's own folder instead: tsctl volume create --node NODE ${ownVolumeFor(served[0]!)}`;
   const texts = [placement?.text ?? [], `${paths.join(", ")} must be on a network filesystem`, remedy];
-  return { nodes: allowed.filter(hasServers), text: texts.flat().join(". ") };
+  return besideFollowed(tx, task, nodes, { nodes: allowed.filter(hasServers), text: texts.flat().join(". ") });
 };

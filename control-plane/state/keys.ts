@@ -15,6 +15,8 @@ import {
   type Task,
   TaskState,
 } from "#proto/gen/types.ts";
+import { bindVolumeName } from "#proto/model/data.ts";
+import { bindVolumesOf, pathsDownTo } from "#proto/model/nested-paths.ts";
 import { specName, stackOf } from "#proto/model/object-names.ts";
 import { isRouted, routeKey, routesOf, secretIdsOf } from "#proto/model/route.ts";
 import {
@@ -68,6 +70,9 @@ export const groupKey = {
     `services//host-port/${portKey(protocol, port)}`,
   servicesAvoiding: (name: string): string => `services//avoiding/${nameKey(name)}`,
   servicesByDataName: (name: string): string => `services//data/${name}`,
+  /** The services that write this bind volume, and those that write it or one inside it. */
+  servicesAtPath: (volume: string): string => `services//path/${volume}`,
+  servicesBelowPath: (volume: string): string => `services//below/${volume}`,
   servicesWithPeer: (peer: string): string => `services//peer/${peer}`,
   containersWithPeer: (peer: string): string => `peer/${peer}`,
   stackServices: (stack: string): string => `services//stack/${stack}`,
@@ -275,6 +280,10 @@ const serviceGroups = (service: Service): string[] => {
   for (const vip of service.vips) keys.push(groupKey.networkServices(vip.networkId));
   keys.push(...avoidedBy(service.spec?.task).map(groupKey.servicesAvoiding));
   if (service.data?.name) keys.push(groupKey.servicesByDataName(service.data.name));
+  for (const { source, hostPath } of service.pendingDelete ? [] : bindVolumesOf(service)) {
+    keys.push(groupKey.servicesAtPath(source));
+    keys.push(...pathsDownTo(hostPath).map(bindVolumeName).map(groupKey.servicesBelowPath));
+  }
   keys.push(...peersOf(service.spec?.task).map(groupKey.servicesWithPeer));
   if (service.spec?.backups.length && !service.pendingDelete) keys.push(groupKey.servicesWithBackups);
   if (meshPorts(service).length > 0) keys.push(groupKey.publishedServices);

@@ -1,4 +1,6 @@
 import type { Cluster, Network, Node, PortProtocol, Service, SharedFile, Task } from "#proto/gen/types.ts";
+import { bindVolumeName } from "#proto/model/data.ts";
+import { pathsDownTo } from "#proto/model/nested-paths.ts";
 import { AddressView } from "./address-view.ts";
 import { addressSpace, groupKey, nameOnNode, portKey } from "./keys.ts";
 import type { TableSet } from "./tables.ts";
@@ -62,6 +64,15 @@ export class TableReader implements ReadTx {
 
   servicesAvoiding(name: string): readonly Service[] {
     return this.group<Service>(groupKey.servicesAvoiding(name));
+  }
+
+  servicesAtPath(volume: string): readonly Service[] {
+    return this.group<Service>(groupKey.servicesAtPath(volume));
+  }
+
+  servicesAroundPath(path: string): readonly Service[] {
+    const above = pathsDownTo(path).flatMap((folder) => this.servicesAtPath(bindVolumeName(folder)));
+    return [...new Set([...above, ...this.group<Service>(groupKey.servicesBelowPath(bindVolumeName(path)))])];
   }
 
   servicesByDataName(name: string): readonly Service[] {

@@ -86,6 +86,10 @@ export interface ReadTx {
   servicesAvoiding(name: string): readonly Service[];
   /** Those with `data.name`. The volumes of others have the service's own name. */
   servicesByDataName(name: string): readonly Service[];
+  /** Those that write this volume of a bind mount. Without those that are being removed. */
+  servicesAtPath(volume: string): readonly Service[];
+  /** Those that write this path of a host, one inside it or one above it. */
+  servicesAroundPath(path: string): readonly Service[];
   /** Those whose policy has a rule with exactly this peer. */
   servicesWithPeer(peer: string): readonly Service[];
   containersWithPeer(peer: string): readonly Task[];

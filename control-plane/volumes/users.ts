@@ -3,16 +3,19 @@
 import { shellWord } from "#base/text/shell-word.ts";
 import { runsOnce } from "#control-plane/orchestrator/slot.ts";
 import { isActive } from "#control-plane/scheduler/filters.ts";
+import { followedVolumes, volumesAround, volumesNear } from "#control-plane/scheduler/followed-data.ts";
 import { lacksServer, servedMounts } from "#control-plane/scheduler/host-paths.ts";
 import { createRoom } from "#control-plane/scheduler/replacement.ts";
 import { nodeGroupOf } from "#control-plane/scheduler/same-node.ts";
-import { dataFor, hasVolumes, nodesWithData, volumesFor } from "#control-plane/scheduler/volumes.ts";
+import { dataFor, neededVolumes, needsData, nodesWithData } from "#control-plane/scheduler/volumes.ts";
+import { hasVolume } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { awaitsUpdate } from "#control-plane/volumes/hold.ts";
 import type { Node, Service, Task, VolumeMove } from "#proto/gen/types.ts";
 import { isAutoRemoved } from "#proto/model/container.ts";
 import { keepersOf } from "#proto/model/container-volumes.ts";
-import { volumesOfService, volumesOn } from "#proto/model/data.ts";
+import { isInside, volumesOn } from "#proto/model/data.ts";
+import { bindVolumesOf, writesTo } from "#proto/model/nested-paths.ts";
 import { isReady } from "#proto/model/node.ts";
 import { nodeName, nodeNameOr, objectName } from "#proto/model/object-names.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";
@@ -27,17 +30,28 @@ export const usersOf = (tx: ReadTx, { volumes, fromNodeId }: Omit<Route, "toNode
     .tasksOfNode(fromNodeId)
     .filter((task) => !hasEnded(task) && volumesOn(task).some((name) => volumes.includes(name)));
 
+const followedBy = (tx: ReadTx, { serviceId, spec }: Task): string[] => followedVolumes(tx, serviceId, spec);
+
+/** The tasks of services that should run with the volumes on the source: their users, and those that follow them. */
+export const tenantsOn = (tx: ReadTx, { volumes, fromNodeId }: Omit<Route, "toNodeId">): Task[] =>
+  tx
+    .tasksOfNode(fromNodeId)
+    .filter((task) => !hasEnded(task) && !isStandalone(task))
+    .filter((task) => [...volumesOn(task), ...followedBy(tx, task)].some((name) => volumes.includes(name)));
+
 /** The tasks that wait for a node, for example a drained one, because their data is there. */
 const waitingFor = (tx: ReadTx, nodeId: string): Task[] => {
-  const waiting = tx.unplacedTasks().filter((task) => isLive(task) && !isStandalone(task) && hasVolumes(task));
+  const waiting = tx.unplacedTasks().filter((task) => isLive(task) && !isStandalone(task) && needsData(tx, task));
   const nodes = waiting.length === 0 ? [] : [...tx.all("node")].map((node) => ({ node }));
   return waiting.filter((task) => nodesWithData(tx, task, nodes)?.nodes.some(({ node }) => node.id === nodeId));
 };
 
 /** The tasks of services that should run with the volumes after the move. */
 export const followersOf = (tx: ReadTx, route: Route): Task[] => [
-  ...usersOf(tx, route).filter((task) => isLive(task) && !isStandalone(task)),
-  ...waitingFor(tx, route.fromNodeId).filter((task) => route.volumes.some((name) => volumesFor(tx, task).has(name))),
+  ...tenantsOn(tx, route).filter(isLive),
+  ...waitingFor(tx, route.fromNodeId).filter((task) =>
+    neededVolumes(tx, task).some((name) => route.volumes.includes(name)),
+  ),
 ];
 
 /** Those of the followers that can only start after the move. */
@@ -57,9 +71,12 @@ export const withCompanions = (
   present: Pick<ReadonlySet<string>, "has">,
 ): string[] => {
   const sets = [
-    ...[...tx.all("service")].filter(({ pendingDelete }) => !pendingDelete).map(volumesOfService),
-    ...tx.tasksOfNode(nodeId).filter(isLive).map(volumesOn),
-    ...waitingFor(tx, nodeId).map((task) => [...volumesFor(tx, task)]),
+    ...[...tx.all("service")].filter(({ pendingDelete }) => !pendingDelete).map((service) => volumesNear(tx, service)),
+    ...tx
+      .tasksOfNode(nodeId)
+      .filter(isLive)
+      .map((task) => [...volumesOn(task), ...followedBy(tx, task)]),
+    ...waitingFor(tx, nodeId).map((task) => neededVolumes(tx, task)),
   ];
   const names = new Set([name]);
   // The loop also visits the names that it adds.
@@ -80,6 +97,40 @@ const containerObstacle = (tx: ReadTx, { volumes, fromNodeId }: Route): Obstacle
       remedy: `Remove it: tsctl rm ${hasEnded(kept) ? "" : "--force "}${kept.name}`,
     };
   return keepers[0] && { reason: `container ${keepers[0].name} still uses the volume` };
+};
+
+/** A task that is no user of the volume, and can write to its files on this node by way of another path. */
+export const writerObstacle = (tx: ReadTx, volume: string, nodeId: string): Obstacle | undefined => {
+  const isStranger = (task: Task): boolean =>
+    !hasEnded(task) && writesTo(task, volume) && !volumesOn(task).includes(volume);
+  const task = tx.tasksOfNode(nodeId).find(isStranger);
+  if (task === undefined) return undefined;
+  const reason = `${task.name} can write to the files of ${volume} by its bind mount`;
+  if (!isLive(task) || isAutoRemoved(task) || task.serviceTraits?.isJob) return { reason };
+  if (isStandalone(task)) return { reason, remedy: `Stop it first: tsctl stop ${task.name}` };
+  const { serviceId, serviceName } = task;
+  const command = isGlobal(tx.get("service", serviceId)?.spec)
+    ? `update --constraint-add 'node.id!=${nodeId}' ${serviceName}`
+    : `scale ${serviceName}=0`;
+  return { reason, remedy: `Stop it first: tsctl service ${command}` };
+};
+
+/** Two volumes with files in common can't move together. The one that stayed would tie its service to the original. */
+const nestingObstacle = (tx: ReadTx, volume: string, nodeId: string): Obstacle | undefined => {
+  const own = tx
+    .servicesAtPath(volume)
+    .flatMap(bindVolumesOf)
+    .find(({ source }) => source === volume);
+  const other =
+    own && volumesAround(tx, own.hostPath).find(({ source }) => source !== volume && hasVolume(tx, nodeId, source));
+  if (own === undefined || other === undefined) return undefined;
+  const [inner, outer] = isInside(own.hostPath, other.hostPath) ? [own, other] : [other, own];
+  const stops = tx.servicesAtPath(inner.source).map((service) => `${objectName(service)}=0`);
+  const remove = `tsctl volume rm --force --node ${nodeNameOr(tx.get("node", nodeId), nodeId)} ${inner.source}`;
+  return {
+    reason: `${inner.source} is a part of ${outer.source}`,
+    remedy: `Run tsctl service scale ${stops.join(" ")}, and ${remove}, which deletes no files. Then move ${outer.source}, and scale up again`,
+  };
 };
 
 /** The service must allow both nodes: while its constraints exclude the source, its task there keeps the former ones. */
@@ -150,6 +201,10 @@ export const obstacleOf = (tx: ReadTx, route: Route): Obstacle | undefined => {
   const to = tx.get("node", route.toNodeId)!;
   if (!isActive(to))
     return { reason: `${nodeName(to)} is paused or drained`, remedy: "Choose another node, or make it active" };
-  const all = [containerObstacle(tx, route) ?? [], taskObstacles(tx, route)].flat();
+  const { volumes, fromNodeId } = route;
+  const nested = volumes.flatMap(
+    (name) => nestingObstacle(tx, name, fromNodeId) ?? writerObstacle(tx, name, fromNodeId) ?? [],
+  );
+  const all = [containerObstacle(tx, route) ?? [], nested, taskObstacles(tx, route)].flat();
   return all.find(({ remedy }) => remedy !== undefined) ?? all[0];
 };

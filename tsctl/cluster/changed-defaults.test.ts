@@ -60,6 +60,15 @@ describe("changed defaults", () => {
   for (const [name, service] of Object.entries(unaffected))
     it(`leave out ${name}`, () => expect(listed(service)).to.equal(""));
 
+  it("list a service that reads what another one writes, unless it is global", () => {
+    const readerOf = (name, source, rest = {}) =>
+      serviceOf([{ ...BIND, source, readOnly: true }], { annotations: { name }, ...rest });
+    const global = readerOf("agent", "/srv", { serviceMode: ServiceMode.GLOBAL });
+    const services = [serviceOf([BIND]), readerOf("web", "/srv/db/pages"), readerOf("other", "/srv/db2"), global];
+    const affected = changedDefaults({ cluster: undefined, services }).flatMap((change) => change.affected);
+    expect(affected.map(([name]) => name)).to.eql(["db", "web"]);
+  });
+
   const inStack = { annotations: { name: "db", labels: { [STACK_LABEL]: "shop" } } };
   const affected: Record<string, [Service, RegExp]> = {
     "a writable bind mount": [serviceOf([BIND]), /^\/srv\/db: .*x-same-on-all-nodes: true.*$/],

@@ -3,6 +3,7 @@
 import { naturalOrder } from "#base/text/natural-order.ts";
 import { type ClusterSpec, FailureAction, type Service, UpdateConfig, UpdateOrder } from "#proto/gen/types.ts";
 import { type DataMount, dataOfService, isDataBind, isUnnamed } from "#proto/model/data.ts";
+import { bindsOf, bindVolumesOf, overlaps } from "#proto/model/nested-paths.ts";
 import { objectName, STACK_LABEL } from "#proto/model/object-names.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";
 import { needsOneWriter, undecidedData } from "#specs/replica-data.ts";
@@ -44,6 +45,14 @@ const newlyTied = (service: Service): string[] => {
   const wasMobile = ({ kind, driverOpts }: DataMount): boolean =>
     kind === "bind" || (kind === "named" && Object.keys(driverOpts).length > 0);
   return isGlobal(service.spec) ? [] : dataOfService(service).filter(wasMobile).map(textOf);
+};
+
+const newlyFollowing: Rule["find"] = (inventory) => {
+  const written = inventory.services.flatMap(bindVolumesOf);
+  const isWritten = (path: string): boolean => written.some(({ hostPath }) => overlaps(hostPath, path));
+  const pathsOf = ({ spec }: Service): string[] =>
+    isGlobal(spec) ? [] : bindsOf(spec!.task).flatMap(({ readOnly, source }) => (readOnly ? source : []));
+  return servicesWith((service) => pathsOf(service).filter(isWritten))(inventory);
 };
 
 const stoppingFirst = (service: Service): string[] =>
@@ -101,6 +110,11 @@ const RULES: readonly Rule[] = [
     change: "A replica stays on the node with these files, and waits while that is down or drained",
     keep: "give the mount x-same-on-all-nodes: true, or make a bind mount read-only",
     find: servicesWith(newlyTied),
+  },
+  {
+    change: "A replica that reads these files starts on the node where a service writes them",
+    keep: "give the mount x-same-on-all-nodes: true",
+    find: newlyFollowing,
   },
   {
     change: "The files in an anonymous volume or an image's VOLUME outlive the task, and tie its replica to their node",

@@ -6,18 +6,18 @@ import { stableTaskSpec } from "#control-plane/orchestrator/rollout/stable-revis
 import { avoids } from "#control-plane/scheduler/anti-affinity.ts";
 import { type Candidate, candidateOf } from "#control-plane/scheduler/candidate.ts";
 import { fixedFilters } from "#control-plane/scheduler/filters.ts";
+import { volumesNear } from "#control-plane/scheduler/followed-data.ts";
 import { movesOf } from "#control-plane/scheduler/moving-volumes.ts";
 import { removedSecretOf, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import { nodeGroupOf } from "#control-plane/scheduler/same-node.ts";
 import { type Allowed, refusalText, requirementsOf, withData, withGroup } from "#control-plane/scheduler/schedule.ts";
 import { getsUserNamespace } from "#control-plane/scheduler/user-namespaces.ts";
-import { hasOneCopy, volumesFor } from "#control-plane/scheduler/volumes.ts";
+import { hasOneCopy, hasVolumes, volumesFor } from "#control-plane/scheduler/volumes.ts";
 import { volumeOn } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { RunContainerRequest, type RunInServiceRequest } from "#proto/gen/control.ts";
 import { HealthCheck, MovePhase, type Node, type Service, Task, type TaskSpec } from "#proto/gen/types.ts";
 import { AUTO_REMOVE_LABEL } from "#proto/model/container.ts";
-import { volumesOfService } from "#proto/model/data.ts";
 import { objectName, stackOf } from "#proto/model/object-names.ts";
 import { hasCandidate } from "#proto/model/revision.ts";
 import { isAssigned, isLive } from "#proto/model/task.ts";
@@ -42,7 +42,8 @@ const nodesOfData = (tx: ReadTx, service: Service, replica: Task, all: readonly 
   const data = withData(tx, replica, all, () => false);
   const nodes = data.nodes.filter(({ node }) => !isForeign(tx, node, replica, names));
   if (data.because.length > 0 && (nodes.length > 0 || data.nodes.length === 0)) return { ...data, nodes };
-  if (data.because.length === 0 && replica.slot === 1 && hasOneCopy(service)) return undefined;
+  if (data.because.length === 0 && (!hasVolumes(replica) || (replica.slot === 1 && hasOneCopy(service))))
+    return undefined;
   // Any node may have the volume of another replica.
   throw fieldError(
     "not_found",
@@ -73,7 +74,7 @@ const chooseNode = (tx: ReadTx, service: Service, replica: Task, placed: Task | 
       }
     );
   };
-  const ofData = volumesOfService(service).length > 0 ? withVolumes() : { nodes: all, because: [] };
+  const ofData = volumesNear(tx, service).length > 0 ? withVolumes() : { nodes: all, because: [] };
   const allowed = withGroup(tx, ofData, nodeGroupOf(tx, service.id));
   const wanted = requirementsOf(tx, "", { ...replica.spec!, reservations: undefined }, [], false);
   const fitting = allowed.nodes.filter((node) => fixedFilters.every((filter) => filter.accepts(node, wanted)));

@@ -8,12 +8,14 @@ import { isExclusive } from "#control-plane/orchestrator/needs-patience.ts";
 import { runsOnce } from "#control-plane/orchestrator/slot.ts";
 import { type Candidate, candidateOf, failingNodes, reserve } from "#control-plane/scheduler/candidate.ts";
 import { countingFilters, type Filter, fixedFilters, isActive, type Wanted } from "#control-plane/scheduler/filters.ts";
+import { followedVolumes } from "#control-plane/scheduler/followed-data.ts";
 import { nodeGroupOf } from "#control-plane/scheduler/same-node.ts";
 import { reasons, requirementsOf } from "#control-plane/scheduler/schedule.ts";
 import { isOnMesh } from "#control-plane/state/keys.ts";
+import { hasVolume } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Node, Service, Task } from "#proto/gen/types.ts";
-import { dataOf } from "#proto/model/data.ts";
+import { volumesOn } from "#proto/model/data.ts";
 import { isDrained, isLost, isReady } from "#proto/model/node.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { hasUnfinishedRollout, isGlobal, isJob } from "#proto/model/service.ts";
@@ -129,7 +131,12 @@ export const planEvacuation = (tx: ReadTx, nodeId: string, now: number): Move[] 
 export const planRespread = (tx: ReadTx, returned: readonly Node[], now: number): Move[] => {
   const since = Math.min(...returned.map(({ status }) => status!.absentSince!));
   const mayMove = (task: Task): boolean =>
-    createdAt(task) >= since && isLive(task) && !isRebalanced(task) && !runsOnce(task.spec) && !isExclusive(tx, task);
+    createdAt(task) >= since &&
+    isLive(task) &&
+    !isRebalanced(task) &&
+    !runsOnce(task.spec) &&
+    !isExclusive(tx, task) &&
+    volumesBeside(tx, task).length === 0;
   const serviceIds = new Set([...tx.all("task")].filter(mayMove).map(({ serviceId }) => serviceId));
   if (serviceIds.size === 0) return [];
   const nodes = candidatesOf(tx);
@@ -173,16 +180,22 @@ const whyFixed = (tx: ReadTx, service: Service): string | undefined => {
 /** An update gives all tasks new nodes anyway. Only a node that shuts down can't wait for that. */
 const UPDATING = "the update of the service has not been completed";
 
+/** Its own volumes, and those on its node that it follows. */
+const volumesBeside = (tx: ReadTx, task: Task): string[] => [
+  ...volumesOn(task),
+  ...followedVolumes(tx, task.serviceId, task.spec).filter((name) => hasVolume(tx, task.nodeId, name)),
+];
+
 /** Why this task does not move, although others of its service may. */
-const whyTaskStays = (task: Task): string | undefined => {
+const whyTaskStays = (tx: ReadTx, task: Task): string | undefined => {
   if (isRecovering(task)) return "it is unhealthy";
   if (!isRunning(task)) return "it does not run yet";
   if (runsOnce(task.spec)) return "its restart condition allows no other task";
-  const [volume] = dataOf(task);
-  return volume && `the data of volume ${volume.source} is on this node`;
+  const [volume] = volumesBeside(tx, task);
+  return volume && `the data of volume ${volume} is on this node`;
 };
 
-const canMove = (task: Task): boolean => whyTaskStays(task) === undefined;
+const canMove = (tx: ReadTx, task: Task): boolean => whyTaskStays(tx, task) === undefined;
 
 /** Appends to the list of a key. */
 const append = <T>(lists: Map<string, T[]>, key: string, item: T): void => {
@@ -191,7 +204,12 @@ const append = <T>(lists: Map<string, T[]>, key: string, item: T): void => {
   else list.push(item);
 };
 
-const groupOf = (tx: ReadTx, service: Service, now: number, mayMove = canMove): Group | undefined => {
+const groupOf = (
+  tx: ReadTx,
+  service: Service,
+  now: number,
+  mayMove = (task: Task) => canMove(tx, task),
+): Group | undefined => {
   const spec = service.spec?.task;
   if (spec === undefined || service.pendingDelete || whyFixed(tx, service) !== undefined) return undefined;
   const tasks = tx.tasksOfService(service.id);
@@ -288,7 +306,7 @@ const staysOn = (
     const service = tx.get("service", task.serviceId);
     if (!isLive(task)) continue;
     const reason = service === undefined ? "standalone containers do not move" : whyFixed(tx, service);
-    const why = reason ?? (hasUnfinishedRollout(service!) ? UPDATING : whyTaskStays(task));
+    const why = reason ?? (hasUnfinishedRollout(service!) ? UPDATING : whyTaskStays(tx, task));
     if (why !== undefined) note(service, why, 1);
   }
   for (const group of groups) {

@@ -3,20 +3,19 @@
 import type { Stopped } from "#control-plane/orchestrator/reasons/volume.ts";
 import { runsOnce } from "#control-plane/orchestrator/slot.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
-import { tasksWith } from "#control-plane/volumes/copies.ts";
 import { delayOf, type Hold, holdTasks } from "#control-plane/volumes/hold.ts";
 import { awaitsMove } from "#control-plane/volumes/shared-stop.ts";
 import type { BackupSeries } from "#proto/gen/types.ts";
-import { writtenVolumes } from "#proto/model/data.ts";
+import { writesTo } from "#proto/model/nested-paths.ts";
 import { isJob } from "#proto/model/service.ts";
 import { isLive } from "#proto/model/task.ts";
 
 /** Jobs and standalone containers can't be started again, so their node pauses them instead. */
 export const backupHold = (tx: ReadTx, { volume, nodeId }: BackupSeries): Hold => {
-  const tasks = tasksWith(tx, volume, nodeId).filter((task) => {
+  const tasks = tx.tasksOfNode(nodeId).filter((task) => {
     const service = tx.get("service", task.serviceId);
     if (service === undefined || isJob(service.spec) || runsOnce(task.spec)) return false;
-    return isLive(task) && writtenVolumes(task).includes(volume);
+    return isLive(task) && writesTo(task, volume);
   });
   return { code: "backup", volume, tasks };
 };

@@ -3,7 +3,7 @@
 import { updateConfigOf } from "#control-plane/orchestrator/rollout/status.ts";
 import { awaitCopies } from "#control-plane/scheduler/awaited-copies.ts";
 import { hasAllVolumes, keepsNewCopy, movedVolumesOn } from "#control-plane/scheduler/moving-volumes.ts";
-import { volumesFor } from "#control-plane/scheduler/volumes.ts";
+import { neededVolumes } from "#control-plane/scheduler/volumes.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type Delay, delayOf, type Hold, holdTasks, withWait } from "#control-plane/volumes/hold.ts";
 import { followersOf, obstacleOf, strandedOf, usersOf } from "#control-plane/volumes/users.ts";
@@ -130,7 +130,7 @@ const redirectSlots = (tx: Tx, { slots, volumes }: VolumeMove, nodeId: string): 
     const numbers = new Set(moved.map(({ slot }) => slot));
     const tasks = tx.tasksOfService(id).filter((task) => isLive(task) && numbers.has(task.slot));
     const copies = tasks.flatMap((task) =>
-      [...volumesFor(tx, task)].map((volume) => ({ slot: task.slot, volume, nodeId })),
+      neededVolumes(tx, task).map((volume) => ({ slot: task.slot, volume, nodeId })),
     );
     awaitCopies(
       tx,

@@ -10,6 +10,7 @@ import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { allCopies, type Copy, servicesWith, taskFor, tasksWith } from "#control-plane/volumes/copies.ts";
 import { type Hold, holdTasks } from "#control-plane/volumes/hold.ts";
 import { nextFailure } from "#control-plane/volumes/series.ts";
+import { tenantsOn, writerObstacle } from "#control-plane/volumes/users.ts";
 import { type LostCopy, RestorePhase, type Service, type Task, type VolumeRestore } from "#proto/gen/types.ts";
 import { hasNoBackup, isRestoreOver, isUnfinished } from "#proto/model/backup.ts";
 import { keepersOf } from "#proto/model/container-volumes.ts";
@@ -53,13 +54,16 @@ export const abandoned = (restore: VolumeRestore, reason: string): VolumeRestore
 export const usersOfReplaced = (tx: ReadTx, { volume, replacedNodeIds }: VolumeRestore): Task[] =>
   replacedNodeIds.flatMap((id) => tasksWith(tx, volume, id));
 
+const tenantsOfReplaced = (tx: ReadTx, { volume, replacedNodeIds }: VolumeRestore): Task[] =>
+  replacedNodeIds.flatMap((fromNodeId) => tenantsOn(tx, { volumes: [volume], fromNodeId }));
+
 /** Throws `conflict` if something uses the volume that can't be stopped and started again. */
 export const refuseUsers = (tx: ReadTx, restore: VolumeRestore): void => {
   const { volume, replacedNodeIds } = restore;
   const refuse = (reason: string, remedy: string): never => {
     throw fieldError("conflict", "volume", reason, remedy);
   };
-  for (const task of usersOfReplaced(tx, restore)) {
+  for (const task of [...usersOfReplaced(tx, restore), ...tenantsOfReplaced(tx, restore)]) {
     const node = tx.get("node", task.nodeId)!;
     if (isSilent(node) && !isTakenForDead(node, task.id))
       refuse(
@@ -69,6 +73,10 @@ export const refuseUsers = (tx: ReadTx, restore: VolumeRestore): void => {
     if (isLost(node)) continue;
     if (isStandalone(task) || isJob(tx.get("service", task.serviceId)?.spec))
       refuse(`${task.name} uses ${volume}`, "Stop it, or wait until it has ended");
+  }
+  for (const id of replacedNodeIds.filter((each) => !isLost(tx.get("node", each)))) {
+    const obstacle = writerObstacle(tx, volume, id);
+    if (obstacle !== undefined) refuse(obstacle.reason, obstacle.remedy ?? "Wait until it has ended");
   }
   for (const id of replacedNodeIds.filter((each) => each !== restore.nodeId && restore.nodeId !== "")) {
     const [keeper] = isReady(tx.get("node", id)) ? keepersOf(volume, tx.tasksOfNode(id)) : [];
@@ -80,7 +88,7 @@ export const refuseUsers = (tx: ReadTx, restore: VolumeRestore): void => {
 export const restoreHold = (tx: ReadTx, restore: VolumeRestore): Hold => ({
   code: "restore",
   volume: restore.volume,
-  tasks: [...usersOfReplaced(tx, restore).filter((task) => !isStandalone(task)), ...followersElsewhere(tx, restore)],
+  tasks: [...tenantsOfReplaced(tx, restore), ...followersElsewhere(tx, restore)],
 });
 
 /** Must run alone. The replacements of the tasks wait for the switch. Returns `restore` itself if it is not its turn. */

@@ -322,6 +322,18 @@ describe("the data of a replica", () => {
       expect(await read(kept)).to.eql({ later: "2" });
     });
 
+    for (const [title, mount] of Object.entries({ reads: { readOnly: true }, writes: {} }))
+      it(`is put in its place by a task that only ${title} a part of it, if that starts first`, async () => {
+        arrive(nameOf(), "tv/rows", "1");
+        const source = join(dir, "srv/db/tv");
+        const part = replica("a", [{ type: "bind", source, target: "/data", createSource: true, ...mount }]);
+        expect(contents(await start(part))).to.eql({ rows: "1" });
+        write(join(source, "later"), "2");
+        await start(bound("b"));
+        expect(contents(source)).to.eql({ rows: "1", later: "2" });
+        expect(volumes.inventory.records.size).to.equal(mount.readOnly ? 1 : 2);
+      });
+
     it("may be one file", async () => {
       const [here, there] = [join(dir, "app.db"), join(dir, "srv/app.db")];
       write(here, "1");

@@ -40,8 +40,17 @@ import {
   writeSpec,
 } from "#node-agent/storage/volumes/volume-folder.ts";
 import type { Mount, Task } from "#proto/gen/types.ts";
-import { boundPath, type DataMount, isDataBind, isInMemory, writtenVolumes } from "#proto/model/data.ts";
+import {
+  bindVolumeName,
+  boundPath,
+  type DataMount,
+  isDataBind,
+  isInMemory,
+  writtenVolumes,
+} from "#proto/model/data.ts";
+import { mayShowData, pathsDownTo } from "#proto/model/nested-paths.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
+import { isVolumeName } from "#specs/container/mount-text.ts";
 
 export type TaskVolumesOptions = {
   /** The folder of all volumes. */
@@ -219,17 +228,18 @@ export class VolumeOpener {
 
   /** @param data the mount whose volume has these files, if they may be data */
   async bind(mount: Mount, data: DataMount | undefined, task: Task): Promise<void> {
-    const create = async (): Promise<void> => {
-      if (!(await hasSource(mount))) mkdirSync(mount.source, { recursive: true });
-    };
     if (isDataBind(mount)) await this.#requireServer(mount.source);
-    if (data === undefined) return create();
-    await this.inTurn(data.source, async () => {
-      this.#requireFiles(data.source);
-      await this.#deliver(data.source, data.hostPath);
-      await create();
-      this.recordBind(data, task);
-    });
+    // Its files may be a part of another service's volume, whose task may start later.
+    for (const path of data !== undefined || mayShowData(mount) ? pathsDownTo(mount.source) : []) {
+      const name = bindVolumeName(path);
+      if (!isVolumeName(name)) continue;
+      await this.inTurn(name, async (folder) => {
+        this.#requireFiles(name);
+        if (hasOwnFiles(folder)) await this.#deliver(name, path);
+      });
+    }
+    if (!(await hasSource(mount))) mkdirSync(mount.source, { recursive: true });
+    if (data !== undefined) await this.inTurn(data.source, async () => this.recordBind(data, task));
   }
 
   /** For a container that exists already. */

@@ -27,6 +27,20 @@ describe("a container that a backup has frozen", () => {
     expect(runner.get("a").isHeld).to.equal(false);
   });
 
+  it("may write inside or above the folder of the volume", async () => {
+    const paths = ["/srv", "/srv/media/tv", "/srv/media2"];
+    const tasks = paths.map((source, i) => {
+      const task = fakeTask(`t${i}`);
+      task.spec.container.mounts = [Mount.fromPartial({ type: "bind", source, target: "/data" })];
+      return task;
+    });
+    runner.assign({ ...emptyView, tasks: new Map(tasks.map((task) => [task.id, task])) });
+    await settle();
+    await runner.requests.holdWriters(["bind.srv.media"], 1_000, async () => {
+      expect(tasks.map(({ id }) => Boolean(runner.get(id).isHeld))).to.eql([true, true, false]);
+    });
+  });
+
   it("fails the copy if a user pauses and unpauses it", async () => {
     const thaw = async () => {
       for (const isPaused of [true, false]) await runner.requests.pause("a", isPaused);

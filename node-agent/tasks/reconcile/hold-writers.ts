@@ -3,7 +3,7 @@
 import type { Runtime } from "#node-agent/containers/runtime/runtime.ts";
 import type { Entry } from "#node-agent/tasks/reconcile/entry.ts";
 import { TaskState } from "#proto/gen/types.ts";
-import { writtenVolumes } from "#proto/model/data.ts";
+import { writesTo } from "#proto/model/nested-paths.ts";
 
 /** Returns false if a container may have run during `work`. */
 type HoldWriters = (volumes: readonly string[], limitMs: number, work: () => Promise<void>) => Promise<boolean>;
@@ -16,7 +16,7 @@ export const createHoldWriters =
   (entries: ReadonlyMap<string, Entry>, runtime: Pick<Runtime, "hold">): HoldWriters =>
   async (volumes, limitMs, work) => {
     const writers = (): Entry[] =>
-      [...entries.values()].filter(({ task }) => writtenVolumes(task).some((name) => volumes.includes(name)));
+      [...entries.values()].filter(({ task }) => volumes.some((name) => writesTo(task, name)));
     const running = (): Entry[] => writers().filter(({ container }) => container === "running");
     const summary = (): string =>
       JSON.stringify(running().map(({ task, status, pauses }) => [task.id, status.pid, status.paused, pauses]));

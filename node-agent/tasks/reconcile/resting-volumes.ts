@@ -8,6 +8,7 @@ import { type Entry, shouldRun } from "#node-agent/tasks/reconcile/entry.ts";
 import { isResumable } from "#node-agent/tasks/steps/local-restart.ts";
 import { TaskState, type TaskStatus } from "#proto/gen/types.ts";
 import { writtenVolumes } from "#proto/model/data.ts";
+import { writesTo } from "#proto/model/nested-paths.ts";
 import { isStandalone, isStoppedForBackup, isWithdrawn } from "#proto/model/task.ts";
 
 export type Rest = {
@@ -29,8 +30,7 @@ export const isWithdrawnForBackup = (status: TaskStatus): boolean => isWithdrawn
 export const stopsForBackup = ({ status, exit }: Entry): boolean =>
   isWithdrawnForBackup(status) && !exit?.nodeRestarted;
 
-const writes = ({ task }: Entry, volume: string): boolean =>
-  !isStandalone(task) && writtenVolumes(task).includes(volume);
+const writes = ({ task }: Entry, volume: string): boolean => !isStandalone(task) && writesTo(task, volume);
 
 export type UnreportedVolumes = {
   /** Whether the managers may not know that this node has the volume's files. If so, the next report calls `wake`. */
