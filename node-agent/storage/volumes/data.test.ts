@@ -299,6 +299,7 @@ describe("the data of a replica", () => {
       rmSync(await start(bound("a")), { recursive: true });
       volumes.inventory.expect(nameOf());
       expect(await refusal(start(bound("b")))).to.include("are missing");
+      expect(await refusal(start(bound("inner", join(dir, "srv/db/tv"))))).to.include("are missing");
       expect(existsSync(join(dir, "srv/db"))).to.equal(false);
       await volumes.forget(nameOf());
       expect(contents(await start(bound("c")))).to.eql({});
