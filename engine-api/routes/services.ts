@@ -146,7 +146,7 @@ export const serviceRoutes: readonly Route[] = [
       const cluster = await readCluster(api);
       const sent = serviceFromDocker(body);
       const mustResolve = takeMustResolve(call, sent.task?.container?.image);
-      const updated = updatedService(stored!, body, mustResolve);
+      const updated = updatedService(stored!, body);
       const spec = withTaskDefaults(keepingForms(updated, body), cluster.spec!, stored);
       await requireExternalVolumes(api, body, spec, stored);
       const request = {

@@ -42,7 +42,8 @@ describe("updates of services by Docker's clients", () => {
     for (const image of ["web", "docker.io/library/web:latest"]) {
       const before = { ...stored, task: { ...stored.task, container: { ...container, image } } };
       const body = JSON.parse(JSON.stringify(serviceSpecToDocker({ ...before, replicas: 2 })));
-      body.TaskTemplate.ContainerSpec.Image = "web:latest";
+      const { ContainerSpec } = body.TaskTemplate;
+      ContainerSpec.Image = ContainerSpec.Image.replace("docker.io/library/", "");
       const { replicas, task } = updatedService(before, body);
       expect([replicas, task.container.image, task.container.imageDigest]).to.eql([2, image, "sha256:1"]);
     }

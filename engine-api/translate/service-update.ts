@@ -2,7 +2,7 @@
 // which Docker's API can't express, must not be lost.
 
 import { sameData } from "#base/same-data.ts";
-import { serviceFromDocker, serviceSpecToDocker } from "#engine-api/translate/services.ts";
+import { serviceFromDocker, serviceSpecToDocker, shownImageOf } from "#engine-api/translate/services.ts";
 import type { PortConfig, ServiceSpec } from "#proto/gen/types.ts";
 import { familiarName } from "#proto/model/image.ts";
 import { givenHostIp, givenPort, portDefaults } from "#specs/network/ports.ts";
@@ -50,20 +50,15 @@ const withAddresses = (
   });
 };
 
-/** Clients repeat the name of the image in each update, whatever they change. */
+/** Clients repeat the image that they have read in each update, whatever they change. */
 export const repeatsImage = (stored: ServiceSpec, sent: ServiceSpec): boolean =>
-  familiarName(stored.task!.container!.image) === familiarName(sent.task?.container?.image ?? "");
+  familiarName(shownImageOf(stored.task!.container!)) === familiarName(sent.task?.container?.image ?? "");
 
 /**
  * Reads the body of `POST /services/{id}/update`. Keeps the settings of the service that clients don't see, and its image
- * unless the client sends another name.
- * @param mustResolve the client wants the present image of the name, but has failed to get its digest
+ * unless the client sends another one, or the name without its digest.
  */
-export const updatedService = (
-  stored: ServiceSpec,
-  body: Record<string, unknown>,
-  mustResolve = false,
-): ServiceSpec => {
+export const updatedService = (stored: ServiceSpec, body: Record<string, unknown>): ServiceSpec => {
   const shown = serviceFromDocker(serviceSpecToDocker(stored));
   const wanted = serviceFromDocker(body);
   const spec = merge(shown, wanted, withoutLabelPolicy(stored)) as ServiceSpec;
@@ -72,7 +67,7 @@ export const updatedService = (
   const { image, imageDigest } = stored.task!.container!;
   // A name with a digest pins itself. It may come from a deployment, for which the managers must check their tags.
   const kept = { image, imageDigest: image.includes("@") ? "" : imageDigest };
-  const pinned = repeatsImage(stored, wanted) && !mustResolve ? kept : { imageDigest: "" };
+  const pinned = repeatsImage(stored, wanted) ? kept : { imageDigest: "" };
   const container = { ...spec.task!.container!, ...pinned };
   return { ...spec, ports, task: { ...spec.task!, container } };
 };

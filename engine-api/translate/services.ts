@@ -11,6 +11,7 @@ import { formsToKeep, withWrittenForms } from "#engine-api/translate/written-for
 import { contains } from "#net/model/cidr.ts";
 import type { ServiceView } from "#proto/gen/control.ts";
 import {
+  type ContainerSpec,
   type Network,
   NetworkAttachmentConfig,
   PortConfig,
@@ -113,9 +114,18 @@ export const serviceFromDocker = (body: Record<string, unknown>): ServiceSpec =>
   return ServiceSpec.fromPartial(spec);
 };
 
+/** With its digest, so that a client which asks for the present image by removing it differs from one that repeats what it has read. */
+export const shownImageOf = ({ image, imageDigest }: ContainerSpec): string =>
+  image.includes("@") || imageDigest === "" || imageDigest.includes(image) ? image : `${image}@${imageDigest}`;
+
+const withShownImage = ({ task, ...spec }: ServiceSpec): ServiceSpec => {
+  const container = task?.container && { ...task.container, image: shownImageOf(task.container) };
+  return { ...spec, task: task && { ...task, container } };
+};
+
 /** Describes all that Docker's API can express of a spec, with its defaults. */
 export const serviceSpecToDocker = (stored: ServiceSpec): Record<string, unknown> => {
-  const spec = isJob(stored) ? { ...stored, update: undefined, rollback: undefined } : stored;
+  const spec = withShownImage(isJob(stored) ? { ...stored, update: undefined, rollback: undefined } : stored);
   return settings.write(spec, {
     Name: specName(spec),
     Labels: {},

@@ -77,7 +77,7 @@ export const withComposeKeys = (
     lists.set(MOUNTS, [...(given.get(MOUNTS) ?? []), { item: socket, at: at("use_api_socket") }]);
   }
   const mode = text(at("network_mode"));
-  if (mode !== "") {
+  if (mode !== "" && mode !== "default") {
     const problem = networkModeProblem(mode, at("networks"));
     if (problem !== undefined) addIssue(at("network_mode")!, problem.reason, problem.remedy);
     lists.set(NETWORKS, [{ item: NetworkAttachmentConfig.fromPartial({ target: mode }), at: at("network_mode") }]);

@@ -45,7 +45,9 @@ describe("a key whose loss would change what a service can reach, keep or prove"
     it(`is refused: ${service}${top ?? ""}`, () => expect(() => parse(service, top)).to.throw(error));
 
   it("is accepted if it only names what all containers have", () =>
-    expect(parse("runtime: runc, isolation: default, network_mode: '', pre_start: []").warnings).to.deep.equal([]));
+    expect(parse("runtime: runc, isolation: default, network_mode: default, pre_start: []").warnings).to.deep.equal(
+      [],
+    ));
 });
 
 describe("an empty value", () => {

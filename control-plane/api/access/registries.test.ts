@@ -102,11 +102,20 @@ describe("the image of a registry", () => {
         expect(digest()).to.equal(digestOf("two"));
       });
 
+    it("is the present one for a client that removes the digest", async () => {
+      await cluster.build("m1", "one", { name: APP });
+      await release({ image: APP }, "one");
+      await cluster.build("m1", "two", { name: APP });
+      const { Spec } = (await send("/services/{id}")).body;
+      await update({ Image: Spec.TaskTemplate.ContainerSpec.Image.split("@")[0] });
+      expect(digest()).to.equal(digestOf("two"));
+    });
+
     it("is refused if the registry fails, unless its name stays or the user has turned the lookup off", async () => {
       await release();
       cluster.registry.failure = FAILURES[0];
       expect(await failure(send("/distribution/{name}/json"))).to.equal(FAILURES[0].message);
-      expect(await failure(update({ Env: ["A=1"] }))).to.contain("--resolve-image changed");
+      expect(await failure(update({ Image: image }))).to.contain("--resolve-image changed");
       await update({ Env: ["A=2"] });
       await cluster.build("m1", "loaded", { name: "registry.example/app:2" });
       expect(await failure(update({ Image: "registry.example/app:2" }))).to.contain("or write IMAGE@DIGEST");

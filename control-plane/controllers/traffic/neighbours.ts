@@ -1,9 +1,11 @@
 // A release or a rotation may start a database together with its clients, whose requests then fail for a while. Pure.
 
 import { repositoryOf } from "#control-plane/operations/volumes/removed-services.ts";
+import { findsNoNode } from "#control-plane/orchestrator/classify.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Service, Task } from "#proto/gen/types.ts";
-import { stackOf } from "#proto/model/object-names.ts";
+import { writtenByService } from "#proto/model/data.ts";
+import { objectName, stackOf } from "#proto/model/object-names.ts";
 import { isJob, shownStatusOf, showsRotation } from "#proto/model/service.ts";
 import { isLive, isWorking } from "#proto/model/task.ts";
 
@@ -19,21 +21,23 @@ const servesAt = (task: Task): number => {
   return (task.runningSince ?? 0) + (isProven ? RECONNECT_MS : START_MS);
 };
 
-/**
- * Since or from when all neighbours of a service in a rollout have a replica that serves. They are the other programs of its stack,
- * and those that have the same rotation. One that crashes, or has been down before, does not count.
- */
+/** Any other service may be a worker, and would only delay the verdict. So may one with the same image. */
+const mayNeed = (service: Service, other: Service): boolean => {
+  if (isJob(other.spec) || repositoryOf(other) === repositoryOf(service)) return false;
+  const isDeclared = service.spec!.dependsOn.some((each) => each.service === objectName(other));
+  const isRotated = showsRotation(service) && other.rotation?.secret === service.rotation!.secret;
+  return isDeclared || isRotated || (stackOf(other) === stackOf(service) && writtenByService(other).length > 0);
+};
+
+/** When all services that one in a rollout may need have a replica that serves. One that crashes, or can't start, does not count. */
 export const neighboursServeAt = (state: ReadTx, service: Service): number => {
-  const secret = showsRotation(service) ? service.rotation!.secret : undefined;
-  const isNeighbour = (other: Service): boolean =>
-    (stackOf(other) === stackOf(service) || (secret !== undefined && other.rotation?.secret === secret)) &&
-    !isJob(other.spec) &&
-    repositoryOf(other) !== repositoryOf(service);
   const { startedAt } = shownStatusOf(service)!;
   const isInTrouble = (task: Task): boolean =>
-    task.attempts > 0 || (!isWorking(task) && task.meta!.createdAt < startedAt - START_MS);
+    task.attempts > 0 ||
+    (findsNoNode(task) && !task.replacesRunning) ||
+    (!isWorking(task) && task.meta!.createdAt < startedAt - START_MS);
   let latest = 0;
-  for (const other of Iterator.from(state.all("service")).filter(isNeighbour)) {
+  for (const other of Iterator.from(state.all("service")).filter((each) => mayNeed(service, each))) {
     const tasks = state.tasksOfService(other.id).filter(isLive);
     if (tasks.length === 0 || tasks.some(isInTrouble)) continue;
     latest = Math.max(

@@ -38,7 +38,8 @@ describe("the judgement of a rollout", function () {
       if (t >= 0 && t % 2 === 0) {
         const present = t < DUE_AT ? service : due;
         const question = trial.question(c.state, present, { now: timeAt(t), monotonic: 1_000 * t });
-        const waiting = new Map([[fresh.id, open.filter(({ task }) => task.taskId === fresh.id).length]]);
+        const count = open.filter(({ task }) => task.taskId === fresh.id).length;
+        const waiting = new Map([[fresh.id, { open: count, unanswered: Infinity }]]);
         for (const [i, id] of nodeIds.entries())
           trial.add(id, histories[i].answer(question, timeAt(t), i === 0 ? waiting : new Map()), 1_000 * t);
         const tx = c.state.begin();

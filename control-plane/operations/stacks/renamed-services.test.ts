@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { createFakeCluster, makeSpec, setSpec } from "#control-plane/orchestrator/testing/fake-cluster.ts";
-import { Service } from "#proto/gen/types.ts";
+import { Release, Service } from "#proto/gen/types.ts";
 import { volumesOfService } from "#proto/model/data.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
 import { followRenames, followSingleRename, refuseNewTwin } from "./renamed-services.ts";
@@ -79,11 +79,13 @@ describe("a service of a stack that is created by itself", () => {
 });
 
 describe("an update of a service beside another one that writes a volume", () => {
-  const update = (before, after) => {
+  const update = (before, after, released = []) => {
     const { state, commit } = createFakeCluster(1, 1);
     commit((tx) => setSpec(tx, "s_db", specOf("s_db", [NAMED])));
     commit((tx) => setSpec(tx, "s_pg", before));
     const tx = state.begin();
+    const services = released.map((serviceId) => ({ serviceId, isDeployed: true }));
+    tx.put("release", Release.fromPartial({ id: "r", stack: "s", number: 1, services }));
     const next = { ...tx.get("service", "s_pg"), spec: after };
     tx.put("service", next);
     return [() => followRenames(state, tx, "s", [next]), () => refuseNewTwin(tx, state.get("service", "s_pg"), next)];
@@ -97,6 +99,12 @@ describe("an update of a service beside another one that writes a volume", () =>
       { ...writer, replicas: 0 },
     ])
       for (const check of update(before, writer)) expect(check).to.throw(/s_db.*both .*write to volume s_pgdata/);
+  });
+
+  it("may scale it up again only if the last release has both", () => {
+    const scale = (...released) => update({ ...writer, replicas: 0 }, writer, released)[1];
+    expect(scale("s_db")).to.throw("both would write");
+    scale("s_db", "s_pg")();
   });
 
   it("is accepted if both have written there before, or if it does not run", () => {

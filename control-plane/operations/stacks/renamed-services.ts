@@ -242,10 +242,12 @@ const othersOfStack = (tx: ReadTx, service: Service): Service[] =>
     .servicesOfStack(stackOf(service))
     .filter(({ id, spec, pendingDelete }) => id !== service.id && !isJob(spec) && !pendingDelete);
 
-/** For a service of a stack that is updated by itself. Throws `conflict` if it begins to write the volume of its twin. */
+/** For a service of a stack that is updated by itself. Throws `conflict` if it begins to write the volume of a twin, unless the last release has both. */
 export const refuseNewTwin = (tx: ReadTx, before: Service, next: Service): void => {
   if (stackOf(next) === "") return;
-  for (const other of othersOfStack(tx, next))
+  const released = tx.releasesOf(stackOf(next))[0]?.services ?? [];
+  const isInFile = ({ id }: Service): boolean => released.some((each) => each.serviceId === id && each.isDeployed);
+  for (const other of othersOfStack(tx, next).filter((each) => !(isInFile(each) && isInFile(next))))
     if (joinedVolume(tx, other, before, next) !== undefined) refuseTwin(tx, other, next, true);
 };
 

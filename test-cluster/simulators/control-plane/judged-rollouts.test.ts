@@ -120,7 +120,13 @@ describe("the rollout of a service with a route", function () {
     const deploy = (V, ofDb = V) => {
       const common = { image: IMAGE, secrets: ["key"] };
       const services = {
-        web: { ...common, environment: { V }, "x-ports": ["a.test:80/http"], deploy: { replicas: 3 } },
+        web: {
+          ...common,
+          environment: { V },
+          "x-ports": ["a.test:80/http"],
+          depends_on: ["db"],
+          deploy: { replicas: 3 },
+        },
         db: { ...common, image: "localhost/db:1", environment: { V: ofDb }, restart: "always" },
       };
       return tsctl("stack deploy -c - shop", JSON.stringify({ services, secrets: { key: { external: true } } }));
@@ -149,6 +155,14 @@ describe("the rollout of a service with a route", function () {
     it("passes if the same rotation does", async () => {
       const { code, err } = await tsctl("secret rotate key -", "second");
       expect([code, values()], err).to.eql([0, ["second", "second", "second"]]);
+    });
+
+    it("is not excused by a worker, or by a service that finds no node", async () => {
+      const other = "service create --detach --label com.docker.stack.namespace=shop";
+      await tsctl(`${other} --name worker localhost/db:1`);
+      await tsctl(`${other} --name far --constraint node.id==none --mount src=d,dst=/d localhost/db:1`);
+      const { code } = await tsctl("service update --update-failure-action pause --env-add V=bad shop_web");
+      expect([code, versions().sort()]).to.eql([1, ["a", "a", "bad"]]);
     });
 
     it("fails if its errors outlast that", async () => {

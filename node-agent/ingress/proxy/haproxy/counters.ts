@@ -84,21 +84,21 @@ export class Counters {
   }
 }
 
-/** Streams are open too, but have their status. Requests without one may also have ended. */
+/** An interim answer counts beside the final one, so `unanswered` may be too low. */
 export const readWaiting = async (ask: Ask, pools: Iterable<[number, Pool]>): Promise<WaitingRequests> => {
-  const waiting = new Map<string, number>();
+  const waiting = new Map<string, { open: number; unanswered: number }>();
+  const columns = ["wretr", "wredis", ...COLUMNS];
   for (const [number, { servers }] of pools)
     for (const backend of backendsOf(number).filter((name) => !isPassedThrough(name)))
-      for (const [name, [begun = 0, ...counts]] of await readColumns(ask, backend, "servers", COLUMNS)) {
-        const [id, open] = [servers.get(name)?.task.taskId ?? "", counts.pop()!];
-        waiting.set(
-          id,
-          (waiting.get(id) ?? 0) +
-            Math.min(
-              open,
-              counts.reduce((rest, count) => rest - count, begun),
-            ),
-        );
+      for (const [name, [retried = 0, passedOn = 0, begun = 0, ...counts]] of await readColumns(
+        ask,
+        backend,
+        "servers",
+        columns,
+      )) {
+        const sum = waiting.getOrInsert(servers.get(name)?.task.taskId ?? "", { open: 0, unanswered: 0 });
+        sum.open += counts.pop()!;
+        sum.unanswered += counts.reduce((rest, count) => rest - count, begun - retried - passedOn);
       }
   return waiting;
 };

@@ -50,8 +50,9 @@ class Line implements ServedRequest {
     this.#text = fields.input;
     this.weight = Number(weight);
     this.at = Number(at);
-    // -1 stands for what has not happened.
-    this.status = Math.max(0, Number(status));
+    // -1 stands for what has not happened. But HAProxy may log 400 if a client gives up before its task has answered.
+    const isAbandoned = status === "400" && untilAnswer === "-1" && server !== "<NOSRV>";
+    this.status = isAbandoned ? 0 : Math.max(0, Number(status));
     this.durationMs = Math.max(0, Number(untilAnswer === "-1" ? untilEnd : untilAnswer));
     this.served = directory.routeFor(host!, path!);
     this.task = directory.taskOf(server!);

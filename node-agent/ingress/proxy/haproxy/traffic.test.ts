@@ -1,4 +1,5 @@
 import { expect } from "chai";
+import { RequestHistory } from "#node-agent/ingress/proxy/requests/request-history.ts";
 import { readMap } from "./maps.ts";
 import { certificate, Site, service, until } from "./testing/site.ts";
 
@@ -75,19 +76,29 @@ describe("the traffic at HAProxy", () => {
     expect((await take()).requests.former).to.deep.equal({ total: 1, failed: 1 });
   });
 
-  it("tells how many requests wait for an answer, without streams and abandoned ones", async () => {
-    await site.open({ web: service([2], { scheme: "http" }) });
-    const waiting = async () => [...(await site.proxy.waitingRequests("web")).values()];
-    const curls = [1, 2, 3].map(() => site.run(["curl", "-sm", "20", "--connect-to", "::127.0.0.1:", `${URL}hold`]));
-    const { held } = site;
-    await until(() => held.length === 3);
-    expect(await waiting()).to.eql([3]);
-    held[0].write("a stream");
-    await until(async () => (await waiting())[0] === 2);
-    for (const response of held) response.end();
+  it("tells how many requests wait for an answer, without streams, abandoned ones and interim answers", async () => {
+    const web = service([2], { scheme: "http" });
+    await site.open({ web });
+    const curl = (...flags) => site.run(["curl", "-s", "--connect-to", "::127.0.0.1:", ...flags]);
+    const waiting = async () => {
+      const history = new RequestHistory();
+      for (const request of site.requests) history.add(request);
+      const ofTasks = [{ taskIds: [web.backends[0].taskId], ageMs: 0, periodsMs: [] }];
+      const counted = await site.proxy.waitingRequests("web");
+      return history.answer({ ageMs: 0, periodsMs: [], ofTasks }, Date.now(), counted).ofTasks[0].waiting;
+    };
+    const curls = [1, 2, 3].map(() => curl("-m", "20", `${URL}hold`));
+    await until(() => site.held.length === 3);
+    expect(await waiting()).to.equal(3);
+    for (const response of site.held) response.write("a stream");
+    await until(async () => (await waiting()) === 0);
+    await curl("-m", "1", `${URL}hold`);
+    await until(() => site.requests.length === 1);
+    expect([await waiting(), site.requests[0].status]).to.eql([0, 0]);
+    await curl("-H", "Expect: 100-continue", "-d", "x", URL);
+    expect(await waiting()).to.equal(0);
+    for (const response of site.held) response.end();
     await Promise.all(curls);
-    await site.run(["curl", "-sm", "1", "--connect-to", "::127.0.0.1:", `${URL}hold`]);
-    await until(async () => (await waiting())[0] === 0);
   });
 
   it("counts the refusals of a canary, although another task answers the client", async () => {

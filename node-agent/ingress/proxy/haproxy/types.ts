@@ -75,8 +75,8 @@ export type ServiceCounters = {
   readonly responses: Readonly<Record<string, number>>;
 };
 
-/** By the id of a task: the number of requests to which it has not begun to answer. */
-export type WaitingRequests = ReadonlyMap<string, number>;
+/** By the id of a task: its requests that have not ended, and those that have had no status, whether they have ended or not. */
+export type WaitingRequests = ReadonlyMap<string, { readonly open: number; readonly unanswered: number }>;
 
 export type RunningProxy = {
   /** Resolves when new requests follow the changes. Calls are queued. After a rejection, close and open the proxy. */

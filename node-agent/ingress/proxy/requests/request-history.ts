@@ -9,7 +9,10 @@ const SECONDS = 600;
 const secondAt = (ms: number): number => Math.floor(ms / 1_000);
 
 /** Rings with the same indexes. */
-type Rings = Readonly<Record<"seconds" | "total" | "failed" | "durationMs", Uint32Array>> & { lastSecond: number };
+type Rings = Readonly<Record<"seconds" | "total" | "failed" | "durationMs", Uint32Array>> & {
+  lastSecond: number;
+  allFailed: number;
+};
 
 const newRings = (): Rings => ({
   seconds: new Uint32Array(SECONDS),
@@ -17,6 +20,7 @@ const newRings = (): Rings => ({
   failed: new Uint32Array(SECONDS),
   durationMs: new Uint32Array(SECONDS),
   lastSecond: 0,
+  allFailed: 0,
 });
 
 /** The requests of these tasks in periods that all end with the second `last`. */
@@ -55,7 +59,9 @@ export class RequestHistory {
     rings.lastSecond = second;
     rings.total[index]! += weight;
     rings.durationMs[index] = Math.min(rings.durationMs[index]! + weight * durationMs, 2 ** 32 - 1);
-    if (status === 0 || status >= 500) rings.failed[index]! += weight;
+    const failed = status === 0 || status >= 500 ? weight : 0;
+    rings.failed[index]! += failed;
+    rings.allFailed += failed;
     if (weight > 1) this.#lastSampled = second;
   }
 
@@ -76,10 +82,16 @@ export class RequestHistory {
           periods: sumsOf(tasks, secondAt(end), asked.periodsMs),
           isSample,
           durationMs: tasks.reduce((sum, rings) => sum + durationOf(rings, first, secondAt(end)), 0),
-          waiting: asked.taskIds.reduce((sum, id) => sum + (waiting.get(id) ?? 0), 0),
+          waiting: asked.taskIds.reduce((sum, id) => sum + this.#waitingAt(id, waiting), 0),
         };
       }),
     };
+  }
+
+  /** At least so many wait for a status. Streams are open too, and a request that has ended without one is among the failed. */
+  #waitingAt(id: string, waiting: WaitingRequests): number {
+    const { open = 0, unanswered = 0 } = waiting.get(id) ?? {};
+    return Math.max(0, Math.min(open, unanswered - (this.#tasks.get(id)?.allFailed ?? 0)));
   }
 
   /** Also forgets the tasks whose requests are all too old. */

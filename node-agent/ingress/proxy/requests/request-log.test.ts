@@ -185,7 +185,10 @@ describe("the request log of a node", () => {
     const history = new RequestHistory();
     const add = (seconds, taskId, status, weight = 1) =>
       history.add({ at: now - seconds * 1_000, status, task: { taskId }, weight, durationMs: 2 });
-    const waiting = new Map([["new", 3]]);
+    const waiting = new Map([
+      ["new", { open: 9, unanswered: 4 }],
+      ["old", { open: 0, unanswered: -1 }],
+    ]);
     const ask = (taskIds, ageMs, ms) =>
       history.answer({ ageMs: 0, periodsMs: [], ofTasks: [{ taskIds, ageMs, periodsMs: [ms] }] }, now, waiting)
         .ofTasks[0];
