@@ -59,6 +59,9 @@ const restore = (name, node = "") => {
   step("restore", (tx, now) => stopUsers(tx, c.ctx, now));
 };
 
+const mountServer = (id) =>
+  c.changeNode(id, (node) => ({ ...node, description: { ...node.description, networkMounts: { paths: ["/nfs"] } } }));
+
 const run = (service) =>
   c.run((tx) => runInService(tx, c.ctx, RunInServiceRequest.fromPartial({ service, args: ["ls"] })));
 
@@ -204,18 +207,26 @@ describe("the bind mounts of other services around a written path", () => {
   });
 
   it("follow only to a node with their network filesystem", () => {
-    const mount = (id) =>
-      c.changeNode(id, (node) => ({
-        ...node,
-        description: { ...node.description, networkMounts: { paths: ["/nfs"] } },
-      }));
     const spec = reading("/srv/media");
     spec.task.container.mounts.push({ type: "bind", source: "/nfs/cache", target: "/cache" });
-    mount("n1");
+    mountServer("n1");
     expect(create("first", spec)).to.eql(["n1"]);
-    mount("n2");
+    mountServer("n2");
     expect(create("second", spec)).to.eql(["n2"]);
   });
+
+  for (const [title, spec] of Object.entries({
+    reads: reading("/nfs"),
+    writes: binding("/nfs"),
+    "is pinned to a node": reading("/nfs", {}, on("n1")),
+  }))
+    it(`don't gather the services of a network filesystem around one that ${title}`, () => {
+      update("load", { replicas: 0 });
+      for (const id of ["n1", "n2", "n3"]) mountServer(id);
+      create("backup", spec);
+      const nodes = ["a", "b", "c", "d"].flatMap((name) => create(name, binding(`/nfs/${name}`)));
+      expect(new Set(nodes).size).to.equal(3);
+    });
 
   it("are free again when no service writes the path", () => {
     update("app", reading("/srv/media"));
@@ -227,6 +238,21 @@ describe("the bind mounts of other services around a written path", () => {
     c.create("cms", binding("/srv/site", {}, {}, on("n2")));
     c.settle();
     expect(c.nodesOf("nginx")).to.eql(["n2", "n2", "n2"]);
+  });
+
+  it("meet a writer that waits for another service", () => {
+    c.create("cms", binding("/srv/site", {}, { dependsOn: [{ service: "db" }] }));
+    const nodes = create("nginx", reading("/srv/site", { replicas: 3 }));
+    expect(c.nodesOf("cms")).to.eql([]);
+    create("db", {});
+    expect(nodes).to.eql(Array(3).fill(c.nodesOf("cms")[0]));
+  });
+
+  it("spread if their constraints keep them from the writer", () => {
+    c.create("cms", binding("/srv/site", {}, { dependsOn: [{ service: "db" }] }, on("n2")));
+    const elsewhere = { placement: { constraints: ["node.id!=n2"] } };
+    for (const name of ["site", "media"])
+      expect(create(name, reading(`/srv/${name}`, { replicas: 2 }, elsewhere))).to.have.members(["n1", "n3"]);
   });
 
   it("are joined by a later writer", () => {
