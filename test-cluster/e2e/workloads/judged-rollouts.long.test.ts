@@ -62,6 +62,12 @@ describe("releases that are judged by their requests", function () {
       expect(list(cluster, "node1", "stack", "history", "shop")[0].Status).to.equal("rolled back");
     });
 
+  it("roll one back whose requests hang", async () => {
+    const { code, text } = await deploy("hangs");
+    expect([code, web().spec.task.container.env.RELEASE], text).to.eql([1, "a"]);
+    expect(text).to.match(/rolled back: the new version has not answered \d+ of \d+ requests/);
+  });
+
   it("complete a good one", async () => {
     const { code, text } = await deploy("b");
     expect(code, text).to.equal(0);

@@ -1,5 +1,5 @@
 // Both ends of the tests of canaries.
-//   main.ts serve                    answers on port 8000 with $RELEASE. "closed" refuses connections, and see FAILS_EVERY
+//   main.ts serve                    answers on port 8000 with $RELEASE. "closed" refuses connections, "hangs" is silent, and see FAILS_EVERY
 //   main.ts send URL HOST RATE [N]   sends requests on new connections until SIGTERM, and prints how often it got each answer
 // While the file /backend/broken exists, every release fails all requests.
 import { existsSync } from "node:fs";
@@ -15,7 +15,7 @@ const FAILS_EVERY: Readonly<Record<string, number>> = { broken: 1, errors: 3, fi
 const serve = (release: string): void => {
   let count = 0;
   const fails = (): boolean => existsSync("/backend/broken") || ++count % (FAILS_EVERY[release] ?? Infinity) === 0;
-  createServer((_, response) => response.writeHead(fails() ? 500 : 200).end(release)).listen(
+  createServer((_, response) => release === "hangs" || response.writeHead(fails() ? 500 : 200).end(release)).listen(
     8000,
     release === "closed" ? "127.0.0.1" : "::",
   );
