@@ -138,8 +138,10 @@ describe("a service that takes the place of one with volumes without a name", ()
       c.run((tx) => recordVolumes(tx, "n1", RecordVolumesRequest.fromPartial({ volumes })));
       c.cluster.now += 1_000;
       const renamed = (more) => [specOf("s_pg", { ...settings, mounts, ...more }), specOf("s_web", WEB)];
-      for (const prune of [true, false]) expect(() => deploy(renamed({}), prune)).to.throw(refusal);
-      expect(() => create("s_pg", { ...settings, mounts })).to.throw(refusal);
+      const besideFormer = mounts[0]?.source === "s_dat" ? "add --prune" : refusal;
+      expect(() => deploy(renamed({}), true)).to.throw(refusal);
+      expect(() => deploy(renamed({}), false)).to.throw(besideFormer);
+      expect(() => create("s_pg", { ...settings, mounts })).to.throw(besideFormer);
       remove("s_sql");
       c.settle();
       expect(() => create("s_pg", { ...settings, mounts })).to.throw(refusal);

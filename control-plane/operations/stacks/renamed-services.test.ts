@@ -1,9 +1,10 @@
 import { expect } from "chai";
 import { createFakeCluster, makeSpec, setSpec } from "#control-plane/orchestrator/testing/fake-cluster.ts";
-import { Release, Service } from "#proto/gen/types.ts";
+import { Release, Service, VolumeRecord } from "#proto/gen/types.ts";
 import { volumesOfService } from "#proto/model/data.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
-import { followRenames, followSingleRename, refuseNewTwin } from "./renamed-services.ts";
+import { followRenames, followSingleRename } from "./renamed-services.ts";
+import { refuseNewTwin } from "./second-writers.ts";
 
 const NAMED = { type: "volume", source: "s_pgdata", target: "/data" };
 const KINDS = {
@@ -49,10 +50,18 @@ describe("a deployment that renames a service", () => {
       [],
     ]));
 
-  it("is accepted if it has both, only reads, or mounts the volume elsewhere", () => {
-    expect(() => deploy([NAMED], [specOf("s_pg", [NAMED]), specOf("s_db", [NAMED])])).not.to.throw();
-    for (const change of [{ readOnly: true }, { target: "/backup" }])
-      expect(() => deploy([NAMED], [specOf("s_save", [{ ...NAMED, ...change }], "restic")])).not.to.throw();
+  it("is refused without --prune, whatever its image and its target", () => {
+    for (const [target, image] of [
+      ["/data/", "postgres"],
+      ["/var/lib/pg", "postgres"],
+      ["/db", "valkey"],
+    ])
+      expect(() => deploy([NAMED], [specOf("s_pg", [{ ...NAMED, target }], image)])).to.throw(/both write.*--prune/);
+  });
+
+  it("is accepted if it has both, or only reads", () => {
+    deploy([NAMED], [specOf("s_pg", [NAMED]), specOf("s_db", [NAMED])]);
+    deploy([NAMED], [specOf("s_save", [{ ...NAMED, readOnly: true }], "restic")]);
   });
 });
 
@@ -109,5 +118,29 @@ describe("an update of a service beside another one that writes a volume", () =>
 
   it("is accepted if both have written there before, or if it does not run", () => {
     for (const check of [...update(writer, writer), ...update(specOf("s_pg", []), { ...writer, replicas: 0 })]) check();
+  });
+});
+
+describe("a deployment under another name of the stack", () => {
+  const deployAs = (mounts, { image, labels } = {}) => {
+    const { state, commit } = createFakeCluster(1, 1);
+    commit((tx) => setSpec(tx, "s_db", specOf("s_db", [NAMED])));
+    const owners = [{ service: "s_db", slot: 1 }];
+    commit((tx) => tx.put("volume", VolumeRecord.fromPartial({ id: "n1/v", nodeId: "n1", name: "s_pgdata", owners })));
+    const annotations = { name: "t_db", labels: { [STACK_LABEL]: "t", ...labels } };
+    const next = Service.fromPartial({ id: "t_db", spec: { ...specOf("t_db", mounts, image), annotations } });
+    const tx = state.begin();
+    tx.put("service", next);
+    followRenames(state, tx, "t", [next]);
+  };
+
+  it("is refused if the same program would write the same volumes, until a label confirms it", () => {
+    expect(() => deployAs([NAMED])).to.throw(/both would write to volume s_pgdata.*tswarm.data-of=t_db/);
+    deployAs([NAMED], { labels: { "tswarm.data-of": "t_db" } });
+  });
+
+  it("may share a volume with another program, or beside one of its own", () => {
+    deployAs([NAMED], { image: "restic" });
+    deployAs([NAMED, { ...NAMED, source: "t_config", target: "/config" }]);
   });
 });

@@ -26,8 +26,8 @@ import {
   wantsDataOf,
 } from "#proto/model/data.ts";
 import { objectName, stackOf } from "#proto/model/object-names.ts";
-import { isGlobal, isJob } from "#proto/model/service.ts";
-import { isSharedVolume } from "#specs/same-node.ts";
+import { isJob } from "#proto/model/service.ts";
+import { ADD_PRUNE, refuseNewTwin, refuseNewWriters } from "./second-writers.ts";
 
 /** Docker's client creates the services of a deployment within this time after it has pruned the stack. */
 const SAME_DEPLOYMENT_MS = 60_000;
@@ -77,29 +77,10 @@ const possibleRenames = (tx: ReadTx, left: readonly Service[], added: readonly S
   return pairs.filter(({ former, next, mount }) => !isUnnamed(mount) || !(byName.has(former) || byName.has(next)));
 };
 
-const keepsRunning = ({ spec, pendingDelete }: Service): boolean =>
-  !pendingDelete && (isGlobal(spec) || spec!.replicas > 0);
-
-const filesOf = ({ kind, hostPath, source }: DataMount): string => (kind === "bind" ? hostPath : `volume ${source}`);
-
-const refuseSecondWriter = (former: Service, next: Service, mount: DataMount): never => {
-  const [old, name] = [objectName(former), objectName(next)];
-  const outcome = isUnnamed(mount)
-    ? `${name} would begin without its files in ${mount.target}`
-    : `it and ${name} would both write to ${filesOf(mount)}`;
-  const remedy = "If it was renamed, add --prune. To run both, deploy them together";
-  throw fieldError("conflict", "services", `${old} is not in this release, but stays, so ${outcome}`, remedy);
+const refuseLeftBehind = (former: Service, next: Service, mount: DataMount): never => {
+  const reason = `${objectName(former)} is not in this release, but stays, so ${objectName(next)} would begin without its files in ${mount.target}`;
+  throw fieldError("conflict", "services", reason, ADD_PRUNE);
 };
-
-/** The volume with a name to which both services write, unless it is declared as shared. */
-const writtenByBoth = (tx: ReadTx, one: Service, other: Service): DataMount | undefined => {
-  const mount = keepsRunning(one) && keepsRunning(other) ? commonData(tx, one, other) : undefined;
-  return mount === undefined || isUnnamed(mount) || isSharedVolume(mount) ? undefined : mount;
-};
-
-/** The volume of `other` to which a service begins to write with an update. */
-const joinedVolume = (tx: ReadTx, other: Service, before: Service, next: Service): DataMount | undefined =>
-  isJob(next.spec) || writtenByBoth(tx, other, before) ? undefined : writtenByBoth(tx, other, next);
 
 const refuseAmbiguous = (formers: readonly Service[], nexts: readonly Service[]): never => {
   const [olds, names] = [formers, nexts].map((services) => services.map(objectName).join(" or "));
@@ -171,11 +152,7 @@ export const followRenames = (
     .filter((service) => !service.pendingDelete && !isJob(service.spec) && !names.has(objectName(service)))
     .map(({ id }) => tx.get("service", id)!);
   const added = deployed.filter((service) => before.serviceByName(objectName(service))?.pendingDelete ?? true);
-  for (const next of deployed.filter((service) => !added.includes(service)))
-    for (const former of left) {
-      const mount = joinedVolume(tx, former, before.serviceByName(objectName(next))!, next);
-      if (mount !== undefined) refuseSecondWriter(former, next, mount);
-    }
+  refuseNewWriters(before, tx, deployed);
   const renames = possibleRenames(tx, left, added);
   // A label or an earlier life has given these their volumes already.
   const formerNames = new Set(left.map(dataNameOfService));
@@ -188,7 +165,7 @@ export const followRenames = (
     ({ former, next }) => former.pendingDelete && !isJob(next.spec) && mayPair(former, next),
   );
   for (const { former, next, mount } of renames)
-    if (keepsRunning(former) || (!former.pendingDelete && isUnnamed(mount))) refuseSecondWriter(former, next, mount);
+    if (!former.pendingDelete && isUnnamed(mount)) refuseLeftBehind(former, next, mount);
   for (const { former, next } of carried) {
     const rivals = carried.filter((other) => other.former === former || other.next === next);
     if (rivals.length === 1) {
@@ -215,40 +192,13 @@ export const followRenames = (
   }
 };
 
-/** Throws `conflict` if a service that stays may be the former name of the new one. */
-const refuseTwin = (tx: ReadTx, former: Service, next: Service, isInFile: boolean): void => {
+/** Throws `conflict` if a service of an earlier deployment, which stays, may be the former name of the new one. */
+const refuseTwin = (tx: ReadTx, former: Service, next: Service): void => {
   const mount = commonData(tx, former, next);
-  if (mount === undefined || isSharedVolume(mount)) return;
-  // Different programs often share a volume by its name.
-  const isTwin = wantsDataOf(next.spec, objectName(former)) || programOf(former) === programOf(next);
-  const isHarmful = isUnnamed(mount) ? !isInFile && mayBeRenamed(tx, next) : isTwin && keepsRunning(former);
-  if (!isHarmful) return;
-  const label = `${DATA_OF_LABEL}=${objectName(former)}`;
-  const [outcome, remedy] = isUnnamed(mount)
-    ? [
-        `${objectName(next)} would begin without its files in ${mount.target}`,
-        `, and give it the deploy label ${label}. ${toBeginEmpty(next)}`,
-      ]
-    : [
-        `both would write to ${filesOf(mount)}`,
-        ", or remove the former service. To run both, deploy the stack with tsctl",
-      ];
-  const reason = `${objectName(former)} has the same image, and ${outcome}`;
-  throw fieldError("conflict", "name", reason, `If it was renamed, add --prune${remedy}`);
-};
-
-const othersOfStack = (tx: ReadTx, service: Service): Service[] =>
-  tx
-    .servicesOfStack(stackOf(service))
-    .filter(({ id, spec, pendingDelete }) => id !== service.id && !isJob(spec) && !pendingDelete);
-
-/** For a service of a stack that is updated by itself. Throws `conflict` if it begins to write the volume of a twin, unless the last release has both. */
-export const refuseNewTwin = (tx: ReadTx, before: Service, next: Service): void => {
-  if (stackOf(next) === "") return;
-  const released = tx.releasesOf(stackOf(next))[0]?.services ?? [];
-  const isInFile = ({ id }: Service): boolean => released.some((each) => each.serviceId === id && each.isDeployed);
-  for (const other of othersOfStack(tx, next).filter((each) => !(isInFile(each) && isInFile(next))))
-    if (joinedVolume(tx, other, before, next) !== undefined) refuseTwin(tx, other, next, true);
+  if (mount === undefined || !isUnnamed(mount) || !mayBeRenamed(tx, next)) return;
+  const reason = `${objectName(former)} has the same image, and ${objectName(next)} would begin without its files in ${mount.target}`;
+  const remedy = `If it was renamed, add --prune, and give it the deploy label ${DATA_OF_LABEL}=${objectName(former)}. ${toBeginEmpty(next)}`;
+  throw fieldError("conflict", "name", reason, remedy);
 };
 
 /** Whether a part of the stack is from before this time. Otherwise the whole stack was removed, and any service may return. */
@@ -270,12 +220,17 @@ export const followSingleRename = (
 ): Service => {
   const stack = stackOf(next);
   if (stack === "" || isJob(next.spec)) return next;
-  const others = othersOfStack(tx, next);
-  for (const other of others) refuseTwin(tx, other, next, deployedWith.includes(other.id));
+  refuseNewTwin(tx, undefined, next);
+  const others = tx
+    .servicesOfStack(stack)
+    .filter(
+      ({ id, spec, pendingDelete }) => id !== next.id && !isJob(spec) && !pendingDelete && !deployedWith.includes(id),
+    );
+  for (const other of others) refuseTwin(tx, other, next);
   const isPruned = ({ at }: RemovedService): boolean => now - at <= SAME_DEPLOYMENT_MS && hasLastedSince(tx, stack, at);
   followRemoved(tx, next, (removed) => removed.fingerprint.equals(fingerprintOf(next)) && isPruned(removed));
   const heir = tx.get("service", next.id)!;
-  const twins = others.filter((other) => !deployedWith.includes(other.id) && programOf(other) === programOf(next));
+  const twins = others.filter((other) => programOf(other) === programOf(next));
   const pruned = removedFrom(tx, stack).filter(
     (removed) => removed.repository === repositoryOf(next) && isPruned(removed),
   );

@@ -1,0 +1,81 @@
+// A renamed service or stack leaves the former one running, and two databases on one volume lose writes. But different programs often
+// share a volume, so a service of a stack may begin to write beside another one only if that is evidently meant.
+
+import { fieldError } from "#base/errors.ts";
+import { programOf } from "#control-plane/operations/volumes/removed-services.ts";
+import { volumeKey, volumesBy } from "#control-plane/state/node-volumes.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
+import type { Service } from "#proto/gen/types.ts";
+import { DATA_OF_LABEL, type DataMount, dataOfService, isUnnamed, isWritable, wantsDataOf } from "#proto/model/data.ts";
+import { objectName, stackOf } from "#proto/model/object-names.ts";
+import { isGlobal, isJob } from "#proto/model/service.ts";
+import { isSharedVolume } from "#specs/same-node.ts";
+
+export const ADD_PRUNE = "If it was renamed, add --prune. To run both, deploy them together";
+
+/** The volumes with a name to which a service keeps writing, and which it does not declare as shared. */
+const writtenBy = (service: Service | undefined): DataMount[] => {
+  if (service === undefined || service.pendingDelete || isJob(service.spec)) return [];
+  if (!isGlobal(service.spec) && service.spec!.replicas === 0) return [];
+  const isCommon = (mount: DataMount): boolean => !isUnnamed(mount) && !mount.source.includes(".Service.");
+  return dataOfService(service).filter((mount) => isWritable(mount) && isCommon(mount) && !isSharedVolume(mount));
+};
+
+const writes = (service: Service | undefined, { source }: DataMount): boolean =>
+  writtenBy(service).some((own) => own.source === source);
+
+type Rival = { readonly other: Service; readonly mount: DataMount };
+
+/** The services that write a volume to which `next` begins to write. Those of other stacks are found by the volume's owners. */
+const rivalsOf = (tx: ReadTx, before: Service | undefined, next: Service): Rival[] =>
+  writtenBy(next)
+    .filter((mount) => stackOf(next) !== "" && !writes(before, mount))
+    .flatMap((mount) => {
+      const owners = volumesBy(tx, volumeKey.name(mount.source)).flatMap((volume) => volume.owners);
+      const others = [
+        ...tx.servicesOfStack(stackOf(next)),
+        ...owners.flatMap(({ service }) => tx.serviceByName(service) ?? []),
+      ];
+      return others.filter((other) => other.id !== next.id && writes(other, mount)).map((other) => ({ other, mount }));
+    });
+
+const filesOf = ({ kind, hostPath, source }: DataMount): string => (kind === "bind" ? hostPath : `volume ${source}`);
+
+/** Two instances of a program that have data of their own too may share a folder, such as one with media. */
+const refuseOfOtherStack = ({ other, mount }: Rival, next: Service): void => {
+  const isTwin = programOf(other) === programOf(next) && writtenBy(next).every((own) => writes(other, own));
+  if (!isTwin || wantsDataOf(next.spec, objectName(next))) return;
+  const [old, name] = [objectName(other), objectName(next)];
+  const reason = `${old} runs the same program as ${name}, and both would write to ${filesOf(mount)}`;
+  const remedy = `If the stack was renamed, remove ${old} first. To run both, give ${name} the deploy label ${DATA_OF_LABEL}=${name}`;
+  throw fieldError("conflict", "services", reason, remedy);
+};
+
+/** For the services of a release. Throws `conflict`. @param before the state without the deployment */
+export const refuseNewWriters = (before: ReadTx, tx: ReadTx, deployed: readonly Service[]): void => {
+  const ids = new Set(deployed.map(({ id }) => id));
+  for (const next of deployed)
+    for (const { other, mount } of rivalsOf(tx, before.get("service", next.id), next)) {
+      if (stackOf(other) !== stackOf(next)) refuseOfOtherStack({ other, mount }, next);
+      else if (!ids.has(other.id)) {
+        const reason = `${objectName(other)} is not in this release, but stays, so it and ${objectName(next)} would both write to ${filesOf(mount)}`;
+        throw fieldError("conflict", "services", reason, ADD_PRUNE);
+      }
+    }
+};
+
+/** For a service that is created or updated by itself. Nobody knows its file, so only the same program counts. Throws `conflict`. */
+export const refuseNewTwin = (tx: ReadTx, before: Service | undefined, next: Service): void => {
+  const isReleased = ({ id }: Service): boolean =>
+    tx.releasesOf(stackOf(next))[0]?.services.some((each) => each.serviceId === id && each.isDeployed) ?? false;
+  for (const { other, mount } of rivalsOf(tx, before, next)) {
+    const isTwin = wantsDataOf(next.spec, objectName(other)) || programOf(other) === programOf(next);
+    if (stackOf(other) !== stackOf(next)) refuseOfOtherStack({ other, mount }, next);
+    else if (isTwin && !(isReleased(other) && isReleased(next))) {
+      const reason = `${objectName(other)} has the same image, and both would write to ${filesOf(mount)}`;
+      const remedy =
+        "If it was renamed, add --prune, or remove the former service. To run both, deploy the stack with tsctl";
+      throw fieldError("conflict", "name", reason, remedy);
+    }
+  }
+};
