@@ -35,10 +35,14 @@ type Answer = Readonly<Record<"fresh" | "former" | "before", Tallies | undefined
 
 const accepted = ({ total = 0, failed = 0 }: Partial<Tally> = {}): Tally => ({ total: acceptRate(total), failed });
 
+/** What has happened since a wrong rotation began is no standard, except for a rollback. */
+const troubleSinceOf = (service: Service): number | undefined =>
+  isRollback(shownStatusOf(service)!.state) ? undefined : suspectSinceOf(service);
+
 /** A release or a rotation that has failed a minute ago must not excuse the next one. A rollback only has to beat what it replaces. */
 const formerTasksOf = (tx: ReadTx, service: Service): Task[] => {
   const fresh = new Set(newTasksOf(tx, service));
-  const suspectSince = isRollback(shownStatusOf(service)!.state) ? undefined : suspectSinceOf(service);
+  const suspectSince = troubleSinceOf(service);
   const others = tx
     .tasksOfService(service.id)
     .filter((task) => !fresh.has(task) && task.meta!.createdAt < (suspectSince ?? Infinity));
@@ -98,7 +102,11 @@ export class RolloutTrial {
     const ofTasks = [
       { taskIds: fresh, ageMs: 0, periodsMs: [ageMs, ...LATEST_PERIODS_MS.map((ms) => Math.min(ms, ageMs))] },
       { taskIds: former, ageMs: 0, periodsMs: [ageMs] },
-      { taskIds: former, ageMs: Math.max(0, Math.ceil(now - startedAt)), periodsMs: [...STEPPED_PERIODS_MS] },
+      {
+        taskIds: former,
+        ageMs: Math.max(0, Math.ceil(now - (troubleSinceOf(service) ?? startedAt))),
+        periodsMs: [...STEPPED_PERIODS_MS],
+      },
     ];
     return { serviceId: service.id, ageMs: 0, periodsMs: [], ofTasks };
   }

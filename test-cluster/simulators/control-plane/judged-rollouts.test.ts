@@ -157,6 +157,23 @@ describe("the rollout of a service with a route", function () {
       expect([code, values()], err).to.eql([0, ["second", "second", "second"]]);
     });
 
+    it("is not excused by the errors of a wrong rotation that has restarted it", async () => {
+      await tsctl("service scale shop_web=1");
+      const healthy = statusOf;
+      statusOf = (version, n) => (values()[0].startsWith("wrong") ? 500 : healthy(version, n));
+      await tsctl("secret rotate key -", "second");
+      await pass(10_000);
+      const task = { taskId: tasks()[0].id };
+      await tsctl("secret rotate --detach key -", "wrong");
+      await pass(2_000);
+      // A slow successor would have left these to the former task, while the database was down.
+      for (let i = 0; i < 30; i++)
+        histories[0].add({ at: cluster.time.now, status: 500, weight: 1, durationMs: 1, task });
+      await pass(40_000);
+      expect((await tsctl("secret rotate key -", "wrong2")).code).to.equal(1);
+      expect((await tsctl("service update --env-add V=b shop_web")).code).to.equal(1);
+    });
+
     it("is not excused by a worker, or by a service that finds no node", async () => {
       const other = "service create --detach --label com.docker.stack.namespace=shop";
       await tsctl(`${other} --name worker localhost/db:1`);
@@ -166,7 +183,9 @@ describe("the rollout of a service with a route", function () {
     });
 
     it("fails if its errors outlast that", async () => {
-      expect((await deploy("bad", "b")).code).to.equal(1);
+      const { code, err } = await deploy("bad", "b");
+      expect(code).to.equal(1);
+      expect(err).to.match(/the release stays in shop_db, .* shop_web may fail too.*tsctl stack rollback shop/);
       await pass(30_000);
       expect(versions()).to.eql(["a", "a", "a"]);
     });
