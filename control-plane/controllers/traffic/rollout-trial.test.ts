@@ -162,6 +162,11 @@ describe("the judgement of a rollout", function () {
       expect(simulate(clients).message).to.match(/^the new version has not answered \d+ of \d+ requests/);
   });
 
+  it("passes long polls, although those that clients give up end first", () => {
+    const polls: Client = () => ({ count: 10, errors: 0, seconds: 30 });
+    expect(many(20, () => [polls, steady(1, 1)]).failed).to.equal(0);
+  });
+
   it("waits for a program that answers only after 20 s", () => {
     const late: Client = (t, isNew) => ({ count: 10, errors: 0, seconds: isNew ? Math.max(0.01, 20 - t) : 0.01 });
     expect(simulate([late])).to.include({ hasFailed: false, seconds: 21 });

@@ -152,6 +152,9 @@ const judgeSuccesses = (trial: Trial): Verdict => {
 /** Every verdict holds at any time. */
 export const judgeRollout = (maxErrorsPercent: number, seen: RolloutRequests, servedMs: number): Verdict => {
   const trial = { ...seen, margin: maxErrorsPercent / 100, servedMs };
-  const verdicts = [judgeRate, judgeSuccesses, judgePersistence].map((judge) => judge(trial));
+  // Failures end sooner than slow successes, so a rate is that of all requests that have begun.
+  const { canary, former } = seen.requests;
+  const begun = { ...trial, requests: { former, canary: { ...canary, total: canary.total + seen.waiting } } };
+  const verdicts = [judgeRate(begun), judgeSuccesses(trial), judgePersistence(begun)];
   return verdicts.find(({ kind }) => kind === "bad") ?? verdicts.find(({ kind }) => kind !== "good") ?? GOOD;
 };
