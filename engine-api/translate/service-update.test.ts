@@ -38,12 +38,11 @@ const changed = (change: (shown: Shown) => void): ServiceSpec => {
 const { container } = stored.task!;
 
 describe("updates of services by Docker's clients", () => {
-  it("keep the image in scaling, although the client writes its name in another form", () => {
+  it("keep the image in scaling, although the client gets its name in another form", () => {
     for (const image of ["web", "docker.io/library/web:latest"]) {
       const before = { ...stored, task: { ...stored.task, container: { ...container, image } } };
       const body = JSON.parse(JSON.stringify(serviceSpecToDocker({ ...before, replicas: 2 })));
-      const { ContainerSpec } = body.TaskTemplate;
-      ContainerSpec.Image = ContainerSpec.Image.replace("docker.io/library/", "");
+      expect(body.TaskTemplate.ContainerSpec.Image).to.equal("web:latest@sha256:1");
       const { replicas, task } = updatedService(before, body);
       expect([replicas, task.container.image, task.container.imageDigest]).to.eql([2, image, "sha256:1"]);
     }

@@ -21,6 +21,7 @@ import {
   TaskSpec,
   type UpdateConfig,
 } from "#proto/gen/types.ts";
+import { familiarName } from "#proto/model/image.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { isJob, replicaCounts, shownStatusOf, updateState } from "#proto/model/service.ts";
 import { isDefaultNetwork } from "#specs/container/links.ts";
@@ -116,7 +117,9 @@ export const serviceFromDocker = (body: Record<string, unknown>): ServiceSpec =>
 
 /** With its digest, so that a client which asks for the present image by removing it differs from one that repeats what it has read. */
 export const shownImageOf = ({ image, imageDigest }: ContainerSpec): string =>
-  image.includes("@") || imageDigest === "" || imageDigest.includes(image) ? image : `${image}@${imageDigest}`;
+  image.includes("@") || imageDigest === "" || imageDigest.includes(image)
+    ? image
+    : `${familiarName(image)}@${imageDigest}`;
 
 const withShownImage = ({ task, ...spec }: ServiceSpec): ServiceSpec => {
   const container = task?.container && { ...task.container, image: shownImageOf(task.container) };

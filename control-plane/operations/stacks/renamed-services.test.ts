@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { createFakeCluster, makeSpec, setSpec } from "#control-plane/orchestrator/testing/fake-cluster.ts";
-import { Release, Service, VolumeRecord } from "#proto/gen/types.ts";
+import { Placement, Release, Service, VolumeRecord } from "#proto/gen/types.ts";
 import { volumesOfService } from "#proto/model/data.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
 import { followRenames, followSingleRename } from "./renamed-services.ts";
@@ -122,21 +122,27 @@ describe("an update of a service beside another one that writes a volume", () =>
 });
 
 describe("a deployment under another name of the stack", () => {
-  const deployAs = (mounts, { image, labels } = {}) => {
+  const deployAs = (mounts, { image, labels, constraints = [], isRollback = false } = {}) => {
     const { state, commit } = createFakeCluster(1, 1);
     commit((tx) => setSpec(tx, "s_db", specOf("s_db", [NAMED])));
     const owners = [{ service: "s_db", slot: 1 }];
     commit((tx) => tx.put("volume", VolumeRecord.fromPartial({ id: "n1/v", nodeId: "n1", name: "s_pgdata", owners })));
     const annotations = { name: "t_db", labels: { [STACK_LABEL]: "t", ...labels } };
     const next = Service.fromPartial({ id: "t_db", spec: { ...specOf("t_db", mounts, image), annotations } });
+    next.spec.task.placement = Placement.fromPartial({ constraints });
     const tx = state.begin();
     tx.put("service", next);
-    followRenames(state, tx, "t", [next]);
+    followRenames(state, tx, "t", [next], isRollback);
   };
 
   it("is refused if the same program would write the same volumes, until a label confirms it", () => {
     expect(() => deployAs([NAMED])).to.throw(/both would write to volume s_pgdata.*tswarm.data-of=t_db/);
     deployAs([NAMED], { labels: { "tswarm.data-of": "t_db" } });
+  });
+
+  it("is accepted on another node, and in a rollback, whose specs can't get the label", () => {
+    deployAs([NAMED], { constraints: ["node.id!=n1"] });
+    deployAs([NAMED], { isRollback: true });
   });
 
   it("may share a volume with another program, or beside one of its own", () => {

@@ -152,7 +152,7 @@ export const followRenames = (
     .filter((service) => !service.pendingDelete && !isJob(service.spec) && !names.has(objectName(service)))
     .map(({ id }) => tx.get("service", id)!);
   const added = deployed.filter((service) => before.serviceByName(objectName(service))?.pendingDelete ?? true);
-  refuseNewWriters(before, tx, deployed);
+  refuseNewWriters(before, tx, deployed, isRollback);
   const renames = possibleRenames(tx, left, added);
   // A label or an earlier life has given these their volumes already.
   const formerNames = new Set(left.map(dataNameOfService));

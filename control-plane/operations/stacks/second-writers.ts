@@ -9,6 +9,7 @@ import type { Service } from "#proto/gen/types.ts";
 import { DATA_OF_LABEL, type DataMount, dataOfService, isUnnamed, isWritable, wantsDataOf } from "#proto/model/data.ts";
 import { objectName, stackOf } from "#proto/model/object-names.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";
+import { matchesPlacement } from "#specs/constraint.ts";
 import { isSharedVolume } from "#specs/same-node.ts";
 
 export const ADD_PRUNE = "If it was renamed, add --prune. To run both, deploy them together";
@@ -26,17 +27,18 @@ const writes = (service: Service | undefined, { source }: DataMount): boolean =>
 
 type Rival = { readonly other: Service; readonly mount: DataMount };
 
-/** The services that write a volume to which `next` begins to write. Those of other stacks are found by the volume's owners. */
+/** The services that write a volume to which `next` begins to write, on a node that it may use. Those of other stacks are found by the volume's owners. */
 const rivalsOf = (tx: ReadTx, before: Service | undefined, next: Service): Rival[] =>
   writtenBy(next)
     .filter((mount) => stackOf(next) !== "" && !writes(before, mount))
     .flatMap((mount) => {
-      const owners = volumesBy(tx, volumeKey.name(mount.source)).flatMap((volume) => volume.owners);
-      const others = [
-        ...tx.servicesOfStack(stackOf(next)),
-        ...owners.flatMap(({ service }) => tx.serviceByName(service) ?? []),
-      ];
-      return others.filter((other) => other.id !== next.id && writes(other, mount)).map((other) => ({ other, mount }));
+      const copies = volumesBy(tx, volumeKey.name(mount.source));
+      const near = copies.filter(({ nodeId }) => matchesPlacement(tx.get("node", nodeId)!, next.spec!.task!.placement));
+      if (copies.length > 0 && near.length === 0) return [];
+      const owners = near.flatMap(({ owners }) => owners.flatMap(({ service }) => tx.serviceByName(service) ?? []));
+      return [...tx.servicesOfStack(stackOf(next)), ...owners]
+        .filter((other) => other.id !== next.id && writes(other, mount))
+        .map((other) => ({ other, mount }));
     });
 
 const filesOf = ({ kind, hostPath, source }: DataMount): string => (kind === "bind" ? hostPath : `volume ${source}`);
@@ -51,13 +53,23 @@ const refuseOfOtherStack = ({ other, mount }: Rival, next: Service): void => {
   throw fieldError("conflict", "services", reason, remedy);
 };
 
-/** For the services of a release. Throws `conflict`. @param before the state without the deployment */
-export const refuseNewWriters = (before: ReadTx, tx: ReadTx, deployed: readonly Service[]): void => {
+/**
+ * For the services of a release. Throws `conflict`.
+ * @param before the state without the deployment
+ * @param isRollback its specs are fixed, so they can't confirm anything
+ */
+export const refuseNewWriters = (
+  before: ReadTx,
+  tx: ReadTx,
+  deployed: readonly Service[],
+  isRollback: boolean,
+): void => {
   const ids = new Set(deployed.map(({ id }) => id));
   for (const next of deployed)
     for (const { other, mount } of rivalsOf(tx, before.get("service", next.id), next)) {
-      if (stackOf(other) !== stackOf(next)) refuseOfOtherStack({ other, mount }, next);
-      else if (!ids.has(other.id)) {
+      if (stackOf(other) !== stackOf(next)) {
+        if (!isRollback) refuseOfOtherStack({ other, mount }, next);
+      } else if (!ids.has(other.id)) {
         const reason = `${objectName(other)} is not in this release, but stays, so it and ${objectName(next)} would both write to ${filesOf(mount)}`;
         throw fieldError("conflict", "services", reason, ADD_PRUNE);
       }
