@@ -9,6 +9,7 @@ import { refuseNewTwin } from "./second-writers.ts";
 const NAMED = { type: "volume", source: "s_pgdata", target: "/data" };
 const KINDS = {
   "a named volume": [NAMED],
+  "a volume that its replicas share": [{ ...NAMED, labels: { "tswarm.same-node": "true" } }],
   "a bind mount": [{ type: "bind", source: "/srv/pg", target: "/data" }],
   "an anonymous volume": [{ type: "volume", target: "/data" }],
   "a volume of its image": [],

@@ -14,12 +14,12 @@ import { isSharedVolume } from "#specs/same-node.ts";
 
 export const ADD_PRUNE = "If it was renamed, add --prune. To run both, deploy them together";
 
-/** The volumes with a name to which a service keeps writing, and which it does not declare as shared. */
+/** The volumes with a name to which a service keeps writing. */
 const writtenBy = (service: Service | undefined): DataMount[] => {
   if (service === undefined || service.pendingDelete || isJob(service.spec)) return [];
   if (!isGlobal(service.spec) && service.spec!.replicas === 0) return [];
   const isCommon = (mount: DataMount): boolean => !isUnnamed(mount) && !mount.source.includes(".Service.");
-  return dataOfService(service).filter((mount) => isWritable(mount) && isCommon(mount) && !isSharedVolume(mount));
+  return dataOfService(service).filter((mount) => isWritable(mount) && isCommon(mount));
 };
 
 const writes = (service: Service | undefined, { source }: DataMount): boolean =>
@@ -46,7 +46,7 @@ const filesOf = ({ kind, hostPath, source }: DataMount): string => (kind === "bi
 /** Two instances of a program that have data of their own too may share a folder, such as one with media. */
 const refuseOfOtherStack = ({ other, mount }: Rival, next: Service): void => {
   const isTwin = programOf(other) === programOf(next) && writtenBy(next).every((own) => writes(other, own));
-  if (!isTwin || wantsDataOf(next.spec, objectName(next))) return;
+  if (!isTwin || isSharedVolume(mount) || wantsDataOf(next.spec, objectName(next))) return;
   const [old, name] = [objectName(other), objectName(next)];
   const reason = `${old} runs the same program as ${name}, and both would write to ${filesOf(mount)}`;
   const remedy = `If the stack was renamed, remove ${old} first. To run both, give ${name} the deploy label ${DATA_OF_LABEL}=${name}`;
@@ -83,7 +83,7 @@ export const refuseNewTwin = (tx: ReadTx, before: Service | undefined, next: Ser
   for (const { other, mount } of rivalsOf(tx, before, next)) {
     const isTwin = wantsDataOf(next.spec, objectName(other)) || programOf(other) === programOf(next);
     if (stackOf(other) !== stackOf(next)) refuseOfOtherStack({ other, mount }, next);
-    else if (isTwin && !(isReleased(other) && isReleased(next))) {
+    else if (isTwin && !isSharedVolume(mount) && !(isReleased(other) && isReleased(next))) {
       const reason = `${objectName(other)} has the same image, and both would write to ${filesOf(mount)}`;
       const remedy =
         "If it was renamed, add --prune, or remove the former service. To run both, deploy the stack with tsctl";

@@ -57,8 +57,8 @@ export const CARELESS_MUTANTS: readonly CarelessMutant[] = [
   {
     name: "a renamed service runs beside the former one",
     file: RENAMES,
-    from: "if (keepsRunning(former) ||",
-    to: "if (false ||",
+    from: "refuseNewWriters(before, tx, deployed, isRollback);",
+    to: "",
     seed: 6,
     rule: "alone",
   },
