@@ -123,13 +123,14 @@ describe("an update of a service beside another one that writes a volume", () =>
 });
 
 describe("a deployment under another name of the stack", () => {
-  const deployAs = (mounts, { image, labels, constraints = [], isRollback = false } = {}) => {
+  const deployAs = (mounts, { image, env = {}, labels, constraints = [], isRollback = false } = {}) => {
     const { state, commit } = createFakeCluster(1, 1);
     commit((tx) => setSpec(tx, "s_db", specOf("s_db", [NAMED])));
     const owners = [{ service: "s_db", slot: 1 }];
     commit((tx) => tx.put("volume", VolumeRecord.fromPartial({ id: "n1/v", nodeId: "n1", name: "s_pgdata", owners })));
     const annotations = { name: "t_db", labels: { [STACK_LABEL]: "t", ...labels } };
     const next = Service.fromPartial({ id: "t_db", spec: { ...specOf("t_db", mounts, image), annotations } });
+    next.spec.task.container.env = env;
     next.spec.task.placement = Placement.fromPartial({ constraints });
     const tx = state.begin();
     tx.put("service", next);
@@ -137,8 +138,8 @@ describe("a deployment under another name of the stack", () => {
   };
 
   it("is refused if the same program would write the same volumes, until a label confirms it", () => {
-    expect(() => deployAs([NAMED])).to.throw(/both would write to volume s_pgdata.*tswarm.data-of=t_db/);
-    deployAs([NAMED], { labels: { "tswarm.data-of": "t_db" } });
+    expect(() => deployAs([NAMED])).to.throw(/both would write to volume s_pgdata.*tswarm.data-of=db\b/);
+    deployAs([NAMED], { labels: { "tswarm.data-of": "db" } });
   });
 
   it("is accepted on another node, and in a rollback, whose specs can't get the label", () => {
@@ -146,8 +147,10 @@ describe("a deployment under another name of the stack", () => {
     deployAs([NAMED], { isRollback: true });
   });
 
-  it("may share a volume with another program, or beside one of its own", () => {
-    deployAs([NAMED], { image: "restic" });
-    deployAs([NAMED, { ...NAMED, source: "t_config", target: "/config" }]);
+  it("is refused also beside a volume of its own, and with other variables or another version", () => {
+    expect(() => deployAs([NAMED, { ...NAMED, source: "t_dumps", target: "/dumps" }])).to.throw("both would write");
+    expect(() => deployAs([NAMED], { image: "postgres:17", env: { TZ: "UTC" } })).to.throw("both would write");
   });
+
+  it("may share a volume with another program", () => deployAs([NAMED], { image: "restic" }));
 });

@@ -2,7 +2,8 @@
 // share a volume, so a service of a stack may begin to write beside another one only if that is evidently meant.
 
 import { fieldError } from "#base/errors.ts";
-import { programOf } from "#control-plane/operations/volumes/removed-services.ts";
+import { sameData } from "#base/same-data.ts";
+import { programOf, repositoryOf } from "#control-plane/operations/volumes/removed-services.ts";
 import { volumeKey, volumesBy } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Service } from "#proto/gen/types.ts";
@@ -43,13 +44,18 @@ const rivalsOf = (tx: ReadTx, before: Service | undefined, next: Service): Rival
 
 const filesOf = ({ kind, hostPath, source }: DataMount): string => (kind === "bind" ? hostPath : `volume ${source}`);
 
-/** Two instances of a program that have data of their own too may share a folder, such as one with media. */
+const commandOf = (service: Service): unknown => {
+  const { command, args } = service.spec!.task!.container!;
+  return [repositoryOf(service), command, args];
+};
+
+/** The label has no prefix, so that one file serves all previews. */
 const refuseOfOtherStack = ({ other, mount }: Rival, next: Service): void => {
-  const isTwin = programOf(other) === programOf(next) && writtenBy(next).every((own) => writes(other, own));
-  if (!isTwin || isSharedVolume(mount) || wantsDataOf(next.spec, objectName(next))) return;
   const [old, name] = [objectName(other), objectName(next)];
+  if (!sameData(commandOf(other), commandOf(next)) || isSharedVolume(mount) || wantsDataOf(next.spec, name)) return;
   const reason = `${old} runs the same program as ${name}, and both would write to ${filesOf(mount)}`;
-  const remedy = `If the stack was renamed, remove ${old} first. To run both, give ${name} the deploy label ${DATA_OF_LABEL}=${name}`;
+  const label = `${DATA_OF_LABEL}=${name.replace(`${stackOf(next)}_`, "")}`;
+  const remedy = `If the stack was renamed, remove ${old} first. To run both, give ${name} the deploy label ${label}`;
   throw fieldError("conflict", "services", reason, remedy);
 };
 

@@ -396,7 +396,10 @@ describe("the remedy", () => {
 
     it("separates or shares the volumes of two stacks", async () => {
       const file = (key, volume) =>
-        JSON.stringify({ services: { s: { image: IMAGE, volumes: [`${key}:/d`] } }, volumes: { [key]: volume } });
+        JSON.stringify({
+          services: { s: { image: IMAGE, command: [key], volumes: [`${key}:/d`] } },
+          volumes: { [key]: volume },
+        });
       const sources = () => cluster.running("a_b_s").map(({ spec }) => spec.container.mounts[0].source);
       await tsctl("stack deploy -c - a", file("b_data", {}));
       const text = await refused("stack deploy -c - a_b", "another name", file("data", {}));
