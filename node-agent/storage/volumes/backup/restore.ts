@@ -10,6 +10,7 @@ import { removeFolders } from "#base/linux/remove-folders.ts";
 import { restoreSnapshot } from "#base/linux/restic.ts";
 import { readTextIfExists, syncFolder, writeFileDurably } from "#base/node/files.ts";
 import { refuseMounts } from "#node-agent/storage/volumes/filesystem.ts";
+import { refuseOccupied } from "#node-agent/storage/volumes/host-paths.ts";
 import type { ClaimRoom, Progress } from "#node-agent/storage/volumes/room.ts";
 import {
   checkVolumeName,
@@ -21,6 +22,7 @@ import {
   writeSpec,
 } from "#node-agent/storage/volumes/volume-folder.ts";
 import type { AgentRestoreRequest } from "#proto/gen/dispatcher.ts";
+import { bindVolumeName } from "#proto/model/data.ts";
 
 export type RestoreOptions = {
   /** The folder of all volumes. */
@@ -39,16 +41,18 @@ export type Restoring = Progress & {
 const isResultOf = (folder: string, { restoreId }: AgentRestoreRequest): boolean =>
   attempt(() => readTextIfExists(join(folder, RESTORE_RECORD))) === restoreId;
 
-const download = async (request: AgentRestoreRequest, incoming: string, signal: AbortSignal): Promise<void> => {
+/** Returns the path of the host at which the snapshot was made, or "". */
+const download = async (request: AgentRestoreRequest, incoming: string, signal: AbortSignal): Promise<string> => {
   const { repository, snapshot, restoreId } = request;
   await restoreSnapshot(repository!, snapshot, incoming, signal);
   if (!hasOwnFiles(incoming)) throw new TswarmError("invalid", `snapshot ${snapshot} has no volume`);
-  const { labels, createdAt } = readSpec(incoming)!;
+  const { labels, createdAt, hostPath = "" } = readSpec(incoming)!;
   const owners = request.owners.map(({ service, slot }) => ({ service, slot }));
   writeSpec(incoming, { driverOpts: {}, labels, createdAt, owners });
   writeFileDurably(join(incoming, RESTORE_RECORD), restoreId);
   chmodSync(incoming, 0o755);
   await syncFilesystem(incoming);
+  return hostPath;
 };
 
 const setAside = async ({ dir, untilUnused, onChange }: RestoreOptions, volume: string, keptAs: string) => {
@@ -80,7 +84,10 @@ export const restoreVolume = async (
     cleanup.defer(async () => void (existsSync(incoming) && (await removeFolders(incoming))));
     const remedy = "Free some space, or choose another node with --node";
     using _ = await options.claimRoom(request.bytes, remedy, { signal, onStep });
-    await download(request, incoming, signal);
+    const hostPath = await download(request, incoming, signal);
+    // The next task would refuse it too, but by then the former ones have stopped.
+    if (hostPath !== "" && bindVolumeName(hostPath) === volume && !isVolume(folder))
+      await refuseOccupied(volume, hostPath, "Rename that path on the node, or choose another one with --node");
   }
   await untilAllowed();
   await untilUnused(volume);
