@@ -128,7 +128,7 @@ describe("the only replica behind a route", function () {
     docker("service", "update", "--detach", "--no-resolve-image", "--label-add=a=b", "s_plain");
     expect(docker("service", "inspect", "--format={{.Spec.UpdateConfig.Order}}", "s_plain")).to.contain("start-first");
     const stored = run("curl", ["-s", "--unix-socket", dockerSocket(), "http://localhost/services/s_plain"]);
-    expect(JSON.parse(stored).Spec.UpdateConfig).to.include({ Order: "", FailureAction: "" });
+    expect(JSON.parse(stored).Spec.UpdateConfig).to.include({ Order: "" }).and.not.have.property("FailureAction");
     at("service", "scale", "s_data=0", "s_both=0");
     const from = nodeOf("s_plain");
     await underLoad(["plain"], () => {
