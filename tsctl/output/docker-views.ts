@@ -8,7 +8,7 @@ import { serviceToDocker } from "#engine-api/translate/services.ts";
 import { taskToDocker } from "#engine-api/translate/tasks.ts";
 import type { NetworkView, NodeView } from "#proto/gen/control.ts";
 import type { InfoResponse } from "#proto/gen/node.ts";
-import { Cluster, type Network, type Service, type Task } from "#proto/gen/types.ts";
+import { Cluster, type Network, type Service, type ServiceSpec, type Task } from "#proto/gen/types.ts";
 import type { Cli } from "#tsctl/cli.ts";
 
 export { fileToDocker } from "#engine-api/translate/files.ts";
@@ -30,9 +30,18 @@ export const taskView = (task: Task, networks: ReadonlyMap<string, Network>): ob
   return { ...taskToDocker(task, networks), ...parts, NetworkSettings: { ...NetworkSettings, ...first } };
 };
 
+/** Templates get the image as it was written. Only clients that send a service back need its digest there. */
+const withWrittenImage = (spec: ServiceSpec | undefined): ServiceSpec | undefined =>
+  spec?.task?.container
+    ? { ...spec, task: { ...spec.task, container: { ...spec.task.container, imageDigest: "" } } }
+    : spec;
+
 export const serviceViews = async (cli: Cli, services: readonly Service[]): Promise<object[]> => {
   const networks = await readNetworks(cli);
-  return services.map((service) => serviceToDocker(service, networks, true));
+  return services.map((service) => {
+    const [spec, previousSpec] = [service.spec, service.previousSpec].map(withWrittenImage);
+    return serviceToDocker({ ...service, spec, previousSpec }, networks, true);
+  });
 };
 
 /** Without the certificate of the cluster, which would need another call. */
