@@ -18,4 +18,6 @@ export const INTENDED: readonly RegExp[] = [
   /message: (?:logger: no log driver|invalid name: |data: it is empty)/,
   // Earlier versions of tswarm accept a hostname here, so it only causes a warning.
   /"UTSMode":"host"/,
+  // The managers pin every image. A client must see the digest in order to ask for the present image by removing it.
+  /^GET \/services\/app.* => body\.Spec\.TaskTemplate\.ContainerSpec\.Image: (\S+)@sha256:ID, not \1$/,
 ];
