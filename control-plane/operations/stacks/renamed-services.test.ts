@@ -67,13 +67,13 @@ describe("a deployment that renames a service", () => {
 });
 
 describe("a service of a stack that is created by itself", () => {
-  const create = (mounts, spec) => {
+  const create = (mounts, spec, deployedWith = []) => {
     const { state, commit, ctx } = createFakeCluster(1, 1);
     commit((tx) => setSpec(tx, "s_db", specOf("s_db", mounts)));
     const tx = state.begin();
     tx.put("service", { ...tx.get("service", "s_db"), data: { name: "", imageVolumes: ["/data"] } });
     tx.put("service", Service.fromPartial({ id: "new", spec }));
-    return volumesOfService(followSingleRename(tx, ctx, tx.get("service", "new"), []));
+    return volumesOfService(followSingleRename(tx, ctx, tx.get("service", "new"), deployedWith));
   };
 
   it("is refused if its twin writes to the same volume", () =>
@@ -81,9 +81,12 @@ describe("a service of a stack that is created by itself", () => {
       /s_db.*both would write to volume s_pgdata.*--prune/,
     ));
 
-  it("may share that volume if it runs another command", () => {
+  it("may share that volume with another command only in the same deployment, or with a label", () => {
     const worker = specOf("s_worker", [NAMED]);
     worker.task.container.args = ["work"];
+    expect(() => create([NAMED], worker)).to.throw("tswarm.data-of=worker");
+    expect(create([NAMED], worker, ["s_db"])).to.eql(["s_pgdata"]);
+    worker.annotations.labels["tswarm.data-of"] = "worker";
     expect(create([NAMED], worker)).to.eql(["s_pgdata"]);
   });
 });
@@ -123,14 +126,14 @@ describe("an update of a service beside another one that writes a volume", () =>
 });
 
 describe("a deployment under another name of the stack", () => {
-  const deployAs = (mounts, { image, env = {}, labels, constraints = [], isRollback = false } = {}) => {
+  const deployAs = (mounts, { image, env = {}, args = [], labels, constraints = [], isRollback = false } = {}) => {
     const { state, commit } = createFakeCluster(1, 1);
     commit((tx) => setSpec(tx, "s_db", specOf("s_db", [NAMED])));
     const owners = [{ service: "s_db", slot: 1 }];
     commit((tx) => tx.put("volume", VolumeRecord.fromPartial({ id: "n1/v", nodeId: "n1", name: "s_pgdata", owners })));
     const annotations = { name: "t_db", labels: { [STACK_LABEL]: "t", ...labels } };
     const next = Service.fromPartial({ id: "t_db", spec: { ...specOf("t_db", mounts, image), annotations } });
-    next.spec.task.container.env = env;
+    Object.assign(next.spec.task.container, { env, args });
     next.spec.task.placement = Placement.fromPartial({ constraints });
     const tx = state.begin();
     tx.put("service", next);
@@ -147,7 +150,8 @@ describe("a deployment under another name of the stack", () => {
     deployAs([NAMED], { isRollback: true });
   });
 
-  it("is refused also beside a volume of its own, and with other variables or another version", () => {
+  it("is refused also beside a volume of its own, and with other variables, arguments or another version", () => {
+    expect(() => deployAs([{ ...NAMED, target: "/db" }], { args: ["-D", "/db"] })).to.throw("both would write");
     expect(() => deployAs([NAMED, { ...NAMED, source: "t_dumps", target: "/dumps" }])).to.throw("both would write");
     expect(() => deployAs([NAMED], { image: "postgres:17", env: { TZ: "UTC" } })).to.throw("both would write");
   });

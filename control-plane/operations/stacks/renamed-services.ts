@@ -220,7 +220,7 @@ export const followSingleRename = (
 ): Service => {
   const stack = stackOf(next);
   if (stack === "" || isJob(next.spec)) return next;
-  refuseNewTwin(tx, undefined, next);
+  refuseNewTwin(tx, undefined, next, deployedWith);
   const others = tx
     .servicesOfStack(stack)
     .filter(

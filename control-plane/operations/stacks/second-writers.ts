@@ -2,7 +2,6 @@
 // share a volume, so a service of a stack may begin to write beside another one only if that is evidently meant.
 
 import { fieldError } from "#base/errors.ts";
-import { sameData } from "#base/same-data.ts";
 import { programOf, repositoryOf } from "#control-plane/operations/volumes/removed-services.ts";
 import { volumeKey, volumesBy } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
@@ -44,19 +43,27 @@ const rivalsOf = (tx: ReadTx, before: Service | undefined, next: Service): Rival
 
 const filesOf = ({ kind, hostPath, source }: DataMount): string => (kind === "bind" ? hostPath : `volume ${source}`);
 
-const commandOf = (service: Service): unknown => {
-  const { command, args } = service.spec!.task!.container!;
-  return [repositoryOf(service), command, args];
-};
-
-/** The label has no prefix, so that one file serves all previews. */
-const refuseOfOtherStack = ({ other, mount }: Rival, next: Service): void => {
+/**
+ * For a rival that may be in the same file or not. A new service with its image may be the same one under another name. One that
+ * exists already has run beside it, so only the same program counts. The label has no prefix, so that one file serves all previews.
+ */
+const refuseTwin = ({ other, mount }: Rival, before: Service | undefined, next: Service): void => {
   const [old, name] = [objectName(other), objectName(next)];
-  if (!sameData(commandOf(other), commandOf(next)) || isSharedVolume(mount) || wantsDataOf(next.spec, name)) return;
-  const reason = `${old} runs the same program as ${name}, and both would write to ${filesOf(mount)}`;
+  const identityOf = before === undefined ? repositoryOf : programOf;
+  const isTwin = wantsDataOf(next.spec, old) || identityOf(other) === identityOf(next);
+  if (!isTwin || isSharedVolume(mount) || wantsDataOf(next.spec, name)) return;
+  const reason = `${old} has the same image as ${name}, and both would write to ${filesOf(mount)}`;
   const label = `${DATA_OF_LABEL}=${name.replace(`${stackOf(next)}_`, "")}`;
-  const remedy = `If the stack was renamed, remove ${old} first. To run both, give ${name} the deploy label ${label}`;
-  throw fieldError("conflict", "services", reason, remedy);
+  const renamed =
+    stackOf(other) === stackOf(next)
+      ? `it was renamed, add --prune, or remove ${old}`
+      : `the stack was renamed, remove ${old} first`;
+  throw fieldError(
+    "conflict",
+    "services",
+    reason,
+    `If ${renamed}. To run both, give ${name} the deploy label ${label}`,
+  );
 };
 
 /**
@@ -74,7 +81,7 @@ export const refuseNewWriters = (
   for (const next of deployed)
     for (const { other, mount } of rivalsOf(tx, before.get("service", next.id), next)) {
       if (stackOf(other) !== stackOf(next)) {
-        if (!isRollback) refuseOfOtherStack({ other, mount }, next);
+        if (!isRollback) refuseTwin({ other, mount }, before.get("service", next.id), next);
       } else if (!ids.has(other.id)) {
         const reason = `${objectName(other)} is not in this release, but stays, so it and ${objectName(next)} would both write to ${filesOf(mount)}`;
         throw fieldError("conflict", "services", reason, ADD_PRUNE);
@@ -82,18 +89,19 @@ export const refuseNewWriters = (
     }
 };
 
-/** For a service that is created or updated by itself. Nobody knows its file, so only the same program counts. Throws `conflict`. */
-export const refuseNewTwin = (tx: ReadTx, before: Service | undefined, next: Service): void => {
+/**
+ * For a service that is created or updated by itself. Throws `conflict`.
+ * @param deployedWith the ids of the services that the same deployment has created
+ */
+export const refuseNewTwin = (
+  tx: ReadTx,
+  before: Service | undefined,
+  next: Service,
+  deployedWith: readonly string[] = [],
+): void => {
   const isReleased = ({ id }: Service): boolean =>
     tx.releasesOf(stackOf(next))[0]?.services.some((each) => each.serviceId === id && each.isDeployed) ?? false;
-  for (const { other, mount } of rivalsOf(tx, before, next)) {
-    const isTwin = wantsDataOf(next.spec, objectName(other)) || programOf(other) === programOf(next);
-    if (stackOf(other) !== stackOf(next)) refuseOfOtherStack({ other, mount }, next);
-    else if (isTwin && !isSharedVolume(mount) && !(isReleased(other) && isReleased(next))) {
-      const reason = `${objectName(other)} has the same image, and both would write to ${filesOf(mount)}`;
-      const remedy =
-        "If it was renamed, add --prune, or remove the former service. To run both, deploy the stack with tsctl";
-      throw fieldError("conflict", "name", reason, remedy);
-    }
-  }
+  const isInFile = (other: Service): boolean =>
+    stackOf(other) === stackOf(next) && (deployedWith.includes(other.id) || (isReleased(other) && isReleased(next)));
+  for (const rival of rivalsOf(tx, before, next)) if (!isInFile(rival.other)) refuseTwin(rival, before, next);
 };

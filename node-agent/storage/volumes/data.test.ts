@@ -193,6 +193,38 @@ describe("the data of a replica", () => {
           for (const _task of [1, 2]) await run(mountOf(disk));
         });
 
+    for (const [kind, mountOf] of Object.entries({
+      "a bind mount": (source) => ({ type: "bind", source, createSource: true }),
+      "a volume with the option bind": withBind,
+    })) {
+      const lose = async () => {
+        await run(mountOf(disk));
+        write(join(disk, "rows"), "1");
+        renameSync(disk, `${disk}.gone`);
+        expect(await refusal(run(mountOf(disk)))).to.include(`are missing from ${disk}`);
+        return [...volumes.inventory.records.keys()][0];
+      };
+
+      it(`stays missing in a folder that is created anew, until it has files again, in ${kind}`, async () => {
+        await lose();
+        mkdirSync(disk);
+        startAgent();
+        expect(await refusal(run(mountOf(disk)))).to.include("are missing");
+        renameSync(`${disk}.gone/rows`, join(disk, "rows"));
+        await run(mountOf(disk));
+        rmSync(join(disk, "rows"));
+        await run(mountOf(disk));
+      });
+
+      for (const isCreated of [false, true])
+        it(`begins empty after its loss was accepted ${isCreated ? "with" : "without"} a new folder, in ${kind}`, async () => {
+          const name = await lose();
+          if (isCreated) mkdirSync(disk);
+          await volumes.forget(name);
+          for (const _task of [1, 2]) await run(mountOf(disk));
+        });
+    }
+
     it("keeps its options when its loss is accepted", async () => {
       await runWithDisk(withBind(disk));
       startAgent();

@@ -1,7 +1,7 @@
 // The volumes of bind mounts. Their files are in a folder or file of the host, which tswarm never deletes. A move or restore
 // leaves the files in `_data`, as for any volume, and the next task puts them in their place.
 
-import { existsSync, mkdirSync, mkdtempSync, realpathSync, renameSync, statSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, opendirSync, realpathSync, renameSync, statSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { fieldError } from "#base/errors.ts";
 import { syncFilesystem } from "#base/linux/files.ts";
@@ -51,6 +51,18 @@ export const placeAt = (path: string): Pick<VolumeSpec, "hostPath" | "disk"> => 
 export const hasHostFiles = ({ hostPath, disk }: Partial<VolumeSpec> = {}): boolean =>
   hostPath !== undefined &&
   (isOnServer(hostPath) || (existsSync(hostPath) && (disk === undefined || mountPoints(disk).includes(disk))));
+
+/** Whether the path is gone although its disk is there. */
+export const hasVanished = ({ hostPath, disk = "/" }: Partial<VolumeSpec> = {}): boolean =>
+  hostPath !== undefined && !isOnServer(hostPath) && !existsSync(hostPath) && mountPoints(disk).includes(disk);
+
+/** Whether the path is as `mkdir` or `touch` leaves it. */
+export const isBlank = (path: string): boolean => {
+  const stats = statSync(path);
+  if (!stats.isDirectory()) return stats.size === 0;
+  using folder = opendirSync(path);
+  return folder.readSync() === null;
+};
 
 /** Records where the files of a volume are now: a disk may have been mounted there since. Returns whether that has changed. */
 export const recordPlace = (folder: string): boolean => {

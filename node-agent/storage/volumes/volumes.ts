@@ -5,6 +5,7 @@ import { EventEmitter, once } from "node:events";
 import {
   chmodSync,
   createReadStream,
+  existsSync,
   mkdirSync,
   mkdtempSync,
   readdirSync,
@@ -236,6 +237,9 @@ const clearMissing = async (inventory: Inventory, dir: string, name: string): Pr
     throw fieldError("conflict", "volume", `the files of ${name} are back`, "Nothing is lost");
   // The next volume must have another identity.
   const spec = attempt(() => readSpec(folder));
+  // A mount with the option `bind` does not create its device.
+  if (spec?.hostPath && hasOptions(spec.driverOpts) && !existsSync(spec.hostPath))
+    mkdirSync(spec.hostPath, { recursive: true });
   if (spec !== undefined && (hasOwnFiles(folder) || hasOptions(spec.driverOpts)))
     writeSpec(folder, { ...spec, createdAt: Date.now(), hostPath: undefined, disk: undefined });
   else rmSync(join(folder, SPEC), { force: true });
