@@ -2,7 +2,7 @@ import { dnsCacheMs } from "#node-agent/tasks/reconcile/dns-caches.ts";
 import { type Entry, isWanted } from "#node-agent/tasks/reconcile/entry.ts";
 import { servedPorts, waitForListener } from "#node-agent/tasks/reconcile/readiness.ts";
 import type { StatusContext } from "#node-agent/tasks/reconcile/statuses.ts";
-import { drainLimitMs } from "#node-agent/tasks/steps/drain.ts";
+import { drainedAddresses, drainLimitMs } from "#node-agent/tasks/steps/drain.ts";
 
 /** How often the connections of a draining task are checked. */
 const CHECK_MS = 100;
@@ -39,8 +39,10 @@ export const createClients = ({ clock, logger, sockets, statuses, imageOf, view 
       const limitMs = drainLimitMs(task, view(), entry.removalMs);
       const left = limitMs - since;
       const isUnlisted = isDrained && since - entry.removalMs! >= dnsCacheMs(task, view());
-      const connections = isUnlisted || left <= CHECK_MS ? await sockets.connections(entry.status.pid) : 0;
-      if (isUnlisted && connections === 0) {
+      const addresses = drainedAddresses(task, since, view());
+      const mayEnd = isUnlisted || addresses !== undefined;
+      const connections = mayEnd || left <= CHECK_MS ? await sockets.connections(entry.status.pid, addresses) : 0;
+      if (mayEnd && connections === 0) {
         entry.unused = true;
         return;
       }

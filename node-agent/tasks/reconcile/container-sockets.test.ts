@@ -57,6 +57,8 @@ describe("container sockets", () => {
       expect(await nextLine()).to.equal(String(i + 1));
     }
     expect(await containerSockets.connections(pid)).to.equal(2);
+    const counts = ["10.9.9.1", "fd09::1", "10.9.9.2"].map((address) => containerSockets.connections(pid, [address]));
+    expect(await Promise.all(counts)).to.eql([1, 1, 0]);
     clients[0]!.kill("SIGKILL");
     expect(await nextLine()).to.equal("3");
     expect(await containerSockets.connections(pid)).to.equal(1);

@@ -7,8 +7,8 @@ const tables = (pid: number, names: readonly string[]): Promise<string[]> =>
   Promise.all(names.map((name) => readFile(`/proc/${pid}/net/${name}`, "utf8").catch(() => "")));
 
 export type ContainerSockets = {
-  /** The number of client connections to the container of this process. 0 when the process has ended. */
-  connections(pid: number): Promise<number>;
+  /** The number of client connections to the container of this process, or to these of its addresses. 0 when it has ended. */
+  connections(pid: number, addresses?: readonly string[]): Promise<number>;
   /** Those of these ports, such as "80/tcp" and "53/udp", on which the container listens. */
   listening(pid: number, ports: readonly string[]): Promise<string[]>;
 };
@@ -22,7 +22,8 @@ const mayServe = async (pid: number): Promise<boolean> =>
   socketsInUse(await tables(pid, ["sockstat", "sockstat6"])) >= MIN_SOCKETS;
 
 export const containerSockets: ContainerSockets = {
-  connections: async (pid) => ((await mayServe(pid)) ? inboundConnections(await tables(pid, ["tcp", "tcp6"])) : 0),
+  connections: async (pid, addresses) =>
+    (await mayServe(pid)) ? inboundConnections(await tables(pid, ["tcp", "tcp6"]), addresses) : 0,
   async listening(pid, ports) {
     const isUdp = (port: string): boolean => port.endsWith("/udp");
     const tcp = listeningPorts((await mayServe(pid)) ? await tables(pid, ["tcp", "tcp6"]) : []);

@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { applyAssignments, emptyView } from "#node-agent/cluster/session/view.ts";
-import { hasClients, shouldDrain } from "#node-agent/tasks/steps/drain.ts";
+import { drainLimitMs, hasClients, shouldDrain } from "#node-agent/tasks/steps/drain.ts";
 import { Assignments } from "#proto/gen/dispatcher.ts";
 import { Task, TaskState } from "#proto/gen/types.ts";
 
@@ -39,5 +39,24 @@ describe("tasks that may have clients", () => {
   it("are not standalone containers, and tasks that nothing leads to", () => {
     expect(hasClients({ ...withHostPort, serviceId: "" }, drained)).to.equal(false);
     expect(hasClients(task, drained)).to.equal(false);
+  });
+});
+
+describe("the drain of a task behind a route", () => {
+  const task = Task.fromPartial({ id: "t", serviceId: "s", slot: 1, attachments: [{ networkId: "in" }], spec: {} });
+  const limitOf = (of: Task, slot: number, $case = "routes") => {
+    const endpoint = { taskId: "other", serviceId: "s", slot, ipv4: "10.0.0.9" };
+    const put = [{ item: { $case, value: { serviceId: "s" } } }, { item: { $case: "endpoint", value: endpoint } }];
+    return drainLimitMs(
+      of,
+      applyAssignments(emptyView, Assignments.fromPartial({ networks: [{ networkId: "in", put }] })),
+    );
+  };
+
+  it("may take a minute if its successor serves, and no timeout is stated", () => {
+    const stated = Task.fromPartial({ ...task, spec: { drainMs: 10_000 } });
+    const limits = [limitOf(task, 1), limitOf(task, 2), limitOf(stated, 1), limitOf(task, 1, "publish")];
+    expect(limits).to.eql([60_000, 10_000, 10_000, 10_000]);
+    expect(limitOf({ ...task, holdsUpSlot: true }, 1)).to.equal(10_000);
   });
 });

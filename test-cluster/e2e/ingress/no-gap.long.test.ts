@@ -1,6 +1,8 @@
 // With default settings, replacing the only replica of a service fails no request. THOROUGH=1 runs 20 releases of each kind.
+import { execFile } from "node:child_process";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { promisify } from "node:util";
 import { expect } from "chai";
 import { debianDocker } from "#base/testing/debian-package.ts";
 import { repetitions } from "#base/testing/repetitions.ts";
@@ -9,7 +11,7 @@ import { type TestCluster, tsctl } from "#test-cluster/harness/namespaces/cluste
 import { run, sleep } from "#test-cluster/harness/namespaces/system.ts";
 import { APP, APP_SERVICE } from "#test-cluster/harness/routes/app/container.ts";
 import { withoutLoss } from "#test-cluster/harness/routes/load/without-loss.ts";
-import { type Visitor, visit } from "#test-cluster/harness/routes/visitor.ts";
+import { curlArgs, type Visitor, visit } from "#test-cluster/harness/routes/visitor.ts";
 
 const RELEASES = Number(process.env.RELEASES ?? repetitions(20));
 const healthcheck = { test: "wget -qO /dev/null http://127.0.0.1:8000/", start_period: "1m", start_interval: "1s" };
@@ -52,6 +54,12 @@ describe("the only replica behind a route", function () {
     at("service", "ps", "--filter=desired-state=running", "--format={{.Node}}", name).trim();
   const statusOf = (name: string): string =>
     visitor.curl(cluster.layout.nodes[0]!.ipv4, `https://${name}.test/`, "--no-fail", "-o/dev/null", "-w%{http_code}");
+
+  const slowRequest = (seconds: number) => {
+    const request = curlArgs(cluster.layout.nodes[0]!.ipv4, `https://plain.test/?delay=${1_000 * seconds}`);
+    const flags = ["--cacert", visitor.ca, "--max-time", "90", "--no-fail", "-dx", "-o/dev/null", "-w%{http_code}"];
+    return promisify(execFile)("nsenter", [visitor.enter, "curl", ...request, ...flags]);
+  };
 
   /** Each of these services gets GETs and POSTs at both nodes. */
   const underLoad = async ([name, ...others]: readonly string[], action: () => unknown): Promise<void> => {
@@ -122,6 +130,21 @@ describe("the only replica behind a route", function () {
     at("service", "update", "--detach", "--force", "mesh");
     while (ask() === first) await sleep(50);
     at("service", "rm", "mesh");
+  });
+
+  it("finishes a request that takes 40 s, although the release does not wait for it", async () => {
+    const poll = slowRequest(40);
+    await sleep(1_000);
+    at("service", "update", "--env-add=LISTEN_AFTER_MS=0", "s_plain");
+    expect(poll.child.exitCode).to.equal(null);
+    expect((await poll).stdout).to.equal("200");
+  });
+
+  it("ends such a request when the next release waits", async () => {
+    const poll = slowRequest(55);
+    await sleep(1_000);
+    for (const ms of [1, 10_000]) at("service", "update", `--env-add=LISTEN_AFTER_MS=${ms}`, "s_plain");
+    expect((await poll).stdout).to.equal("502");
   });
 
   it("keeps its defaults when docker sends the service back, and fails no request in a drain", async () => {
