@@ -15,7 +15,7 @@ import {
   sendStack,
 } from "#tsctl/stack/request.ts";
 import { restoreStack } from "#tsctl/stack/restore.ts";
-import { reportSplit } from "#tsctl/stack/split-release.ts";
+import { reportSecretValues } from "#tsctl/stack/secret-values.ts";
 import { passesTests } from "#tsctl/stack/test-deployment.ts";
 import { type TimeoutOption, timeoutOption } from "#tsctl/waiting.ts";
 
@@ -72,7 +72,7 @@ export const stackDeploy: Verb = (noun, cli) =>
       if (!hasFailed) return;
       const rollsBack = options.rollbackOnFailure || options.test;
       if (rollsBack) await restoreStack(cli, { actions, releaseId }, followed, options);
-      await reportSplit(cli, stack, actions, rollsBack === true);
+      await reportSecretValues(cli, stack, actions);
       // The rollback ends like a deployment that has succeeded.
       if (rollsBack) cli.err.write(`The deployment of stack ${stack} has failed\n`);
     });

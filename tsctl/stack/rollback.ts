@@ -9,7 +9,7 @@ import { describeAction } from "#tsctl/stack/describe-action.ts";
 import { CHANGES, describePlanned, showValuesOption, type ValueOptions } from "#tsctl/stack/describe-plan.ts";
 import { followDeployment } from "#tsctl/stack/follow-deployment.ts";
 import { messageOption } from "#tsctl/stack/request.ts";
-import { refuseSplitSecrets } from "#tsctl/stack/split-release.ts";
+import { refuseSplitSecrets } from "#tsctl/stack/secret-values.ts";
 import { timeoutOption } from "#tsctl/waiting.ts";
 
 type Options = FollowOptions &

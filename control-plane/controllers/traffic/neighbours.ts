@@ -2,11 +2,10 @@
 
 import { repositoryOf } from "#control-plane/operations/volumes/removed-services.ts";
 import { findsNoNode } from "#control-plane/orchestrator/classify.ts";
+import { mayNeed } from "#control-plane/orchestrator/rollout/shared-changes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Service, Task } from "#proto/gen/types.ts";
-import { writtenByService } from "#proto/model/data.ts";
-import { objectName, stackOf } from "#proto/model/object-names.ts";
-import { isJob, shownStatusOf, showsRotation } from "#proto/model/service.ts";
+import { shownStatusOf, showsRotation } from "#proto/model/service.ts";
 import { isLive, isWorking } from "#proto/model/task.ts";
 
 /** Without a health check or a published port, a task counts as running before its program serves. */
@@ -21,13 +20,11 @@ const servesAt = (task: Task): number => {
   return (task.runningSince ?? 0) + (isProven ? RECONNECT_MS : START_MS);
 };
 
-/** Any other service may be a worker, and would only delay the verdict. So may one with the same image. */
-const mayNeed = (service: Service, other: Service): boolean => {
-  if (isJob(other.spec) || repositoryOf(other) === repositoryOf(service)) return false;
-  const isDeclared = service.spec!.dependsOn.some((each) => each.service === objectName(other));
-  const isRotated = showsRotation(service) && other.rotation?.secret === service.rotation!.secret;
-  return isDeclared || isRotated || (stackOf(other) === stackOf(service) && writtenByService(other).length > 0);
-};
+const isNeighbour = (service: Service, other: Service): boolean =>
+  mayNeed(service, other) ||
+  (showsRotation(service) &&
+    other.rotation?.secret === service.rotation!.secret &&
+    repositoryOf(other) !== repositoryOf(service));
 
 /** When all services that one in a rollout may need have a replica that serves. One that crashes, or can't start, does not count. */
 export const neighboursServeAt = (state: ReadTx, service: Service): number => {
@@ -37,7 +34,7 @@ export const neighboursServeAt = (state: ReadTx, service: Service): number => {
     (findsNoNode(task) && !task.replacesRunning) ||
     (!isWorking(task) && task.meta!.createdAt < startedAt - START_MS);
   let latest = 0;
-  for (const other of Iterator.from(state.all("service")).filter((each) => mayNeed(service, each))) {
+  for (const other of Iterator.from(state.all("service")).filter((each) => isNeighbour(service, each))) {
     const tasks = state.tasksOfService(other.id).filter(isLive);
     if (tasks.length === 0 || tasks.some(isInTrouble)) continue;
     latest = Math.max(

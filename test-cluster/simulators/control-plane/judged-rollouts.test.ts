@@ -183,11 +183,59 @@ describe("the rollout of a service with a route", function () {
     });
 
     it("fails if its errors outlast that", async () => {
-      const { code, err } = await deploy("bad", "b");
-      expect(code).to.equal(1);
-      expect(err).to.match(/the release stays in shop_db, .* shop_web may fail too.*tsctl stack rollback shop/);
+      expect((await deploy("bad", "b")).code).to.equal(1);
       await pass(30_000);
       expect(versions()).to.eql(["a", "a", "a"]);
+    });
+  });
+
+  describe("that fails after its database has got another password", () => {
+    const deploy = (V, password, database = {}) => {
+      const environment = { V, URL: `redis://:${password}@db` };
+      const command = ["sh", "-c", `serve --requirepass ${password}`];
+      const services = {
+        web: { image: IMAGE, environment, "x-ports": ["a.test:80/http"] },
+        worker: { image: IMAGE, environment, restart: "always" },
+        other: { image: IMAGE, environment: { OWN: `${V}${password}` }, restart: "always" },
+        db: { image: "localhost/db:1", command, volumes: ["d:/data"], restart: "always", ...database },
+      };
+      return tsctl("stack deploy -c - shop", JSON.stringify({ services, volumes: { d: {} } }));
+    };
+    const passwords = async () => {
+      await pass(30_000);
+      const { state } = cluster.reference;
+      return ["web", "worker", "db", "other"].map((name) => {
+        const [{ spec }] = state.tasksOfService(state.serviceByName(`shop_${name}`).id).filter(isWorking);
+        return /first|second/.exec(JSON.stringify(spec.container))[0];
+      });
+    };
+    beforeEach(async () => {
+      for (const { images } of cluster.hosts)
+        for (const n of [1, 2]) images.add(`sha256:db${n}`, [`localhost/db:${n}`]);
+      expect(await deploy("a", "first")).to.include({ code: 0 });
+      await pass(30_000);
+    });
+
+    it("is rolled back with all services that have got that password", async () => {
+      const { code, err } = await deploy("bad", "second");
+      expect([code, await passwords()], err).to.eql([1, ["first", "first", "first", "second"]]);
+      expect([(await deploy("b", "second")).code, new Set(await passwords()).size]).to.eql([0, 1]);
+    });
+
+    for (const [title, database] of Object.entries({
+      "has another image too": { image: "localhost/db:2" },
+      "must not be rolled back": { deploy: { update_config: { failure_action: "pause" } } },
+    }))
+      it(`pauses if the database ${title}`, async () => {
+        const { code, err } = await deploy("bad", "second", database);
+        expect([code, new Set(await passwords()).size], err).to.eql([1, 1]);
+        expect(err).to.match(/no rollback: .*shop_db/);
+      });
+
+    it("leaves the database alone if its own change is another one", async () => {
+      await deploy("bad", "first", { environment: { TZ: "UTC" } });
+      const { spec } = cluster.reference.state.serviceByName("shop_db");
+      expect([await passwords().then(versions), spec.task.container.env]).to.eql([["a"], { TZ: "UTC" }]);
     });
   });
 

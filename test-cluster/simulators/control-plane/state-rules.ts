@@ -19,7 +19,9 @@ import type { Commit } from "#test-cluster/simulators/control-plane/reference.ts
 
 const mayOverlap = (service: Service | undefined): boolean =>
   [service?.spec, service?.previousSpec].some(
-    (spec) => spec?.update?.order === UpdateOrder.START_FIRST || spec?.rollback?.order === UpdateOrder.START_FIRST,
+    (spec) =>
+      [spec?.update, spec?.rollback].some((config) => config?.order === UpdateOrder.START_FIRST) ||
+      (!spec?.update?.order && Boolean(spec?.routes.length) && spec!.task!.container!.mounts.length === 0),
   );
 
 /**

@@ -26,6 +26,8 @@ export type Cause =
 const versionOf = (spec: TaskSpec | undefined): unknown => [
   spec?.container?.imageDigest,
   spec?.container?.env,
+  spec?.container?.command,
+  spec?.container?.args,
   spec?.container?.secrets,
   spec?.placement?.constraints,
   spec?.placement?.avoid,

@@ -1,4 +1,4 @@
-// After a failed deployment, its services may have different versions, and different values of one secret.
+// After a failed deployment, its services may have different values of one secret.
 
 import { TswarmError } from "#base/errors.ts";
 import { isSameName } from "#base/text/same-name.ts";
@@ -7,7 +7,7 @@ import type { Service } from "#proto/gen/types.ts";
 import { objectName, STACK_LABEL } from "#proto/model/object-names.ts";
 import { stableRevisionOf, stableSpecOf } from "#proto/model/revision.ts";
 import { secretVersionsOf } from "#proto/model/secret-versions.ts";
-import { isRollback, isUnfinished } from "#proto/model/service.ts";
+import { isUnfinished } from "#proto/model/service.ts";
 import { splitSecrets } from "#proto/model/split-secrets.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
@@ -32,34 +32,12 @@ const warningAbout = ({ id, name, action }: StackAction, services: readonly Serv
   ];
 };
 
-/** A password in a variable may have changed for a database, but not for its clients. */
-const keptWarnings = (stack: string, actions: readonly StackAction[], services: readonly Service[]): string[] => {
-  const isUpdated = (service: Service): boolean =>
-    actions.some(({ id, action }) => id === service.id && action === "update");
-  const { back, kept } = Object.groupBy(services.filter(isUpdated), ({ updateStatus }) =>
-    updateStatus && isRollback(updateStatus.state) ? "back" : "kept",
-  );
-  if (back === undefined || kept === undefined) return [];
-  const [former, present] = [back, kept].map((some) => some.map(objectName).sort().join(", "));
-  return [
-    `the release stays in ${present}, so the former version of ${former} may fail too. To undo all of it: tsctl stack rollback ${stack}`,
-  ];
-};
-
-/**
- * Says which services have which version, and which value of the deployment's secrets.
- * @param isUndone the command has rolled the whole deployment back
- */
-export const reportSplit = async (
-  cli: Cli,
-  stack: string,
-  actions: readonly StackAction[],
-  isUndone: boolean,
-): Promise<void> => {
+/** Says which services have which value of the deployment's secrets. */
+export const reportSecretValues = async (cli: Cli, stack: string, actions: readonly StackAction[]): Promise<void> => {
   const secrets = actions.filter(({ kind }) => kind === "secret");
+  if (secrets.length === 0) return;
   const filters = [{ key: "label", values: [`${STACK_LABEL}=${stack}`] }];
   const services = (await (await cli.control()).listServices({ filters })).services.map(({ service }) => service!);
-  warn(cli, ...(isUndone ? [] : keptWarnings(stack, actions, services)));
   warn(cli, ...secrets.flatMap((secret) => warningAbout(secret, services)));
 };
 
