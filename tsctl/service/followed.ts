@@ -102,8 +102,11 @@ export const failureOf = (service: Followed): string | undefined => {
       if (rollout.acceptedWait)
         return `service ${name} has failed tasks that are not restarted, and its update waits for ${rollout.acceptedWait}. ${see}`;
       return `service ${name} has failed tasks that are not restarted. ${see}. To run them again: tsctl service update --force ${name}`;
-    case RolloutPhase.ROLLOUT_PAUSED:
-      return `the ${service.rotatedSecret ? "rotation" : rollbackOrUpdate} of service ${name} is paused${why}. ${see}. ${adviceAfterPause(service)}`;
+    case RolloutPhase.ROLLOUT_PAUSED: {
+      // What has prevented the automatic rollback would prevent the command too.
+      const advice = why.includes("; no rollback: ") ? "" : `. ${adviceAfterPause(service)}`;
+      return `the ${service.rotatedSecret ? "rotation" : rollbackOrUpdate} of service ${name} is paused${why}. ${see}${advice}`;
+    }
     case RolloutPhase.ROLLOUT_ROLLED_BACK:
       return isUndone(service) ? `the update of service ${name} was rolled back${why}. ${see}` : undefined;
     case RolloutPhase.ROLLOUT_BLOCKED:

@@ -2,7 +2,7 @@
 
 import { repositoryOf } from "#control-plane/operations/volumes/removed-services.ts";
 import { findsNoNode } from "#control-plane/orchestrator/classify.ts";
-import { mayNeed } from "#control-plane/orchestrator/rollout/shared-changes.ts";
+import { mayNeed } from "#control-plane/orchestrator/rollout/shared-passwords.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Service, Task } from "#proto/gen/types.ts";
 import { shownStatusOf, showsRotation } from "#proto/model/service.ts";

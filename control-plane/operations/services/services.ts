@@ -28,6 +28,7 @@ import { newWaits, waitsAfter } from "#control-plane/orchestrator/rollout/awaite
 import { afterRollback, hasRunningTask } from "#control-plane/orchestrator/rollout/migrations.ts";
 import { mayCompleteAfter, mayCompleteWith } from "#control-plane/orchestrator/rollout/one-shot.ts";
 import { withSharedCertificates } from "#control-plane/orchestrator/rollout/route-conflicts.ts";
+import { passwordObstacle } from "#control-plane/orchestrator/rollout/shared-passwords.ts";
 import { missesRoutes, slotsOf } from "#control-plane/orchestrator/slot.ts";
 import { withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import { checkServiceUsers } from "#control-plane/scheduler/user-namespaces.ts";
@@ -426,6 +427,8 @@ export const updateService = (
         spec: withSharedCertificates(tx, specToRestore(tx, service), input.together ?? new Set([service.id])),
       }
     : storedSpec(tx, input.spec, service, input, ctx.now);
+  const obstacle = input.rollback && !input.together ? passwordObstacle(tx, service, spec) : undefined;
+  if (obstacle !== undefined) throw fieldError("conflict", "rollback", obstacle.reason, obstacle.remedy);
   const name = specName(service.spec);
   if (specName(spec) !== name)
     throw fieldError("invalid", "annotations.name", coded("no_rename", { kind: "service" }), `Keep the name ${name}`);

@@ -190,52 +190,58 @@ describe("the rollout of a service with a route", function () {
   });
 
   describe("that fails after its database has got another password", () => {
-    const deploy = (V, password, database = {}) => {
-      const environment = { V, URL: `redis://:${password}@db` };
+    const deploy = (V, password, flags = "", shared = {}) => {
+      const environment = { URL: `redis://:${password}@db`, ...shared };
       const command = ["sh", "-c", `serve --requirepass ${password}`];
       const services = {
-        web: { image: IMAGE, environment, "x-ports": ["a.test:80/http"] },
-        worker: { image: IMAGE, environment, restart: "always" },
-        other: { image: IMAGE, environment: { OWN: `${V}${password}` }, restart: "always" },
-        db: { image: "localhost/db:1", command, volumes: ["d:/data"], restart: "always", ...database },
+        web: { image: `localhost/app:${V}`, environment, "x-ports": ["a.test:80/http"] },
+        db: { image: "localhost/db:1", command, environment: shared, volumes: ["d:/data"], restart: "always" },
       };
-      return tsctl("stack deploy -c - shop", JSON.stringify({ services, volumes: { d: {} } }));
+      return tsctl(`stack deploy ${flags}-c - shop`, JSON.stringify({ services, volumes: { d: {} } }));
     };
-    const passwords = async () => {
+    const running = async () => {
       await pass(30_000);
       const { state } = cluster.reference;
-      return ["web", "worker", "db", "other"].map((name) => {
-        const [{ spec }] = state.tasksOfService(state.serviceByName(`shop_${name}`).id).filter(isWorking);
-        return /first|second/.exec(JSON.stringify(spec.container))[0];
-      });
+      const [web, db] = ["shop_web", "shop_db"].map(
+        (name) => state.tasksOfService(state.serviceByName(name).id).find(isWorking).spec.container,
+      );
+      return [web.imageDigest, ...[web, db].map((each) => /first|second/.exec(JSON.stringify(each))[0])].join(" ");
     };
     beforeEach(async () => {
-      for (const { images } of cluster.hosts)
-        for (const n of [1, 2]) images.add(`sha256:db${n}`, [`localhost/db:${n}`]);
+      for (const { images } of cluster.hosts) {
+        images.add("sha256:db", ["localhost/db:1"]);
+        for (const tag of ["a", "bad", "bad2"]) images.add(`sha256:${tag}`, [`localhost/app:${tag}`]);
+      }
+      statusOf = (_, n) => (tasks()[n % tasks().length].spec.container.imageDigest.includes("bad") ? 500 : 200);
       expect(await deploy("a", "first")).to.include({ code: 0 });
       await pass(30_000);
     });
 
-    it("is rolled back with all services that have got that password", async () => {
-      const { code, err } = await deploy("bad", "second");
-      expect([code, await passwords()], err).to.eql([1, ["first", "first", "first", "second"]]);
-      expect([(await deploy("b", "second")).code, new Set(await passwords()).size]).to.eql([0, 1]);
-    });
-
-    for (const [title, database] of Object.entries({
-      "has another image too": { image: "localhost/db:2" },
-      "must not be rolled back": { deploy: { update_config: { failure_action: "pause" } } },
-    }))
-      it(`pauses if the database ${title}`, async () => {
-        const { code, err } = await deploy("bad", "second", database);
-        expect([code, new Set(await passwords()).size], err).to.eql([1, 1]);
-        expect(err).to.match(/no rollback: .*shop_db/);
+    for (const [flag, password] of Object.entries({ "--images-only": "second", "--all-settings": "first" }))
+      it(`pauses, also the next time, until a rollback with ${flag} says which one is right`, async () => {
+        for (const tag of ["bad", "bad2"]) {
+          const { code, err } = await deploy(tag, "second");
+          expect([code, await running()], err).to.eql([1, `sha256:${tag} second second`]);
+          expect(err).to.include(`tsctl stack rollback ${flag} shop`).and.not.include("service rollback");
+        }
+        expect((await tsctl("service rollback shop_web")).err).to.include("shop_db has got a new password");
+        const { code, err } = await tsctl(`stack rollback ${flag} shop`);
+        expect([code, await running()], err).to.eql([0, `sha256:a ${password} ${password}`]);
       });
 
-    it("leaves the database alone if its own change is another one", async () => {
-      await deploy("bad", "first", { environment: { TZ: "UTC" } });
-      const { spec } = cluster.reference.state.serviceByName("shop_db");
-      expect([await passwords().then(versions), spec.task.container.env]).to.eql([["a"], { TZ: "UTC" }]);
+    it("is undone with the database if the command says so", async () => {
+      await deploy("bad", "second", "--rollback-on-failure ");
+      expect(await running()).to.equal("sha256:a first first");
+    });
+
+    it("is rolled back if only the password has changed, which the database may have ignored", async () => {
+      statusOf = (_, n) => (tasks()[n % tasks().length].spec.container.env.URL.includes("second") ? 500 : 200);
+      expect([(await deploy("a", "second")).code, await running()]).to.eql([1, "sha256:a first second"]);
+    });
+
+    it("is rolled back if both have got another common value", async () => {
+      await deploy("bad", "first", "", { TAG: "v2" });
+      expect(await running()).to.equal("sha256:a first first");
     });
   });
 
