@@ -2,7 +2,6 @@
 
 import { removedSecretOf, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import { type Task, type TaskReason, TaskState } from "#proto/gen/types.ts";
-import { isRouted } from "#proto/model/route.ts";
 import { isAssigned, isStoppedForBackup, observed } from "#proto/model/task.ts";
 import { provenAt } from "./absence.ts";
 import type { ClassifiedSlot } from "./classify.ts";
@@ -33,17 +32,11 @@ const isStillPrepared = (slot: ClassifiedSlot, task: Task): boolean =>
   !task.serviceTraits?.isJob &&
   !runsOnce(task.spec);
 
-/** A task behind a route may take long to finish its requests, but must not delay the next release, or a rollback. */
-const hurry = ({ service }: View, { serving, leaving }: ClassifiedSlot): readonly Step[] =>
-  serving.length > 0 && isRouted(service)
-    ? leaving.flatMap((task) => (task.holdsUpSlot ? [] : amend(task, { holdsUpSlot: true })))
-    : NO_STEPS;
-
 /** A task may start once its delay is over, and all earlier tasks of its slot have ended or were abandoned. */
 export const planStart = (view: View, slot: ClassifiedSlot, task: Task): readonly Step[] => {
   if (task.desiredState === TaskState.TASK_RUNNING)
     return isStillPrepared(slot, task) && !hasValidSecrets(view, task) ? renew(task) : NO_STEPS;
-  if (slot.leaving.length > 0) return hurry(view, slot);
+  if (slot.leaving.length > 0) return NO_STEPS;
   if (view.service.waitsFor !== "" && hasPendingRetry(view.tx, view.service, [task])) return NO_STEPS;
   if (task.startAfter > view.ctx.now) {
     view.wake(task.startAfter);

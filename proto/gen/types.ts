@@ -2169,10 +2169,6 @@ export interface Task {
   formerListening?:
     | PortList
     | undefined;
-  /** it should stop, its successor serves, and a further task of its slot waits for its end */
-  holdsUpSlot?:
-    | boolean
-    | undefined;
   /** this standalone task has no process, and forwards the packets of a WireGuard client */
   vpn?: VpnClient | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -19354,9 +19350,6 @@ export const Task: MessageFns<Task> = {
     if (message.formerListening !== undefined) {
       PortList.encode(message.formerListening, writer.uint32(714).fork()).join();
     }
-    if (message.holdsUpSlot !== undefined) {
-      writer.uint32(768).bool(message.holdsUpSlot);
-    }
     if (message.vpn !== undefined) {
       VpnClient.encode(message.vpn, writer.uint32(802).fork()).join();
     }
@@ -19760,14 +19753,6 @@ export const Task: MessageFns<Task> = {
             message.formerListening = PortList.decode(reader, reader.uint32());
             continue;
           }
-          case 96: {
-            if (tag !== 768) {
-              break;
-            }
-
-            message.holdsUpSlot = reader.bool();
-            continue;
-          }
           case 100: {
             if (tag !== 802) {
               break;
@@ -19874,7 +19859,6 @@ export const Task: MessageFns<Task> = {
     message.formerListening = (object.formerListening !== undefined && object.formerListening !== null)
       ? PortList.fromPartial(object.formerListening)
       : undefined;
-    message.holdsUpSlot = object.holdsUpSlot ?? undefined;
     message.vpn = (object.vpn !== undefined && object.vpn !== null) ? VpnClient.fromPartial(object.vpn) : undefined;
     return message;
   },

@@ -168,6 +168,7 @@ describe("the data of a replica", () => {
     };
     const runWithDisk = (mount) => {
       execFileSync("mount", ["-t", "tmpfs", "none", disk]);
+      write(join(disk, "rows"), "1");
       return run(mount).finally(() => execFileSync("umount", [disk]));
     };
     let disk: string;
@@ -214,6 +215,17 @@ describe("the data of a replica", () => {
         await run(mountOf(disk));
         rmSync(join(disk, "rows"));
         await run(mountOf(disk));
+      });
+
+      it(`is missing if its folder is replaced by an empty one at once, but not by a copy, in ${kind}`, async () => {
+        await run(mountOf(disk));
+        rmSync(disk, { recursive: true });
+        write(join(disk, "rows"), "1");
+        await run(mountOf(disk));
+        await sleep(20);
+        rmSync(disk, { recursive: true });
+        mkdirSync(disk);
+        expect(await refusal(run(mountOf(disk)))).to.include("are missing");
       });
 
       for (const isCreated of [false, true])

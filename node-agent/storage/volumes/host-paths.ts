@@ -38,30 +38,35 @@ export const isFileOrFolder = (path: string): boolean => {
   return stats !== undefined && (stats.isFile() || stats.isDirectory());
 };
 
-/** The fields of a volume whose files are at this path. */
-export const placeAt = (path: string): Pick<VolumeSpec, "hostPath" | "disk"> => {
-  const real = realpathSync(path);
-  const [disk] = mountPoints("/")
-    .filter((point) => isInside(real, point))
-    .sort((a, b) => b.length - a.length);
-  return { hostPath: resolve(path), disk };
+/** Filesystems reuse the numbers of inodes, but not all know the time of their creation. */
+const inodeAt = (path: string): string => {
+  const { birthtimeNs, ino } = statSync(path, { bigint: true });
+  return String(birthtimeNs || ino);
 };
 
-/** Whether the host has the files of a bind mount. Without their disk, its folder is empty or outdated. */
-export const hasHostFiles = ({ hostPath, disk }: Partial<VolumeSpec> = {}): boolean =>
-  hostPath !== undefined &&
-  (isOnServer(hostPath) || (existsSync(hostPath) && (disk === undefined || mountPoints(disk).includes(disk))));
-
-/** Whether the path is gone although its disk is there. */
-export const hasVanished = ({ hostPath, disk = "/" }: Partial<VolumeSpec> = {}): boolean =>
-  hostPath !== undefined && !isOnServer(hostPath) && !existsSync(hostPath) && mountPoints(disk).includes(disk);
-
 /** Whether the path is as `mkdir` or `touch` leaves it. */
-export const isBlank = (path: string): boolean => {
+const isBlank = (path: string): boolean => {
   const stats = statSync(path);
   if (!stats.isDirectory()) return stats.size === 0;
   using folder = opendirSync(path);
   return folder.readSync() === null;
+};
+
+/** The fields of a volume whose files are at this path. */
+export const placeAt = (path: string): Pick<VolumeSpec, "hostPath" | "disk" | "inode"> => {
+  const real = realpathSync(path);
+  const [disk] = mountPoints("/")
+    .filter((point) => isInside(real, point))
+    .sort((a, b) => b.length - a.length);
+  return { hostPath: resolve(path), disk, inode: inodeAt(path) };
+};
+
+/** Whether the host has the files of a bind mount. Without their disk, its folder is empty or outdated. A new folder may be a copy. */
+export const hasHostFiles = ({ hostPath, disk, inode }: Partial<VolumeSpec> = {}): boolean => {
+  if (hostPath === undefined) return false;
+  if (isOnServer(hostPath)) return true;
+  if (!existsSync(hostPath) || (disk !== undefined && !mountPoints(disk).includes(disk))) return false;
+  return inode === undefined || inode === inodeAt(hostPath) || !isBlank(hostPath);
 };
 
 /** Records where the files of a volume are now: a disk may have been mounted there since. Returns whether that has changed. */
@@ -73,9 +78,9 @@ export const recordPlace = (folder: string): boolean => {
   // A disk stays on record while it is unmounted, or a server covers it.
   if (resolve(path) === spec.hostPath && (isOnServer(path) || !hasHostFiles(spec))) return false;
   const isLocal = path !== "" && !isOnServer(path) && existsSync(path);
-  const { hostPath, disk } = isLocal ? placeAt(path) : {};
-  if (hostPath === spec.hostPath && disk === spec.disk) return false;
-  writeSpec(folder, { ...spec, hostPath, disk });
+  const { hostPath, disk, inode } = isLocal ? placeAt(path) : {};
+  if (hostPath === spec.hostPath && disk === spec.disk && inode === spec.inode) return false;
+  writeSpec(folder, { ...spec, hostPath, disk, inode });
   return true;
 };
 

@@ -8,7 +8,7 @@ import { attempt } from "#base/attempt.ts";
 import { fieldError } from "#base/errors.ts";
 import { isMounted, mountPoints } from "#base/linux/mount-table.ts";
 import { listFolder } from "#base/node/files.ts";
-import { hasHostFiles, hasVanished, isBlank } from "#node-agent/storage/volumes/host-paths.ts";
+import { hasHostFiles } from "#node-agent/storage/volumes/host-paths.ts";
 import { Marks } from "#node-agent/storage/volumes/marks.ts";
 import {
   DATA,
@@ -28,6 +28,12 @@ import { isVolumeName } from "#specs/container/mount-text.ts";
 /** Its files are on a server or a device. If that is gone, the mount fails. */
 const isRemote = (spec: VolumeSpec | undefined): boolean => hasOptions(spec?.driverOpts ?? {}) && !spec?.hostPath;
 
+const hasAnyFiles = (folder: string): boolean => {
+  if (hasOwnFiles(folder)) return true;
+  const spec = readSpec(folder);
+  return isRemote(spec) || hasHostFiles(spec);
+};
+
 export class Inventory {
   readonly #dir: string;
   readonly #expected: Marks;
@@ -35,8 +41,6 @@ export class Inventory {
   readonly #onDisks: Marks;
   /** Those that a command has let go on without their disk. If it returns, it covers them with outdated files. */
   readonly #offDisks: Marks;
-  /** Those whose path of the host was gone. An empty folder there does not bring their files back. */
-  readonly #vanished: Marks;
   readonly #records = new Map<string, VolumeRecord>();
   readonly #onServers = new Set<string>();
   /** Whether volumes that are other filesystems had files when they were read last. */
@@ -53,7 +57,6 @@ export class Inventory {
     this.#expected = new Marks(`${marksPrefix}-expected`);
     this.#onDisks = new Marks(`${marksPrefix}-mounted`);
     this.#offDisks = new Marks(`${marksPrefix}-unmounted`);
-    this.#vanished = new Marks(`${marksPrefix}-vanished`);
     this.scan();
     this.#onFound = onFound;
   }
@@ -114,7 +117,6 @@ export class Inventory {
 
   /** A command has decided that the files which the folder has now are the right ones. */
   adopt(name: string): void {
-    this.#vanished.delete(name);
     if (this.#hasDisk(name)) this.#offDisks.delete(name);
     else if (this.#onDisks.has(name)) {
       this.#offDisks.add(name);
@@ -132,7 +134,7 @@ export class Inventory {
   /** For a volume that a command has removed. */
   forget(name: string): void {
     this.#hadFiles.delete(name);
-    for (const marks of [this.#expected, this.#onDisks, this.#offDisks, this.#vanished]) marks.delete(name);
+    for (const marks of [this.#expected, this.#onDisks, this.#offDisks]) marks.delete(name);
   }
 
   /** Throws `conflict` if the files are missing. Call `checkFilesystem` first. */
@@ -143,11 +145,11 @@ export class Inventory {
       this.#onFound(name);
     }
     if (!(this.#expected.has(name) || this.#onDisks.has(name)) || !this.#check(name)?.isMissing) return;
+    const path = isMounted(folder) ? undefined : attempt(() => readSpec(folder)?.hostPath);
     const remedy =
       this.#offDisks.has(name) && this.#hasDisk(name)
         ? `Unmount the disk that covers them. To use its files instead: tsctl volume accept-loss ${name}`
-        : `If they are on another disk, mount it. ${lossRemedy(name)}`;
-    const path = isMounted(folder) ? undefined : attempt(() => readSpec(folder)?.hostPath);
+        : `If they are on another disk, mount it${path ? ". If they were moved, put them back" : ""}. ${lossRemedy(name)}`;
     throw fieldError("conflict", "volume", `the files of ${name} are missing${path ? ` from ${path}` : ""}`, remedy);
   }
 
@@ -162,24 +164,12 @@ export class Inventory {
     return [this.#dir, join(this.#dir, name), join(this.#dir, name, DATA)].some((path) => mounts.includes(path));
   }
 
-  #hasFiles(name: string): boolean {
-    const folder = join(this.#dir, name);
-    if (hasOwnFiles(folder)) return true;
-    const spec = readSpec(folder);
-    if (isRemote(spec)) return true;
-    // If the node's disk is full, the next scan tries again.
-    if (hasVanished(spec)) attempt(() => this.#vanished.add(name));
-    if (!hasHostFiles(spec) || (this.#vanished.has(name) && isBlank(spec!.hostPath!))) return false;
-    this.#vanished.delete(name);
-    return true;
-  }
-
   #read(name: string, mounts: string[]): VolumeRecord | undefined {
     const folder = join(this.#dir, name);
     const isExpected = this.#expected.has(name);
     // The server of another filesystem may be down.
     const isOtherFilesystem = mounts.includes(folder);
-    const hasFiles = () => (isOtherFilesystem ? this.#hadFiles.get(name) : attempt(() => this.#hasFiles(name)));
+    const hasFiles = () => (isOtherFilesystem ? this.#hadFiles.get(name) : attempt(() => hasAnyFiles(folder)));
     const isElsewhere = this.#hasDisk(name, mounts) ? isExpected && this.#offDisks.has(name) : this.#onDisks.has(name);
     const isMissing = isElsewhere || (isExpected && hasFiles() === false);
     if (isMissing || isOtherFilesystem) return VolumeRecord.fromPartial({ name, isMissing });

@@ -44,6 +44,8 @@ export type VolumeSpec = {
   readonly hostPath?: string | undefined;
   /** The mount point of the filesystem with `hostPath`. */
   readonly disk?: string | undefined;
+  /** Tells the folder at `hostPath` from one that was created there later. */
+  readonly inode?: string | undefined;
   /** From its arrival by a move until a task uses it: its `hostPath` on the former node. */
   readonly origin?: string | undefined;
   readonly container?: ContainerFiles | undefined;

@@ -241,7 +241,7 @@ const clearMissing = async (inventory: Inventory, dir: string, name: string): Pr
   if (spec?.hostPath && hasOptions(spec.driverOpts) && !existsSync(spec.hostPath))
     mkdirSync(spec.hostPath, { recursive: true });
   if (spec !== undefined && (hasOwnFiles(folder) || hasOptions(spec.driverOpts)))
-    writeSpec(folder, { ...spec, createdAt: Date.now(), hostPath: undefined, disk: undefined });
+    writeSpec(folder, { ...spec, createdAt: Date.now(), hostPath: undefined, disk: undefined, inode: undefined });
   else rmSync(join(folder, SPEC), { force: true });
   inventory.giveUp(name);
 };
