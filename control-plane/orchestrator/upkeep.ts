@@ -1,12 +1,15 @@
 // The steps that follow every plan of a slot: starting its new task, and recording since when it does not serve.
 
 import { removedSecretOf, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
-import { type Task, type TaskReason, TaskState } from "#proto/gen/types.ts";
+import { type Task, type TaskReason, TaskState, UpdateOrder } from "#proto/gen/types.ts";
+import { isRouted } from "#proto/model/route.ts";
 import { isAssigned, isStoppedForBackup, observed } from "#proto/model/task.ts";
+import { orderOf } from "#specs/update-policy.ts";
 import { provenAt } from "./absence.ts";
 import type { ClassifiedSlot } from "./classify.ts";
 import type { View } from "./pass.ts";
 import { hasPendingRetry } from "./rollout/dependencies.ts";
+import { updateConfigOf } from "./rollout/status.ts";
 import { runsOnce } from "./slot.ts";
 import { amend, create, NO_STEPS, type Step, stop } from "./steps.ts";
 
@@ -32,11 +35,15 @@ const isStillPrepared = (slot: ClassifiedSlot, task: Task): boolean =>
   !task.serviceTraits?.isJob &&
   !runsOnce(task.spec);
 
+/** A task behind a route may take long to finish its requests. If tasks overlap anyway, it delays no release and no rollback. */
+const startsBeside = ({ service }: View, { working }: ClassifiedSlot): boolean =>
+  working.length > 0 && isRouted(service) && orderOf(service, updateConfigOf(service)) === UpdateOrder.START_FIRST;
+
 /** A task may start once its delay is over, and all earlier tasks of its slot have ended or were abandoned. */
 export const planStart = (view: View, slot: ClassifiedSlot, task: Task): readonly Step[] => {
   if (task.desiredState === TaskState.TASK_RUNNING)
     return isStillPrepared(slot, task) && !hasValidSecrets(view, task) ? renew(task) : NO_STEPS;
-  if (slot.leaving.length > 0) return NO_STEPS;
+  if (slot.leaving.length > 0 && !startsBeside(view, slot)) return NO_STEPS;
   if (view.service.waitsFor !== "" && hasPendingRetry(view.tx, view.service, [task])) return NO_STEPS;
   if (task.startAfter > view.ctx.now) {
     view.wake(task.startAfter);

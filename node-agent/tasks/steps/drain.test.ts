@@ -57,6 +57,5 @@ describe("the drain of a task behind a route", () => {
     const stated = Task.fromPartial({ ...task, spec: { drainMs: 10_000 } });
     const limits = [limitOf(task, 1), limitOf(task, 2), limitOf(stated, 1), limitOf(task, 1, "publish")];
     expect(limits).to.eql([60_000, 10_000, 10_000, 10_000]);
-    expect(limitOf({ ...task, holdsUpSlot: true }, 1)).to.equal(10_000);
   });
 });

@@ -82,8 +82,7 @@ export const drainedAddresses = (task: Task, sinceMs: number, services: Services
  * @param removalMs how long the removal has taken. Undefined: it is not confirmed yet
  */
 export const drainLimitMs = (task: Task, services: Services, removalMs = Number.POSITIVE_INFINITY): number => {
-  const mayLinger = !task.holdsUpSlot && hasRoutedSuccessor(task, services);
-  const timeoutMs = task.spec?.drainMs ?? (mayLinger ? ROUTED_DRAIN_MS : DEFAULT_DRAIN_MS);
+  const timeoutMs = task.spec?.drainMs ?? (hasRoutedSuccessor(task, services) ? ROUTED_DRAIN_MS : DEFAULT_DRAIN_MS);
   if (timeoutMs === 0 || timeoutMs >= DEFAULT_DRAIN_MS || !hasOtherBackend(task, services)) return timeoutMs;
   return Math.min(removalMs + timeoutMs, DEFAULT_DRAIN_MS);
 };

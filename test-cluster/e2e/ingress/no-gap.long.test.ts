@@ -132,19 +132,13 @@ describe("the only replica behind a route", function () {
     at("service", "rm", "mesh");
   });
 
-  it("finishes a request that takes 40 s, although the release does not wait for it", async () => {
-    const poll = slowRequest(40);
+  it("finishes a request that takes 50 s, although two releases don't wait for it", async () => {
+    const poll = slowRequest(50);
     await sleep(1_000);
-    at("service", "update", "--env-add=LISTEN_AFTER_MS=0", "s_plain");
+    for (const ms of [0, 10_000]) at("service", "update", `--env-add=LISTEN_AFTER_MS=${ms}`, "s_plain");
+    await sleep(100);
     expect(poll.child.exitCode).to.equal(null);
     expect((await poll).stdout).to.equal("200");
-  });
-
-  it("ends such a request when the next release waits", async () => {
-    const poll = slowRequest(55);
-    await sleep(1_000);
-    for (const ms of [1, 10_000]) at("service", "update", `--env-add=LISTEN_AFTER_MS=${ms}`, "s_plain");
-    expect((await poll).stdout).to.equal("502");
   });
 
   it("keeps its defaults when docker sends the service back, and fails no request in a drain", async () => {

@@ -97,7 +97,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "a replacement task does not wait for the old one to stop",
     file: "control-plane/orchestrator/upkeep.ts",
-    from: "if (slot.leaving.length > 0) return hurry(view, slot);",
+    from: "if (slot.leaving.length > 0 && !startsBeside(view, slot)) return NO_STEPS;",
     to: "",
   },
   {

@@ -151,10 +151,11 @@ export class StateRules {
       if (other.id === task.id || other.slot !== task.slot || hasEnded(other)) continue;
       const node = this.#state.get("node", other.nodeId);
       const lost = this.#isOutOfReach(other) || this.#isNew(node);
-      if (isLeaving(other) && !lost)
+      const mayLinger = mayOverlap(service) && service!.spec!.routes.length > 0;
+      if (isLeaving(other) && !lost && !mayLinger)
         this.#violate("a task stops before its replacement starts", `${task.id} started before ${other.id} had ended`);
       const movesBack = other.moveReason?.code === "respread" || task.createReason?.code === "respread";
-      if (lost || ((overlap || movesBack) && isLive(other))) beside.add(other.id);
+      if (lost || mayLinger || ((overlap || movesBack) && isLive(other))) beside.add(other.id);
     }
     this.allowedOverlaps.set(task.id, beside);
   }
