@@ -7,6 +7,7 @@ import {
   readFileSync,
   renameSync,
   rmSync,
+  utimesSync,
   writeFileSync,
 } from "node:fs";
 import { createServer } from "node:net";
@@ -226,6 +227,23 @@ describe("the data of a replica", () => {
         rmSync(disk, { recursive: true });
         mkdirSync(disk);
         expect(await refusal(run(mountOf(disk)))).to.include("are missing");
+      });
+
+      it(`is not missing if the replaced folder has stayed empty, in ${kind}`, async () => {
+        await run(mountOf(disk));
+        const [name] = volumes.inventory.records.keys();
+        const replace = async () => {
+          utimesSync(join(dir, "volumes", name, "volume.json"), 1, 1);
+          volumes.inventory.scan();
+          await sleep(20);
+          rmSync(disk, { recursive: true });
+          mkdirSync(disk);
+          startAgent();
+          return refusal(run(mountOf(disk)));
+        };
+        expect(await replace()).to.equal("not refused");
+        write(join(disk, "rows"), "1");
+        expect(await replace()).to.include("are missing");
       });
 
       for (const isCreated of [false, true])

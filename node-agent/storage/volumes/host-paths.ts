@@ -45,7 +45,7 @@ const inodeAt = (path: string): string => {
 };
 
 /** Whether the path is as `mkdir` or `touch` leaves it. */
-const isBlank = (path: string): boolean => {
+export const isBlank = (path: string): boolean => {
   const stats = statSync(path);
   if (!stats.isDirectory()) return stats.size === 0;
   using folder = opendirSync(path);
@@ -61,13 +61,14 @@ export const placeAt = (path: string): Pick<VolumeSpec, "hostPath" | "disk" | "i
   return { hostPath: resolve(path), disk, inode: inodeAt(path) };
 };
 
-/** Whether the host has the files of a bind mount. Without their disk, its folder is empty or outdated. A new folder may be a copy. */
-export const hasHostFiles = ({ hostPath, disk, inode }: Partial<VolumeSpec> = {}): boolean => {
-  if (hostPath === undefined) return false;
-  if (isOnServer(hostPath)) return true;
-  if (!existsSync(hostPath) || (disk !== undefined && !mountPoints(disk).includes(disk))) return false;
-  return inode === undefined || inode === inodeAt(hostPath) || !isBlank(hostPath);
-};
+/** Whether the host has the files of a bind mount. Without their disk, its folder is empty or outdated. */
+export const hasHostFiles = ({ hostPath, disk }: Partial<VolumeSpec> = {}): boolean =>
+  hostPath !== undefined &&
+  (isOnServer(hostPath) || (existsSync(hostPath) && (disk === undefined || mountPoints(disk).includes(disk))));
+
+/** Whether the path of the volume was created anew since its last task began. */
+export const isRecreated = ({ hostPath, inode }: VolumeSpec): boolean =>
+  inode !== undefined && inode !== inodeAt(hostPath!);
 
 /** Records where the files of a volume are now: a disk may have been mounted there since. Returns whether that has changed. */
 export const recordPlace = (folder: string): boolean => {

@@ -8,7 +8,7 @@ import { attempt } from "#base/attempt.ts";
 import { fieldError } from "#base/errors.ts";
 import { isMounted, mountPoints } from "#base/linux/mount-table.ts";
 import { listFolder } from "#base/node/files.ts";
-import { hasHostFiles } from "#node-agent/storage/volumes/host-paths.ts";
+import { hasHostFiles, isBlank, isOnServer, isRecreated } from "#node-agent/storage/volumes/host-paths.ts";
 import { Marks } from "#node-agent/storage/volumes/marks.ts";
 import {
   DATA,
@@ -28,11 +28,8 @@ import { isVolumeName } from "#specs/container/mount-text.ts";
 /** Its files are on a server or a device. If that is gone, the mount fails. */
 const isRemote = (spec: VolumeSpec | undefined): boolean => hasOptions(spec?.driverOpts ?? {}) && !spec?.hostPath;
 
-const hasAnyFiles = (folder: string): boolean => {
-  if (hasOwnFiles(folder)) return true;
-  const spec = readSpec(folder);
-  return isRemote(spec) || hasHostFiles(spec);
-};
+/** A task may write its first files within this time. */
+const FIRST_WRITE_MS = 30_000;
 
 export class Inventory {
   readonly #dir: string;
@@ -41,6 +38,8 @@ export class Inventory {
   readonly #onDisks: Marks;
   /** Those that a command has let go on without their disk. If it returns, it covers them with outdated files. */
   readonly #offDisks: Marks;
+  /** Those whose path of the host was empty when it was read last. A new, empty folder there loses nothing. */
+  readonly #blank: Marks;
   readonly #records = new Map<string, VolumeRecord>();
   readonly #onServers = new Set<string>();
   /** Whether volumes that are other filesystems had files when they were read last. */
@@ -57,6 +56,7 @@ export class Inventory {
     this.#expected = new Marks(`${marksPrefix}-expected`);
     this.#onDisks = new Marks(`${marksPrefix}-mounted`);
     this.#offDisks = new Marks(`${marksPrefix}-unmounted`);
+    this.#blank = new Marks(`${marksPrefix}-empty`);
     this.scan();
     this.#onFound = onFound;
   }
@@ -134,7 +134,7 @@ export class Inventory {
   /** For a volume that a command has removed. */
   forget(name: string): void {
     this.#hadFiles.delete(name);
-    for (const marks of [this.#expected, this.#onDisks, this.#offDisks]) marks.delete(name);
+    for (const marks of [this.#expected, this.#onDisks, this.#offDisks, this.#blank]) marks.delete(name);
   }
 
   /** Throws `conflict` if the files are missing. Call `checkFilesystem` first. */
@@ -164,12 +164,26 @@ export class Inventory {
     return [this.#dir, join(this.#dir, name), join(this.#dir, name, DATA)].some((path) => mounts.includes(path));
   }
 
+  #hasFiles(name: string): boolean {
+    const folder = join(this.#dir, name);
+    if (hasOwnFiles(folder)) return true;
+    const spec = readSpec(folder);
+    if (isRemote(spec)) return true;
+    if (spec === undefined || !hasHostFiles(spec)) return false;
+    if (isOnServer(spec.hostPath!)) return true;
+    // A new folder with files may be a copy.
+    if (!isBlank(spec.hostPath!)) this.#blank.delete(name);
+    else if (isRecreated(spec)) return this.#blank.has(name);
+    else if (Date.now() - lastUse(folder) > FIRST_WRITE_MS) this.#blank.add(name);
+    return true;
+  }
+
   #read(name: string, mounts: string[]): VolumeRecord | undefined {
     const folder = join(this.#dir, name);
     const isExpected = this.#expected.has(name);
     // The server of another filesystem may be down.
     const isOtherFilesystem = mounts.includes(folder);
-    const hasFiles = () => (isOtherFilesystem ? this.#hadFiles.get(name) : attempt(() => hasAnyFiles(folder)));
+    const hasFiles = () => (isOtherFilesystem ? this.#hadFiles.get(name) : attempt(() => this.#hasFiles(name)));
     const isElsewhere = this.#hasDisk(name, mounts) ? isExpected && this.#offDisks.has(name) : this.#onDisks.has(name);
     const isMissing = isElsewhere || (isExpected && hasFiles() === false);
     if (isMissing || isOtherFilesystem) return VolumeRecord.fromPartial({ name, isMissing });
