@@ -52,6 +52,7 @@ import {
 } from "#proto/gen/types.ts";
 import { nodeNameOr, specName } from "#proto/model/object-names.ts";
 import { coded, nameTaken } from "#proto/model/reasons.ts";
+import { hasCandidate } from "#proto/model/revision.ts";
 import { routedPorts } from "#proto/model/route.ts";
 import { isJob } from "#proto/model/service.ts";
 import { isLive, observed } from "#proto/model/task.ts";
@@ -427,7 +428,8 @@ export const updateService = (
         spec: withSharedCertificates(tx, specToRestore(tx, service), input.together ?? new Set([service.id])),
       }
     : storedSpec(tx, input.spec, service, input, ctx.now);
-  const obstacle = input.rollback && !input.together ? passwordObstacle(tx, service, spec) : undefined;
+  const obstacle =
+    input.rollback && !input.together && hasCandidate(service) ? passwordObstacle(tx, service, spec) : undefined;
   if (obstacle !== undefined) throw fieldError("conflict", "rollback", obstacle.reason, obstacle.remedy);
   const name = specName(service.spec);
   if (specName(spec) !== name)

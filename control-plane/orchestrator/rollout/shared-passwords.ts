@@ -18,6 +18,7 @@ export const mayNeed = (service: Service, other: Service): boolean => {
 };
 
 const PASSWORD_NAME = /(PASSWORD|PASSWD|(^|_)(PASS|PWD|PW))$/i;
+const SWITCH = /^(|true|false|yes|no|on|off|0|1)$/i;
 const IN_URL = /(?<=:\/\/[^:@/\s]*:)[^@\s]+(?=@)/g;
 
 const textsOf = ({ task }: ServiceSpec): string[] => {
@@ -26,8 +27,8 @@ const textsOf = ({ task }: ServiceSpec): string[] => {
 };
 
 const passwordsOf = (spec: ServiceSpec): string[] => {
-  const named = Object.entries(spec.task!.container!.env).flatMap(
-    ([name, value]) => (PASSWORD_NAME.test(name) && value) || [],
+  const named = Object.entries(spec.task!.container!.env).flatMap(([name, value]) =>
+    PASSWORD_NAME.test(name) && !SWITCH.test(value) ? value : [],
   );
   const inUrls = textsOf(spec).flatMap((text) => text.match(IN_URL) ?? []);
   return [...named, ...inUrls.map((text) => attempt(() => decodeURIComponent(text)) ?? text)];
@@ -48,14 +49,15 @@ export const passwordObstacle = (tx: ReadTx, service: Service, former: ServiceSp
   const [stack, before] = [stackOf(service), passwordsOf(former)];
   const changed = passwordsOf(service.spec!).filter((password) => !before.includes(password));
   if (stack === "" || changed.length === 0 || differInPasswords(service.spec!, former)) return undefined;
-  const hasOne = ({ spec }: Service): boolean =>
-    textsOf(spec!).some((text) => changed.some((password) => text.includes(password)));
+  const has = (spec: ServiceSpec, password: string): boolean => textsOf(spec).some((text) => text.includes(password));
+  const hasOne = ({ spec, previousSpec }: Service): boolean =>
+    changed.some((password) => previousSpec !== undefined && has(spec!, password) && !has(previousSpec, password));
   const database = tx
     .servicesOfStack(stack)
     .find((other) => !other.pendingDelete && mayNeed(service, other) && hasOne(other));
   if (database === undefined) return undefined;
   return {
     reason: `${objectName(database)} has got a new password, which the former version lacks`,
-    remedy: `To keep that password: tsctl stack rollback --images-only ${stack}. To bring the former one back: tsctl stack rollback --all-settings ${stack}`,
+    remedy: "Deploy the former version with the password that the database accepts",
   };
 };

@@ -217,17 +217,25 @@ describe("the rollout of a service with a route", function () {
       await pass(30_000);
     });
 
-    for (const [flag, password] of Object.entries({ "--images-only": "second", "--all-settings": "first" }))
-      it(`pauses, also the next time, until a rollback with ${flag} says which one is right`, async () => {
-        for (const tag of ["bad", "bad2"]) {
-          const { code, err } = await deploy(tag, "second");
-          expect([code, await running()], err).to.eql([1, `sha256:${tag} second second`]);
-          expect(err).to.include(`tsctl stack rollback ${flag} shop`).and.not.include("service rollback");
+    for (const password of ["second", "first"])
+      it(`pauses, also the next time, until the former image is deployed with the ${password} one`, async () => {
+        for (const bad of ["bad", "bad2"]) {
+          const { code, err } = await deploy(bad, "second");
+          expect([code, await running()], err).to.eql([1, `sha256:${bad} second second`]);
+          expect(err).to.include("Deploy the former version").and.not.include("service rollback");
         }
         expect((await tsctl("service rollback shop_web")).err).to.include("shop_db has got a new password");
-        const { code, err } = await tsctl(`stack rollback ${flag} shop`);
-        expect([code, await running()], err).to.eql([0, `sha256:a ${password} ${password}`]);
+        expect([(await deploy("a", password)).code, await running()]).to.eql([0, `sha256:a ${password} ${password}`]);
       });
+
+    it("is rolled back if the database has had that password before", async () => {
+      await tsctl("service update --env-rm URL shop_web");
+      const update =
+        "service update --image localhost/app:bad --env-add DB_PASSWORD=first --env-add SHOW_PASSWORD=true";
+      await tsctl("service update --env-add METRICS=true shop_db");
+      await tsctl(`${update} shop_web`);
+      expect(tasks()[0].spec.container.imageDigest).to.equal("sha256:a");
+    });
 
     it("is undone with the database if the command says so", async () => {
       await deploy("bad", "second", "--rollback-on-failure ");
