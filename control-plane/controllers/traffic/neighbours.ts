@@ -1,12 +1,12 @@
 // A release or a rotation may start a database together with its clients, whose requests then fail for a while. Pure.
 
-import { repositoryOf } from "#control-plane/operations/volumes/removed-services.ts";
 import { findsNoNode } from "#control-plane/orchestrator/classify.ts";
 import { mayNeed } from "#control-plane/orchestrator/rollout/shared-passwords.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Service, Task } from "#proto/gen/types.ts";
 import { shownStatusOf, showsRotation } from "#proto/model/service.ts";
 import { isLive, isWorking } from "#proto/model/task.ts";
+import { repositoryOf } from "#specs/service-image.ts";
 
 /** Without a health check or a published port, a task counts as running before its program serves. */
 const START_MS = 15_000;

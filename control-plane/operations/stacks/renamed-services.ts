@@ -11,7 +11,6 @@ import {
   programOf,
   removedFrom,
   removedWith,
-  repositoryOf,
   volumesByDataName,
 } from "#control-plane/operations/volumes/removed-services.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
@@ -27,6 +26,7 @@ import {
 } from "#proto/model/data.ts";
 import { objectName, stackOf } from "#proto/model/object-names.ts";
 import { isJob } from "#proto/model/service.ts";
+import { repositoryOf } from "#specs/service-image.ts";
 import { ADD_PRUNE, refuseNewTwin, refuseNewWriters } from "./second-writers.ts";
 
 /** Docker's client creates the services of a deployment within this time after it has pruned the stack. */

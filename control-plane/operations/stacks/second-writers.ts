@@ -2,7 +2,7 @@
 // share a volume, so a service of a stack may begin to write beside another one only if that is evidently meant.
 
 import { fieldError } from "#base/errors.ts";
-import { programOf, repositoryOf } from "#control-plane/operations/volumes/removed-services.ts";
+import { programOf } from "#control-plane/operations/volumes/removed-services.ts";
 import { volumeKey, volumesBy } from "#control-plane/state/node-volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Service } from "#proto/gen/types.ts";
@@ -11,6 +11,7 @@ import { objectName, stackOf } from "#proto/model/object-names.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { isSharedVolume } from "#specs/same-node.ts";
+import { repositoryOf } from "#specs/service-image.ts";
 
 export const ADD_PRUNE = "If it was renamed, add --prune. To run both, deploy them together";
 

@@ -6,12 +6,8 @@ import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { RemovedService, Service } from "#proto/gen/types.ts";
 import { dataNameOf, dataNameOfService, withPaths } from "#proto/model/data.ts";
 import { stackOf } from "#proto/model/object-names.ts";
-import { withoutDigest } from "#proto/model/used-images.ts";
-import { splitName } from "#specs/image-filters.ts";
+import { repositoryOf } from "#specs/service-image.ts";
 import { asFormer } from "./data-places.ts";
-
-export const repositoryOf = ({ spec }: Service): string =>
-  splitName(withoutDigest(spec!.task!.container!.image)).repository;
 
 /** The same for services that run the same program with the same settings, in any version. */
 export const programOf = (service: Service): string => {

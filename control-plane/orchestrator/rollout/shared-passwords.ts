@@ -3,12 +3,12 @@
 
 import { attempt } from "#base/attempt.ts";
 import type { Problem } from "#base/errors.ts";
-import { repositoryOf } from "#control-plane/operations/volumes/removed-services.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Service, ServiceSpec } from "#proto/gen/types.ts";
 import { writtenByService } from "#proto/model/data.ts";
 import { objectName, stackOf } from "#proto/model/object-names.ts";
 import { isJob } from "#proto/model/service.ts";
+import { repositoryOf } from "#specs/service-image.ts";
 
 /** Whether `other` may be a database of the service. One with the same image is more likely a worker. */
 export const mayNeed = (service: Service, other: Service): boolean => {

@@ -1,8 +1,6 @@
 // Parses the TCP sockets of a network namespace in /proc/<pid>/net/tcp and tcp6
 // (Documentation/networking/proc_net_tcp.rst). The numbers of states are those of net/tcp_states.h.
 
-import { familyOf, parseAddress } from "#net/model/cidr.ts";
-
 const LISTEN = 0x0a;
 /** The tables of UDP have the same format. The socket of a server has this state there. */
 export const UNCONNECTED = 0x07;
@@ -37,19 +35,6 @@ const socketsOf = (table: string): Socket[] =>
 const isLoopback = (address: string): boolean =>
   /^(0000000000000000FFFF0000)?[0-9A-F]{6}7F$/.test(address) || address === "00000000000000000000000001000000";
 
-/** As the tables write it. A socket of IPv6 has an address of IPv4 in its mapped form. */
-const formsOf = (address: string): string[] => {
-  const isIpv4 = familyOf(address) === 4;
-  const bytes = Buffer.from(
-    parseAddress(address)
-      .toString(16)
-      .padStart(isIpv4 ? 8 : 32, "0"),
-    "hex",
-  );
-  const words = bytes.swap32().toString("hex").toUpperCase();
-  return isIpv4 ? [words, `0000000000000000FFFF0000${words}`] : [words];
-};
-
 /** The ports on which others can connect, so not those that only listen on a loopback address. */
 export const listeningPorts = (tables: readonly string[], listening = LISTEN): Set<number> =>
   new Set(
@@ -59,10 +44,9 @@ export const listeningPorts = (tables: readonly string[], listening = LISTEN): S
       .map(({ port }) => port),
   );
 
-/** The number of connections that clients outside of the namespace have to listening ports, on all addresses or on these. */
-export const inboundConnections = (tables: readonly string[], addresses?: readonly string[]): number => {
+/** The number of connections that clients outside of the namespace have to listening ports, on all addresses or on these, in the form of the tables. */
+export const inboundConnections = (tables: readonly string[], locals?: readonly string[]): number => {
   const listening = listeningPorts(tables);
-  const locals = addresses?.flatMap(formsOf);
   const isInbound = ({ state, port, local, remote }: Socket): boolean =>
     IN_USE.has(state) && listening.has(port) && !isLoopback(remote) && (locals?.includes(local) ?? true);
   return tables.flatMap(socketsOf).filter(isInbound).length;
