@@ -2,7 +2,7 @@ import { fieldError, throwIfInvalid } from "#base/errors.ts";
 import { allocateSubnets, allocateVni } from "#control-plane/allocator/subnets.ts";
 import { checkChangedPools } from "#control-plane/operations/networks/address-pools.ts";
 import { checkFloating } from "#control-plane/operations/networks/floating-addresses.ts";
-import { checkFirstTunnel, settleTunnels, withTunnelSettings } from "#control-plane/operations/networks/tunnels.ts";
+import { withTunnelSettings } from "#control-plane/operations/networks/tunnels.ts";
 import { checkVersion, existingCluster, store } from "#control-plane/operations/references.ts";
 import { checkHistoryLimit } from "#control-plane/operations/releases/history.ts";
 import { checkAcme } from "#control-plane/operations/routes/acme.ts";
@@ -139,11 +139,8 @@ export const openCluster = (
   throwIfInvalid("The cluster", [...clusterTimeIssues(spec), ...eventBusIssues(spec.eventBus)]);
   const next = { ...cluster, private: false, spec, ...lockFor(cluster, spec.autolock ? input.freshKey : "") };
   tx.put("cluster", next);
-  if (spec.tunnel) {
-    checkFirstTunnel(tx);
+  if (spec.tunnel)
     for (const node of [...tx.all("node")]) tx.put("node", { ...node, spec: { ...node.spec!, tunnel: true } });
-    settleTunnels(tx);
-  }
   // It may still have tasks from before the cluster was closed.
   const ingress = tx.ingressNetwork();
   if (ingress === undefined) createIngress(tx, ctx, spec);

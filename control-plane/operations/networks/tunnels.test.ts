@@ -1,4 +1,5 @@
 import { expect } from "chai";
+import { takenPrefixes } from "#control-plane/allocator/taken.ts";
 import {
   applyNodeSession,
   registerNode,
@@ -8,7 +9,7 @@ import {
 } from "#control-plane/operations/nodes/nodes.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
 import { Cluster, NodeAvailability, NodeDescription, NodeRole, NodeState, Task } from "#proto/gen/types.ts";
-import { dataPathAddress, dialledAddress } from "#proto/model/tunnel.ts";
+import { awaitsTunnel, dataPathAddress, dialledAddress, usesTunnel } from "#proto/model/tunnel.ts";
 import { managerAddressFor, tunnelPeerOf } from "#specs/network/tunnels.ts";
 import { settleTunnels } from "./tunnels.ts";
 import { strandedClients } from "./vpn-clients.ts";
@@ -73,6 +74,18 @@ describe("the tunnels in the state", () => {
     expect(dataPathAddress(node("server"))).to.equal("198.18.192.2");
     write((tx, ctx) => removeNode(tx, ctx, { ref: "server", force: true, members: [] }));
     expect([node("boss").tunnel, world.state.cluster().tunnels]).to.eql([undefined, undefined]);
+  });
+
+  it("begin with the second node of a cluster that has the setting, whose subnet is kept free", () => {
+    write((tx, ctx) => removeNode(tx, ctx, { ref: "server", force: true, members: [] }));
+    write((tx) => tx.put("cluster", { ...tx.cluster(), spec: { ...tx.cluster().spec, tunnel: true } }));
+    connect("boss", "192.0.2.1", "192.0.2.1", "wg is missing");
+    update("boss", { tunnel: true });
+    expect([node("boss").tunnel, world.state.cluster().tunnels]).to.eql([undefined, undefined]);
+    expect(takenPrefixes(world.state, "").map(({ prefix }) => prefix)).to.include("198.18.192.0/18");
+    write((tx, ctx) => registerNode(tx, ctx, { id: "new", hostname: "new", role: NodeRole.WORKER, addr: "192.0.2.3" }));
+    expect(usesTunnel(node("boss"), node("new"))).to.equal(true);
+    expect(["boss", "new"].map((id) => awaitsTunnel(node(id)))).to.eql([false, true]);
   });
 
   it("leave a member its path and the way back, if only its session is translated", () => {

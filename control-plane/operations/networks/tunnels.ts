@@ -42,6 +42,9 @@ export const translatedSource = (
 
 const isNew = (node: Node): boolean => stateOf(node) === NodeState.NODE_STATE_UNKNOWN;
 
+/** A node that is alone has nobody to talk to, so its tunnel begins with the second node. */
+const needsLinks = (nodes: readonly Node[]): boolean => nodes.length > 1 && nodes.some(({ spec }) => spec?.tunnel);
+
 /** A node stays behind NAT while it keeps its address, because a leader in its own LAN sees no translation. */
 export const advertising = (node: Node, addr: string): Node => {
   const { tunnel, status, spec } = node;
@@ -128,7 +131,8 @@ export const checkTunnelChange = (tx: ReadTx, before: Node, after: Node): void =
   if (isBehindNat(before) && !after.spec?.tunnel)
     throw fieldError("conflict", "tunnel", `${name} is behind NAT, so only a tunnel reaches it`, "Keep its tunnel");
   if (isManager(after) && !isManager(before)) checkNewManager(tx, name, publicAddressOf(after));
-  if (after.spec?.tunnel) checkFirstTunnel(tx);
+  if (after.spec?.tunnel && needsLinks([...tx.all("node")].map((node) => (node.id === after.id ? after : node))))
+    checkFirstTunnel(tx);
 };
 
 /** Throws `conflict` if a host joins a site whose nodes are behind another router, because it would dial them in its own LAN. */
@@ -212,7 +216,7 @@ export const settleTunnels = (tx: Tx): void => {
   const cluster = tx.cluster();
   if (cluster === undefined) return;
   const nodes = [...tx.all("node")];
-  if (!nodes.some(({ spec }) => spec?.tunnel)) {
+  if (!needsLinks(nodes)) {
     for (const node of nodes) if (node.tunnel) tx.put("node", { ...node, tunnel: undefined });
     if (cluster.tunnels) tx.put("cluster", { ...cluster, tunnels: undefined });
     return;

@@ -2,7 +2,7 @@
 // manager process creates the cluster from this file.
 
 import { mkdirSync } from "node:fs";
-import { fieldError, throwIfInvalid } from "#base/errors.ts";
+import { throwIfInvalid } from "#base/errors.ts";
 import { newId } from "#base/ids.ts";
 import { MANAGER_PORT } from "#base/manager-port.ts";
 import { writeFileDurably } from "#base/node/files.ts";
@@ -24,7 +24,7 @@ import { newJoinToken } from "#proto/model/join-token.ts";
 import { Issues } from "#specs/issues.ts";
 import { withCheckedPools } from "#specs/network/address-pools.ts";
 import { ingressSubnetIssues } from "#specs/network/address-ranges.ts";
-import { checkTunnelSettings, tunnelObstacle, tunnelPortOf, tunnelSubnetOf } from "#specs/network/tunnels.ts";
+import { checkTunnelSettings } from "#specs/network/tunnels.ts";
 
 /** The same as the control plane's default for the certificates of other nodes. */
 const DEFAULT_VALIDITY_MS = 90 * 24 * 3_600_000;
@@ -49,23 +49,15 @@ const PRIVATE_ADDRESS = `127.0.0.1:${MANAGER_PORT}`;
 export const checkedSpec = (spec: ClusterSpec): ClusterSpec => {
   // Only a private cluster has links of its own. The subnets of its bridges are not free either.
   const routes = hostRoutes(null, () => false);
+  const issues = new Issues();
+  checkTunnelSettings(issues, spec);
   throwIfInvalid("The cluster", [
+    ...issues.list,
     ...clusterTimeIssues(spec),
     ...ingressSubnetIssues("ingressSubnets", spec.ingressSubnets, routes),
   ]);
   const used = routes.map((prefix) => ({ block: blockOf(prefix), prefix, owner: "a route of this host" }));
   return withCheckedPools(spec, used);
-};
-
-/** The manager creates the cluster before it has a description of its node. */
-const checkOwnTunnel = async ({ describe }: NodeParts, spec: ClusterSpec, addr: string): Promise<void> => {
-  const issues = new Issues();
-  checkTunnelSettings(issues, spec);
-  throwIfInvalid("The cluster", issues.list);
-  if (!spec.tunnel) return;
-  const obstacle = tunnelObstacle(await describe(), addr, tunnelSubnetOf(spec, addr), tunnelPortOf(spec));
-  if (obstacle !== "")
-    throw fieldError("conflict", "tunnel", `this host needs WireGuard, but ${obstacle}`, "Then try again");
 };
 
 export const createCluster = (
@@ -79,7 +71,6 @@ export const createCluster = (
       ? { advertise: PRIVATE_ADDRESS, listen: PRIVATE_ADDRESS }
       : chooseAddresses(parts, given);
     const { advertise } = chosen;
-    await checkOwnTunnel(parts, spec, hostOf(advertise));
     const addresses = { ...chosen, managers: [advertise] };
     manager.prepare(addresses);
     const { ca, identity } = await createIdentity(parts, spec.certValidityMs || DEFAULT_VALIDITY_MS);

@@ -15,6 +15,7 @@ import type { InitRequest, InitResponse, JoinRequest, JoinResponse } from "#prot
 import { ClusterSpec } from "#proto/gen/types.ts";
 import { advertisesLoopback } from "#proto/model/init-request.ts";
 import { createClient, type RpcClient } from "#proto/rpc/client.ts";
+import { withDefaultTunnels } from "#specs/network/tunnels.ts";
 
 /** Returns the channel to this node's manager. */
 type Connect = () => Promise<Client>;
@@ -88,8 +89,10 @@ const open = async (parts: NodeParts, connect: Connect, request: InitRequest): P
 };
 
 /** Creates a cluster, or opens the private one of this node. */
-export const initCluster = async (parts: NodeParts, connect: Connect, request: InitRequest): Promise<InitResponse> => {
-  const existing = request.private ? undefined : await privateCluster(parts, connect);
+export const initCluster = async (parts: NodeParts, connect: Connect, given: InitRequest): Promise<InitResponse> => {
+  if (given.private) return createCluster(parts, given);
+  const request = { ...given, spec: withDefaultTunnels(given.spec ?? ClusterSpec.fromPartial({})) };
+  const existing = await privateCluster(parts, connect);
   if (existing === undefined) return createCluster(parts, request);
   if (request.datastore === undefined) return open(parts, connect, request);
   await parts.runRecovery({ kind: "check", datastore: request.datastore });
