@@ -349,5 +349,5 @@ export const canDoWithout = (tx: ReadTx, task: Task, networkId: string): boolean
 const dataPathPorts = (tx: ReadTx): readonly number[] => {
   const { spec, tunnels } = tx.cluster() ?? {};
   if (!spec?.dataPathPort) return [];
-  return [...overlayPorts(spec.dataPathPort), ...(tunnels ? [tunnelPort(spec.dataPathPort)] : [])];
+  return [...overlayPorts(spec.dataPathPort), ...(tunnels || spec.tunnel ? [tunnelPort(spec.dataPathPort)] : [])];
 };

@@ -9,6 +9,7 @@ import { isManager } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { RESERVED, type UsedPrefix } from "#specs/network/address-pools.ts";
 import { isInWideRoute } from "#specs/network/route-conflicts.ts";
+import { reservedTunnelSubnet } from "#specs/network/tunnels.ts";
 
 export type Taken = UsedPrefix & { readonly isNetwork: boolean };
 /** A prefix that these nodes use for themselves. */
@@ -23,7 +24,7 @@ const OWN: readonly Taken[] = RESERVED.map((reserved) => ({ ...reserved, isNetwo
  */
 export const takenPrefixes = (tx: ReadTx, node: string): Taken[] => {
   const taken = [...OWN];
-  const prefix = tx.cluster()?.tunnels?.subnet;
+  const prefix = reservedTunnelSubnet(tx.cluster(), tx.managers());
   if (prefix) taken.push({ block: blockOf(prefix), prefix, owner: "the tunnels between nodes", isNetwork: false });
   for (const network of tx.all("network")) {
     const owner = network.spec?.node ?? "";

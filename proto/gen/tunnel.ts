@@ -13,7 +13,7 @@ export const protobufFileName = "tunnel.proto";
 
 /** WireGuard tunnels between nodes (docs/design/tunnels.md). Keys are in Base64. */
 
-/** Exists while a node has a tunnel. All nodes then have a WireGuard link. */
+/** Exists while one of several nodes has a tunnel. All nodes then have a WireGuard link. */
 export interface Tunnels {
   subnet: string;
   /** of the address that was allocated last */
