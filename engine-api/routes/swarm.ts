@@ -22,9 +22,10 @@ import {
   swarmToDocker,
   taskHistoryFromDocker,
 } from "#engine-api/translate/swarm.ts";
-import type { InitRequest, InitResponse } from "#proto/gen/node.ts";
+import type { InitRequest, InitResponse, JoinRequest, JoinResponse } from "#proto/gen/node.ts";
 import { NodeAvailability, NodeRole } from "#proto/gen/types.ts";
 import { advertisesLoopback } from "#proto/model/init-request.ts";
+import { checkJoinedTunnel } from "#specs/network/tunnels.ts";
 
 const ALREADY_MEMBER =
   'This node is already part of a swarm. Use "docker swarm leave" to leave this swarm and join another one.';
@@ -82,6 +83,12 @@ const openPrivateCluster = async (api: Api, request: InitRequest): Promise<InitR
   return api.local.init({ ...request, spec: { ...request.spec!, allowPrivileged } });
 };
 
+/** Replaces the private cluster. A node that fails to join may have left it already. */
+const joinInstead = async (api: Api, request: JoinRequest): Promise<JoinResponse> => {
+  await refuseMember(api);
+  return api.local.join(request).finally(() => forgetCluster(api));
+};
+
 /** Creates a swarm, and returns the id of its node. */
 const init = async (api: Api, body: Record<string, unknown>): Promise<string> => {
   const { control, local } = api;
@@ -127,10 +134,8 @@ export const swarmRoutes: readonly Route[] = [
     isWithoutCluster: true,
     async handle({ body }, api) {
       const request = joinFromDocker(await body());
-      if (await enterDirectly(api, () => api.local.join(request))) return { status: 200 };
-      await refuseMember(api);
-      // A node that fails to join may have left its private cluster already.
-      await api.local.join(request).finally(() => forgetCluster(api));
+      const joined = (await enterDirectly(api, () => api.local.join(request))) ?? (await joinInstead(api, request));
+      checkJoinedTunnel(joined);
       return { status: 200 };
     },
   },
