@@ -37,6 +37,8 @@ export const HOST_PACKAGES = [
   { name: "rsync", minimum: "3.2", neededFor: "features" },
   // A repository saves the volumes of every node.
   { name: "restic", neededFor: "features" },
+  // The second node of a cluster brings tunnels. A kernel without WireGuard also needs wireguard-go, which install.sh adds.
+  { name: "wireguard-tools", neededFor: "features" },
   // For --skip-unused-stages.
   { name: "buildah", minimum: "1.28", neededFor: "builds" },
 ] as const satisfies readonly HostPackage[];

@@ -3,8 +3,8 @@
 set -eu
 
 usage="Usage: install.sh [PACKAGE]            install tswarm, or upgrade it without stopping containers
-       install.sh --init [--advertise-addr ADDRESS] [--tunnel] [PACKAGE]
-                                       also create a cluster, unless this host is in one
+       install.sh --init [--advertise-addr ADDRESS] [--tunnel | --trusted-network] [PACKAGE]
+                                       also create a cluster, unless this host is in one. It has tunnels by default
        install.sh --no-firewall [PACKAGE]
                                        add no rules to ufw, firewalld, Docker or iptables, now or later
        install.sh --no-downgrade [PACKAGE]
@@ -178,21 +178,22 @@ install_package() {
   echo "The agent is running$([ "$before" = 0 ] || echo ", and $running of $before containers kept running")."
 }
 
-prepare_tunnels() {
-  set -- install --no-install-recommends wireguard-tools
-  [ -d /sys/module/wireguard ] || modprobe wireguard 2>/dev/null || set -- "$@" wireguard-go
-  apt "$@" || { apt update && apt "$@"; } || fail "failed to install WireGuard: $(cat "$failed")"
-  tswarm-firewall update --tunnels || warn "failed to open the firewall for tunnels"
+# The package can't depend on it, because few kernels need it. A cluster of one node works without it.
+install_wireguard_go() {
+  if [ -d /sys/module/wireguard ] || modprobe wireguard 2>/dev/null || command -v wireguard-go >/dev/null; then return; fi
+  set -- install --no-install-recommends wireguard-go
+  apt "$@" || { apt update && apt "$@"; } ||
+    warn "the kernel lacks WireGuard, and wireguard-go can't be installed, so tunnels won't work: $(tail -n 1 "$failed")"
 }
 
 # $1 is the advertised address, or empty.
 create_cluster() {
   if [ "$(info '{{.state}}')" = inactive ]; then
-    [ -z "$tunnel" ] || prepare_tunnels
+    [ "$network" = --trusted-network ] || tswarm-firewall update --tunnels || warn "failed to open the firewall for tunnels"
     echo "Creating a cluster"
-    local_tsctl cluster init ${1:+--advertise-addr "$1"} ${tunnel:+--tunnel}
-  elif [ -n "$tunnel" ]; then
-    echo "This host is already in a cluster, which keeps its settings. To add a tunnel: tsctl node update --tunnel NODE"
+    local_tsctl cluster init ${1:+--advertise-addr "$1"} ${network:+"$network"}
+  elif [ -n "$network" ]; then
+    echo "This host is already in a cluster, which keeps its settings. To change them: tsctl cluster update $network"
   else
     echo "This host is already in a cluster."
   fi
@@ -209,7 +210,7 @@ uninstall() {
 purge=remove
 action=install
 init=
-tunnel=
+network=
 may_downgrade=yes
 address=
 while [ $# -gt 0 ]; do
@@ -223,7 +224,10 @@ while [ $# -gt 0 ]; do
     --purge) purge=purge ;;
     --no-downgrade) may_downgrade= ;;
     --init) init=yes ;;
-    --tunnel) tunnel=yes ;;
+    --tunnel | --trusted-network)
+      [ "${network:-$1}" = "$1" ] || fail "--tunnel can't be combined with --trusted-network"
+      network=$1
+      ;;
     # The package's script reads this.
     --no-firewall) export TSWARM_FIREWALL=no ;;
     --advertise-addr)
@@ -238,7 +242,7 @@ while [ $# -gt 0 ]; do
 done
 [ $# -le 1 ] || fail "unexpected argument $2. Flags come before the package. See --help"
 [ -z "$address" ] || [ -n "$init" ] || fail "--advertise-addr is the address of a new cluster. Use it with --init"
-[ -z "$tunnel" ] || [ -n "$init" ] || fail "--tunnel is a setting of a new cluster. Use it with --init"
+[ -z "$network" ] || [ -n "$init" ] || fail "$network is a setting of a new cluster. Use it with --init"
 [ -z "$init" ] || [ $action = install ] || fail "--init can't be combined with --uninstall or --check-downgrade"
 command -v dpkg >/dev/null || fail "this host does not use Debian packages. tswarm needs Debian 12 or newer"
 [ "$(id -u)" = 0 ] || fail "run this script as root"
@@ -251,5 +255,6 @@ elif [ $purge = purge ]; then
 else
   if [ $# = 0 ]; then file=$(find_package); else file=$1; fi
   install_package "$file"
+  install_wireguard_go
   if [ -n "$init" ]; then create_cluster "$address"; fi
 fi

@@ -32,6 +32,7 @@ const IS_PRESENT: Readonly<Record<HostPackageName, () => boolean>> = {
   haproxy: () => isInstalled("haproxy"),
   rsync: () => isInstalled("rsync"),
   restic: () => isInstalled("restic"),
+  "wireguard-tools": () => isInstalled("wg"),
   buildah: () => isInstalled("buildah"),
 };
 
