@@ -7,8 +7,7 @@ import {
 } from "#tsctl/cluster/datastore-flags.ts";
 import { joinCommand, unlockHelp } from "#tsctl/cluster/help-texts.ts";
 import { clusterSpec, type InitFlags } from "#tsctl/cluster/spec.ts";
-import { tunnelSettingOptions } from "#tsctl/flags/tunnels.ts";
-import { untilTunnelWorks } from "#tsctl/node/tunnel.ts";
+import { NEW_TUNNELS_HELP, trustedNetworkOption, tunnelSettingOptions } from "#tsctl/flags/tunnels.ts";
 import { collect } from "#tsctl/output/list.ts";
 
 export const clusterInit: Verb = (noun, cli) =>
@@ -38,7 +37,8 @@ export const clusterInit: Verb = (noun, cli) =>
     .option("--task-history-limit <n>", "number of ended tasks to keep for each slot")
     .option("--cert-expiry <duration>", "validity period of node certificates")
     .option("--autolock", "lock managers after a restart until the unlock key is entered")
-    .option("--tunnel", "connect this node and all that join through WireGuard")
+    .option("--tunnel", NEW_TUNNELS_HELP)
+    .addOption(trustedNetworkOption())
     .option("--userns <auto|host>", "default for new containers: their own range of user ids, or those of the node")
     .action(async (flags: InitFlags & DatastoreFlags) => {
       const spec = clusterSpec(flags);
@@ -60,5 +60,4 @@ To add a manager, run "tsctl cluster join-token manager" and follow the instruct
 `);
       if (datastore) cli.out.write(`\n${datastoreHelp(datastore)}`);
       if (answer.unlockKey) cli.out.write(`\n${unlockHelp(answer.unlockKey)}`);
-      if (spec?.tunnel) await untilTunnelWorks(cli, answer.nodeId, {});
     });

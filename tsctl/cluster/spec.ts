@@ -2,8 +2,9 @@ import { type Issue, issueOf, throwIfInvalid } from "#base/errors.ts";
 import { ClusterSpec } from "#proto/gen/types.ts";
 import { flagReader } from "#specs/flags/amounts.ts";
 import { ingressSubnetIssues } from "#specs/network/address-ranges.ts";
+import type { NetworkChoice } from "#tsctl/flags/tunnels.ts";
 
-export type InitFlags = {
+export type InitFlags = NetworkChoice & {
   readonly advertiseAddr?: string;
   readonly listenAddr?: string;
   readonly name?: string;
@@ -15,7 +16,6 @@ export type InitFlags = {
   readonly taskHistoryLimit?: string;
   readonly certExpiry?: string;
   readonly autolock?: true;
-  readonly tunnel?: true | undefined;
   readonly tunnelSubnet?: string;
   readonly tunnelMtu?: string;
   readonly userns?: string;
@@ -43,7 +43,7 @@ export const clusterSpec = (flags: InitFlags): ClusterSpec => {
     dataPathPort: read.count("--data-path-port", flags.dataPathPort) ?? 0,
     certValidityMs: read.duration("--cert-expiry", flags.certExpiry) ?? 0,
     autolock: flags.autolock ?? false,
-    tunnel: flags.tunnel,
+    tunnel: !flags.trustedNetwork,
     tunnelSubnet: flags.tunnelSubnet,
     tunnelMtu: read.count("--tunnel-mtu", flags.tunnelMtu),
     usernsMode: read.choice("--userns", flags.userns, { auto: "auto", host: "host" }),

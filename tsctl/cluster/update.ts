@@ -20,7 +20,8 @@ import {
   warnOfTrust,
 } from "#tsctl/cluster/route-flags.ts";
 import type { InitFlags } from "#tsctl/cluster/spec.ts";
-import { tunnelSettingOptions } from "#tsctl/flags/tunnels.ts";
+import { turnTunnelsOff, turnTunnelsOn } from "#tsctl/cluster/switch-tunnels.ts";
+import { trustedNetworkOption, tunnelSettingOptions } from "#tsctl/flags/tunnels.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 import { collect } from "#tsctl/output/list.ts";
 
@@ -33,7 +34,13 @@ type Flags = RouteFlags &
   PoolFlags &
   Pick<
     InitFlags,
-    "certExpiry" | "dispatcherHeartbeat" | "taskHistoryLimit" | "userns" | "tunnelSubnet" | "tunnelMtu"
+    | "certExpiry"
+    | "dispatcherHeartbeat"
+    | "taskHistoryLimit"
+    | "userns"
+    | "trustedNetwork"
+    | "tunnelSubnet"
+    | "tunnelMtu"
   > & {
     readonly allowPrivileged?: Switch;
     readonly tunnel?: Switch;
@@ -154,11 +161,14 @@ export const clusterUpdate: Verb = (noun, cli) =>
       'believe this CDN or load balancer about the clients of routes; replaces the former ones. "none" removes all and ends --proxy-protocol (repeatable)',
       collect,
     )
-    .option("--tunnel [true|false]", "give each node that joins from now on a tunnel")
+    .addOption(
+      trustedNetworkOption("turn the tunnels off, except for nodes behind NAT: overlays then have no encryption"),
+    )
+    .option("--tunnel [true|false]", 'connect all nodes through WireGuard. With "false", nodes that join get no tunnel')
     .option("--userns <auto|host>", "default for new containers: their own range of user ids, or those of the node")
     .action(async (flags: Flags) => {
       if (Object.keys(flags).some(isDatastoreFlag)) return updateDatastore(cli, flags);
-      const changes = changesOf(flags);
+      const { tunnel, ...changes } = changesOf(flags);
       const withRouteFlags = await readRouteFlags(cli, flags);
       const control = await cli.control();
       let before: ClusterSpec | undefined;
@@ -172,10 +182,17 @@ export const clusterUpdate: Verb = (noun, cli) =>
         const { meta, spec } = view!.cluster!;
         before = spec;
         const [eventBus, backup] = [changedBus(spec?.eventBus, flags), changedBackup(spec?.backup, flags)];
-        const next = ClusterSpec.fromPartial({ ...spec, ...changes, eventBus, backup });
+        const next = ClusterSpec.fromPartial({
+          ...spec,
+          ...changes,
+          ...(tunnel === false && { tunnel }),
+          eventBus,
+          backup,
+        });
         return control.updateCluster({ version: meta?.version ?? 0, spec: withRouteFlags(withPoolFlags(next, flags)) });
       });
-      cli.out.write("Cluster updated.\n");
+      const isOnlyTunnel = tunnel && Object.keys(flags).length === 1;
+      if (!isOnlyTunnel) cli.out.write("Cluster updated.\n");
       if (unlockKey !== "") cli.out.write(`\n${unlockHelp(unlockKey)}`);
       if (createdRepository)
         cli.out.write(
@@ -184,4 +201,6 @@ export const clusterUpdate: Verb = (noun, cli) =>
       warn(cli, ...warnings, ...backupWarnings(before?.backup, cluster?.spec?.backup, flags));
       await warnOfAddressesOffLan(cli, flags);
       await warnOfTrust(cli, flags, before);
+      if (tunnel) await turnTunnelsOn(cli);
+      if (flags.trustedNetwork) await turnTunnelsOff(cli);
     });

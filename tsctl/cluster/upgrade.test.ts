@@ -7,10 +7,29 @@ import type { Control } from "#client/connection.ts";
 import { fakeControl } from "#client/testing/fake-control.ts";
 import { CLUSTER, oldState } from "#control-plane/manager/recovery/testing/old-manager.ts";
 import { encodeBackup } from "#control-plane/store/backup-file/format.ts";
-import { GetNodeResponse, GetUnlockKeyResponse, ListNodesResponse, ListServicesResponse } from "#proto/gen/control.ts";
+import {
+  GetClusterResponse,
+  GetNodeResponse,
+  GetUnlockKeyResponse,
+  ListNodesResponse,
+  ListServicesResponse,
+  UpdateClusterResponse,
+  UpdateNodeResponse,
+} from "#proto/gen/control.ts";
 import { InfoResponse, InspectImageResponse } from "#proto/gen/node.ts";
 import { QuorumStatusResponse } from "#proto/gen/quorum.ts";
-import { type DeepPartial, type Mount, Node, NodeRole, NodeState, Service, Task, TaskState } from "#proto/gen/types.ts";
+import { NodeTunnel } from "#proto/gen/tunnel.ts";
+import {
+  ClusterSpec,
+  type DeepPartial,
+  type Mount,
+  Node,
+  NodeRole,
+  NodeState,
+  Service,
+  Task,
+  TaskState,
+} from "#proto/gen/types.ts";
 import { CLUSTER_VERSION, PREVIOUS_VERSION } from "#proto/versions.ts";
 import type { NodeLocal, Quorum, RemoteHost, ScriptOptions } from "#tsctl/cli.ts";
 import { type CommandResult, FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";
@@ -121,6 +140,8 @@ class World {
   readonly tasks: Task[] = [];
   leader = "m1";
   requiredVersion = 0;
+  spec = ClusterSpec.fromPartial({});
+  isTunnelPortOpen = true;
   backup = BACKUP;
   /** The number of calls that fail from now on. */
   outage = 0;
@@ -135,6 +156,17 @@ class World {
       ListServicesResponse.fromPartial({ services: this.services.map((service) => ({ service })) }),
     listTasks: async () => ({ tasks: this.tasks }),
     getUnlockKey: async () => GetUnlockKeyResponse.fromPartial({}),
+    getCluster: async () => GetClusterResponse.fromPartial({ view: { cluster: { meta: {}, spec: this.spec } } }),
+    updateCluster: async ({ spec }) => {
+      this.spec = spec!;
+      return UpdateClusterResponse.fromPartial({});
+    },
+    updateNode: async ({ id, spec }) => {
+      const link = NodeTunnel.fromPartial({ port: 4793, hasConnected: this.isTunnelPortOpen });
+      Object.assign(this.host(id).node, { spec, tunnel: spec!.tunnel ? link : undefined });
+      return UpdateNodeResponse.fromPartial({});
+    },
+    async *doctor() {},
   };
 
   host(id: string): Host {
@@ -149,6 +181,11 @@ class World {
     this.tasks.push(
       Task.fromPartial({ id: name, serviceId: name, nodeId: "w1", spec, desiredState: state, status: { state } }),
     );
+  }
+
+  /** The cluster's setting, and those of the nodes. */
+  tunnels(): boolean[] {
+    return [this.spec, ...this.hosts.map(({ node }) => node.spec!)].map(({ tunnel }) => tunnel === true);
   }
 
   stop(id: string): void {
@@ -166,7 +203,7 @@ class World {
     const reachableVoters = members.filter(({ own }) => own).length;
     return QuorumStatusResponse.fromPartial({
       leaderNodeId: this.leader,
-      cluster: { requiredVersion: this.requiredVersion },
+      cluster: { requiredVersion: this.requiredVersion, spec: this.spec },
       members,
       voters: 3,
       needed: 2,
@@ -346,10 +383,51 @@ describe("tsctl cluster upgrade", () => {
     expect(await refusal()).to.contain("another upgrade is running");
   });
 
+  describe("of a cluster without tunnels", () => {
+    beforeEach(() => {
+      for (const { node } of world.hosts) node.description!.engineVersion = "0.4.0";
+    });
+
+    it("must choose, also if only new nodes would get one", async () => {
+      for (const flags of [[], ["--dry-run"]])
+        expect(await refusal(...flags)).to.match(/Add --tunnel .* UDP port 4793, or --trusted-network/);
+      world.spec.tunnel = true;
+      expect(await refusal()).to.contain("Add --tunnel");
+    });
+
+    it("leaves the nodes as they are with --trusted-network, and in a dry run", async () => {
+      for (const flags of [["--tunnel", "--dry-run"], ["--trusted-network"]])
+        expect(await world.upgrade(...flags)).to.include({ code: 0 });
+      expect(world.tunnels()).not.to.include(true);
+    });
+
+    it("turns them on before the first host, and does not ask again", async () => {
+      world.host("w1").onRestart = () => world.interrupt.abort();
+      expect(await world.upgrade("--tunnel")).to.include({ code: 130 });
+      expect(world.tunnels()).not.to.include(false);
+      expect(await world.upgrade()).to.include({ code: 0 });
+    });
+
+    it("turns them on although no host needs the package", async () => {
+      for (const { node } of world.hosts) node.description!.engineVersion = NEW;
+      expect(await world.upgrade("--tunnel")).to.include({ code: 0 });
+      expect(world.tunnels()).not.to.include(false);
+    });
+
+    it("stops if the port is blocked, and leaves settings and versions as they were", async () => {
+      world.isTunnelPortOpen = false;
+      const { code, err } = await world.upgrade("--tunnel");
+      expect(err).to.match(/No host was upgraded.*UDP port 4793/s);
+      expect([code, world.log]).to.deep.equal([1, ["backup"]]);
+      expect(world.tunnels()).not.to.include(true);
+    });
+  });
+
   describe("from the previous release", () => {
     const BIND = { type: "bind", source: "/srv/wiki", target: "/data" };
     beforeEach(() => {
       for (const { node } of world.hosts) node.description!.engineVersion = "0.4.0";
+      for (const settings of [world.spec, ...world.hosts.map(({ node }) => node.spec!)]) settings.tunnel = true;
       world.addService("web", "nginx");
     });
 

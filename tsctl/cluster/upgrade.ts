@@ -4,9 +4,11 @@ import { fieldError, type Issue, TswarmError } from "#base/errors.ts";
 import type { Node } from "#proto/gen/types.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { readFlags } from "#specs/flags/amounts.ts";
+import { tunnelPortOf } from "#specs/network/tunnels.ts";
 import type { Cli, RemoteHost, Verb } from "#tsctl/cli.ts";
 import { saveBackup, tryBackup } from "#tsctl/cluster/backup-file.ts";
 import { type ChangedDefault, changeText } from "#tsctl/cluster/changed-defaults.ts";
+import { hasAllTunnels, turnTunnelsOn } from "#tsctl/cluster/switch-tunnels.ts";
 import { bringsNewDefaults, readChanges, recordAcceptance, wereAccepted } from "#tsctl/cluster/upgrade-changes.ts";
 import { asIssue, awaitHealth, readState, readWorkload, stopFor } from "#tsctl/cluster/upgrade-health.ts";
 import { agentCheck, createHosts, type Hosts, type NodeHost, UpgradeRunning } from "#tsctl/cluster/upgrade-hosts.ts";
@@ -32,14 +34,17 @@ import {
   type Workload,
 } from "#tsctl/cluster/upgrade-plan.ts";
 import { type ContextChoice, isSshHost, resolveContext } from "#tsctl/context.ts";
+import { type NetworkChoice, trustedNetworkOption } from "#tsctl/flags/tunnels.ts";
 import { checkSpace } from "#tsctl/host/checks.ts";
 import { install, runInstaller, unlockOf } from "#tsctl/host/install.ts";
 import { type PackageFile, packageOfHost, readPackage, readPackageData, sizeInMb } from "#tsctl/host/package-file.ts";
 import { isWayBack, refusedPackageIssues, refuseOldNodes } from "#tsctl/host/release-steps.ts";
+import { progressOf } from "#tsctl/host/steps.ts";
+import { prepareForTunnels } from "#tsctl/host/tunnels.ts";
 import { collect } from "#tsctl/output/list.ts";
 import { layoutTable } from "#tsctl/output/table.ts";
 
-type Options = {
+type Options = NetworkChoice & {
   readonly package: readonly string[];
   readonly ssh: readonly string[];
   readonly sshUser?: string;
@@ -217,6 +222,28 @@ const checkChanges = async (upgrade: Upgrade, state: ClusterState): Promise<Chan
   throw new TswarmError("conflict", `${REFUSED} The changes above are not accepted. ${remedy}.`);
 };
 
+const lacksTunnels = ({ quorum, nodes }: ClusterState): boolean => !hasAllTunnels(quorum.cluster?.spec, nodes);
+
+const requireNetworkChoice = ({ options }: Upgrade, state: ClusterState): void => {
+  if (options.tunnel || options.trustedNetwork || !lacksTunnels(state)) return;
+  const reason = "its overlays cross the network between the nodes without encryption";
+  const port = tunnelPortOf(state.quorum.cluster?.spec);
+  const remedy = `Add --tunnel to move them into WireGuard, which needs UDP port ${port}, or --trusted-network to leave them as they are`;
+  stopFor([{ field: "cluster", reason, remedy }], REFUSED);
+};
+
+/** Comes before the first installation, so that a blocked port leaves all hosts with their version. */
+const addTunnels = async ({ cli, hosts, skipped }: Upgrade, state: ClusterState): Promise<void> => {
+  for (const node of includedNodes(state, skipped))
+    await hosts.on(node, ({ remote }) => prepareForTunnels(remote, progressOf(cli)));
+  try {
+    await turnTunnelsOn(cli);
+  } catch (error) {
+    cli.err.write("No host was upgraded.\n");
+    throw error;
+  }
+};
+
 /** A repeated command must not replace the backup from before the first host was changed. */
 const backupName = (now: number): string => `tswarm-${new Date(now).toISOString().replace(/[-:]|\.\d+/g, "")}.backup`;
 
@@ -274,7 +301,8 @@ const upgradeCluster = async (upgrade: Upgrade, first: ClusterState): Promise<vo
   const { cli, options, skipped } = upgrade;
   if (includedNodes(first, skipped).length === 0)
     throw fieldError("invalid", "--skip", "all nodes are skipped", "Leave at least one to upgrade");
-  if (options.package.length === 0 && pendingNodes(first, skipped, cli.version()).length === 0)
+  const needsTunnels = options.tunnel === true && lacksTunnels(first);
+  if (!needsTunnels && options.package.length === 0 && pendingNodes(first, skipped, cli.version()).length === 0)
     return printResult(upgrade, first, cli.version());
   refuseOldNodes(first.nodes, REFUSED);
   stopFor(downNodeIssues(first, skipped), REFUSED);
@@ -282,16 +310,20 @@ const upgradeCluster = async (upgrade: Upgrade, first: ClusterState): Promise<vo
   const target = await lockCluster(upgrade, first);
   const state = await checkAll(upgrade, target);
   const pending = pendingNodes(state, skipped, target.version);
-  if (pending.length === 0) return printResult(upgrade, state, target.version);
-  printPlan(upgrade, state, pending, target.version);
-  const changes = bringsNewDefaults(target.version, pending) ? await checkChanges(upgrade, state) : [];
+  if (pending.length === 0 && !needsTunnels) return printResult(upgrade, state, target.version);
+  if (pending.length > 0) printPlan(upgrade, state, pending, target.version);
+  const hasNewDefaults = bringsNewDefaults(target.version, pending);
+  if (hasNewDefaults) requireNetworkChoice(upgrade, state);
+  const changes = hasNewDefaults ? await checkChanges(upgrade, state) : [];
   const backup = join(options.backupDir, backupName(cli.now()));
   if (options.dryRun) {
     await tryBackup(cli, backup, options.keyFile);
     cli.out.write(`The backup would be saved as ${backup}.\n`);
+    if (needsTunnels) cli.out.write("All nodes would get a tunnel first. Only that shows whether its port is open.\n");
     return cli.out.write("All checks have passed. Nothing was changed, because of --dry-run.\n");
   }
   await saveBackup(cli, backup, options.keyFile);
+  if (needsTunnels) await addTunnels(upgrade, state);
   if (changes.length > 0) await onFirstLocked(upgrade, state, (host) => recordAcceptance(host, changes));
   try {
     await upgradeHosts(upgrade, target, state);
@@ -314,6 +346,8 @@ export const clusterUpgrade: Verb = (noun, cli) =>
     )
     .option("--dry-run", "check the cluster and all hosts, and show the plan")
     .option("--accept-changes", "go on although services will behave differently with the new defaults")
+    .option("--tunnel", "first connect all nodes through WireGuard, and stop if its port is blocked")
+    .addOption(trustedNetworkOption("leave nodes without a tunnel as they are: their overlays have no encryption"))
     .option("--ssh <node=host>", "reach a node at this [user@]host[:port] (repeatable)", collect, [])
     .option("--ssh-user <user>", "log in as this user; users other than root need sudo without a password")
     .option("--skip <node>", "leave a node as it is, also if it is down (repeatable)", collect, [])

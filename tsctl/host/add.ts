@@ -7,7 +7,7 @@ import type { Cli, NodeLocal, RemoteHost, Verb } from "#tsctl/cli.ts";
 import { clusterSpec } from "#tsctl/cluster/spec.ts";
 import { limited } from "#tsctl/cluster/upgrade-health.ts";
 import { type ContextChoice, DEFAULT_HOST, type Resolved, resolveContext } from "#tsctl/context.ts";
-import { type JoinFlags, joinOptions } from "#tsctl/flags/tunnels.ts";
+import { type JoinFlags, joinOptions, type NetworkChoice, trustedNetworkOption } from "#tsctl/flags/tunnels.ts";
 import { checkClock } from "#tsctl/host/checks.ts";
 import { closeFirewalls, openFirewalls } from "#tsctl/host/firewalls.ts";
 import { untilInterrupted } from "#tsctl/host/interrupt.ts";
@@ -29,6 +29,7 @@ import { changeNode } from "#tsctl/node/change.ts";
 import { measureTunnels, untilTunnelWorks } from "#tsctl/node/tunnel.ts";
 
 type Options = InstallOptions &
+  NetworkChoice &
   JoinFlags & {
     role: "worker" | "manager";
     advertiseAddr?: string;
@@ -102,10 +103,9 @@ const addHost = async (
   const local = await remote.local();
   const membership = await checkMembership(local);
   const cluster = context && (await (await cli.control()).getCluster({})).view!.cluster!;
-  if (options.tunnel || cluster?.tunnels || cluster?.spec?.tunnel) {
-    if (cluster && !cluster.tunnels) await prepareOtherNodes(cli, progress);
-    await prepareForTunnels(remote, progress);
-  }
+  const hasTunnels = cluster ? cluster.tunnels !== undefined || cluster.spec?.tunnel : spec.tunnel;
+  if (options.tunnel && !hasTunnels) await prepareOtherNodes(cli, progress);
+  if (options.tunnel || hasTunnels) await prepareForTunnels(remote, progress, options);
   /** Gives a member the tunnel and the site of the flags. */
   const changeOver = async (nodeId: string): Promise<void> => {
     const { tunnel, site } = options;
@@ -140,6 +140,13 @@ const requireDataPathPort = async (cli: Cli, port: number): Promise<void> => {
   throw fieldError("conflict", "--data-path-port", `the cluster exists, and uses port ${dataPathPort}`, remedy);
 };
 
+/** As with the port, the command for the first host can be repeated. */
+const requireTrustedNetwork = async (cli: Cli): Promise<void> => {
+  if (!(await (await cli.control()).getCluster({})).view!.cluster!.spec!.tunnel) return;
+  const remedy = "Leave out the flag, or turn them off for all nodes with `tsctl cluster update --trusted-network`";
+  throw fieldError("conflict", "--trusted-network", "the cluster exists, and has tunnels", remedy);
+};
+
 export const hostAdd: Verb = (noun, cli) =>
   joinOptions(noun.command("add"))
     .description("Install tswarm on a host over SSH, and add it to the cluster, or create a cluster if there is none")
@@ -157,13 +164,14 @@ export const hostAdd: Verb = (noun, cli) =>
     )
     .option("--allow-downgrade", "install the package even if the host has a newer version")
     .option("--data-path-port <port>", "UDP port of the overlay networks (VXLAN), if a cluster is created")
+    .addOption(trustedNetworkOption("use no tunnels, if a cluster is created: its overlays then have no encryption"))
     .option("--no-firewall", "add no rules to the host's ufw, firewalld, Docker or iptables, and remove earlier ones")
     .action(async (given: string, options: Options) => {
       const host = sshHost(given);
       const { dataPathPort } = options;
       const spec = clusterSpec({
         defaultAddrPool: [],
-        tunnel: options.tunnel,
+        trustedNetwork: options.trustedNetwork,
         ...(dataPathPort === undefined ? {} : { dataPathPort }),
       });
       checkSite(options.site);
@@ -171,6 +179,7 @@ export const hostAdd: Verb = (noun, cli) =>
       const context = resolveContext(noun.parent!.opts<ContextChoice>(), cli.env, cli.contexts);
       const joins = await hasCluster(cli, context);
       if (joins && dataPathPort !== undefined) await requireDataPathPort(cli, spec.dataPathPort);
+      if (joins && options.trustedNetwork) await requireTrustedNetwork(cli);
       const remote = await cli.remote(host);
       try {
         await untilInterrupted(cli, remote, addHost(cli, joins ? context : undefined, host, remote, options, spec));

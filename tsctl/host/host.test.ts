@@ -181,11 +181,28 @@ describe("tsctl host", () => {
         (script) => script.match(/tswarm-firewall (?:update|remove)[^;]*|--no-firewall/) ?? [],
       );
     };
-    expect(await firewallCalls()).to.deep.equal(["tswarm-firewall update --data-path-port 4789 --manager-port 2377"]);
-    expect(await firewallCalls("--data-path-port", "4800", "--advertise-addr", "192.0.2.1:2378")).to.deep.equal([
-      "tswarm-firewall update --data-path-port 4800 --manager-port 2378",
+    expect(await firewallCalls()).to.deep.equal([
+      "tswarm-firewall update --tunnels",
+      "tswarm-firewall update --data-path-port 4789 --manager-port 2377",
     ]);
+    expect(
+      await firewallCalls("--trusted-network", "--data-path-port", "4800", "--advertise-addr", "192.0.2.1:2378"),
+    ).to.deep.equal(["tswarm-firewall update --data-path-port 4800 --manager-port 2378"]);
     expect(await firewallCalls("--no-firewall")).to.deep.equal(["--no-firewall", "tswarm-firewall remove"]);
+  });
+
+  it("add creates a cluster with tunnels, unless the network is trusted", async () => {
+    for (const [flags, tunnel] of [
+      [[], true],
+      [["--trusted-network"], false],
+    ] as const) {
+      const host = new FakeHost(INSTALLED);
+      expect(await add(host, {}, [...flags])).to.include({ code: 0, err: "" });
+      expect(host.created?.spec?.tunnel).to.equal(tunnel);
+    }
+    expect((await add(new FakeHost(INSTALLED), {}, ["--tunnel", "--trusted-network"])).err).to.contain(
+      "cannot be used with",
+    );
   });
 
   it("add upgrades an older host without --package, and keeps a newer one", async () => {

@@ -2,10 +2,10 @@ import { resolve } from "node:path";
 import { TswarmError } from "#base/errors.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { OWN_ARCHITECTURE } from "#tsctl/deb/architectures.ts";
+import { NEW_TUNNELS_HELP, type NetworkChoice, trustedNetworkOption } from "#tsctl/flags/tunnels.ts";
 
-type Options = {
+type Options = NetworkChoice & {
   readonly advertiseAddr?: string;
-  readonly tunnel?: true;
   readonly firewall: boolean;
   readonly package?: string;
   readonly allowDowngrade?: boolean;
@@ -19,7 +19,8 @@ export const hostInit: Verb = (noun, cli) =>
       "--advertise-addr <address>",
       "address or interface at which other nodes reach this machine, if it has several",
     )
-    .option("--tunnel", "connect this node and all that join through WireGuard")
+    .option("--tunnel", NEW_TUNNELS_HELP)
+    .addOption(trustedNetworkOption())
     .option("--package <file>", "Debian package to install (default: the version of tsctl)")
     .option("--allow-downgrade", "install the package even if this machine has a newer version")
     .option("--no-firewall", "add no rules to ufw, firewalld, Docker or iptables")
@@ -27,7 +28,7 @@ export const hostInit: Verb = (noun, cli) =>
       "after",
       "\nThe command uses sudo unless you are root. A second run installs the version of tsctl, and keeps the cluster.",
     )
-    .action(async ({ advertiseAddr, tunnel, firewall, package: given, allowDowngrade }: Options) => {
+    .action(async ({ advertiseAddr, tunnel, trustedNetwork, firewall, package: given, allowDowngrade }: Options) => {
       if (process.platform !== "linux" || OWN_ARCHITECTURE === undefined)
         throw new TswarmError(
           "unsupported",
@@ -36,6 +37,7 @@ export const hostInit: Verb = (noun, cli) =>
       const flags = [
         ...(advertiseAddr ? ["--advertise-addr", advertiseAddr] : []),
         ...(tunnel ? ["--tunnel"] : []),
+        ...(trustedNetwork ? ["--trusted-network"] : []),
         ...(firewall ? [] : ["--no-firewall"]),
         ...(allowDowngrade ? [] : ["--no-downgrade"]),
       ];

@@ -103,7 +103,7 @@ const enter = async (first: Host, host: Host, role: "manager" | "worker", option
   const { cli } = first;
   const progress = progressOf(cli);
   const { spec, tunnels } = (await (await cli.control()).getCluster({})).view!.cluster!;
-  if (tunnels) await prepareForTunnels(host.remote, progress);
+  if (tunnels || spec!.tunnel) await prepareForTunnels(host.remote, progress, options);
   const address = options.advertiseAddr ?? (await ownAddress(host.remote));
   if (options.firewall) await openFirewalls(host.remote, spec!.dataPathPort, address, progress);
   const member = await membershipOf(await host.cli.local());

@@ -5,7 +5,6 @@ import { compareVersions } from "#base/version.ts";
 import type { Node } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { SSH_LABEL } from "#proto/model/ssh-label.ts";
-import { isExposed } from "#specs/network/tunnels.ts";
 import type { Cli, RemoteHost } from "#tsctl/cli.ts";
 import { stopFor } from "#tsctl/cluster/upgrade-health.ts";
 import { isSshHost, type Resolved } from "#tsctl/context.ts";
@@ -166,10 +165,6 @@ export const joinCluster = async (
     const addTunnel = `\`tsctl host add --tunnel ${remote.name}\``;
     if (source !== undefined)
       warn(`NAT translates ${own} to ${source}. If the other nodes can't reach ${own}, run ${addTunnel}`);
-    if (isExposed(own))
-      warn(
-        `${own} is a public address, and overlays send plain text to it unless they are encrypted. To encrypt all of them, run ${addTunnel}, and the same for each other host`,
-      );
   }
   cli.out.write(`Node ${joined.nodeId} joined the cluster as a ${options.role}.\n`);
   requireTunnel(options, joined);

@@ -12,11 +12,15 @@ import { measureTunnels } from "#tsctl/node/tunnel.ts";
 
 const FIND_MODULE = "if [ -d /sys/module/wireguard ] || modprobe wireguard 2>/dev/null; then echo found; fi";
 
-export const prepareForTunnels = async (remote: RemoteHost, progress: Progress): Promise<void> => {
+export const prepareForTunnels = async (
+  remote: RemoteHost,
+  progress: Progress,
+  { firewall } = { firewall: true },
+): Promise<void> => {
   const hasModule = (await remote.run(FIND_MODULE)) !== "";
   const packages = { wg: "wireguard-tools", ...(!hasModule && { "wireguard-go": "wireguard-go" }) };
   await installPrograms(remote, packages, progress.step);
-  await openForTunnels(remote, progress);
+  if (firewall) await openForTunnels(remote, progress);
 };
 
 /** Prepares the nodes that `host add` has reached before, and says what the others need. */

@@ -5,28 +5,27 @@ import type { DoctorResponse } from "#proto/gen/control.ts";
 import type { JoinResponse } from "#proto/gen/node.ts";
 import type { Node } from "#proto/gen/types.ts";
 import { nodeName } from "#proto/model/object-names.ts";
+import { checkJoinedTunnel } from "#specs/network/tunnels.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import type { JoinFlags } from "#tsctl/flags/tunnels.ts";
 import { resolveSelf } from "#tsctl/node/self.ts";
 import { startWaiting, type TimeoutOption } from "#tsctl/waiting.ts";
 
-const CONNECT_MS = 60_000;
+export const CONNECT_MS = 60_000;
+
+/** The only node of a cluster has no link, so there is nothing to wait for. */
+export const hasWorkingTunnel = ({ spec, tunnel }: Node): boolean =>
+  spec?.tunnel === true && (tunnel === undefined || tunnel.hasConnected);
 
 /** Throws unless a node that has just joined has the tunnel that it needs. */
-export const requireTunnel = (flags: JoinFlags, { tunnel, tunnelError, nodeId }: JoinResponse): void => {
-  if (tunnelError)
-    throw fieldError(
-      "unavailable",
-      "tunnel",
-      tunnelError,
-      "The node keeps trying, and gets no tasks until it succeeds",
-    );
-  if (flags.tunnel && !tunnel)
+export const requireTunnel = (flags: JoinFlags, joined: JoinResponse): void => {
+  checkJoinedTunnel(joined);
+  if (flags.tunnel && !joined.tunnel)
     throw fieldError(
       "conflict",
       "--tunnel",
       "joining has not changed it",
-      `Run \`tsctl node update --tunnel ${nodeId}\``,
+      `Run \`tsctl node update --tunnel ${joined.nodeId}\``,
     );
 };
 
@@ -48,7 +47,7 @@ export const untilTunnelWorks = async (
     const selectors = [{ table: "node", id: node.id }];
     for await (const _ of followChanges(cli, { selectors }, waiting.signal)) {
       node = await read();
-      if (node.tunnel?.hasConnected) return;
+      if (hasWorkingTunnel(node)) return;
       if (!node.spec?.tunnel)
         throw fieldError(
           "conflict",
@@ -57,7 +56,8 @@ export const untilTunnelWorks = async (
           "Repeat the command if the node needs a tunnel",
         );
     }
-    waiting.reportEarlyEnd(`answers to ${nodeName(node)} in the tunnel, before it uses it`, "tsctl net tunnels");
+    const what = `answers to ${nodeName(node)} in the tunnel, which needs UDP port ${node.tunnel?.port}`;
+    waiting.reportEarlyEnd(what, "tsctl net tunnels");
   } finally {
     waiting.stop();
   }
