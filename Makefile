@@ -66,7 +66,7 @@ dist/.built: $(shell find base client control-plane dashboard diagnosis engine-a
 	@mkdir -p dist && touch dist/.building && $(NODEJS) scripts/build.ts && mv dist/.building $@
 
 up: root build ## Start a cluster of NODES (3) nodes with MANAGERS (3) managers, and deploy the example stack; DATASTORE=etcd keeps the state in etcd, HOMES=2 puts two nodes behind NAT, and NAME starts a further cluster
-	$(if $(HOMES),@$(call apt_install,wireguard-tools wireguard-go))
+	@$(call apt_install,wireguard-tools wireguard-go)
 	@$(CLUSTER) up --nodes $(NODES) --managers $(MANAGERS) --homes $(or $(HOMES),0)
 
 down: root ## Stop the cluster, or the one called NAME, and remove everything it has created

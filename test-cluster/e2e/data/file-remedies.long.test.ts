@@ -131,7 +131,7 @@ describe("the remedy for the files of a volume", function () {
     const address = `--advertise-addr ${cluster.node("node1").ipv4}`;
     const restore = `cluster restore ${address} --repository ${storage.url} --secret-file ${storage.secretFile}`;
     expect(at(restore, 1)).to.include("Create a new cluster");
-    at(`cluster init ${address}`);
+    at(`cluster init --trusted-network ${address}`);
     setRepository();
     at("volume restore --snapshot latest disk");
     create("disk");

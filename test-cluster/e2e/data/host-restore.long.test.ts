@@ -172,7 +172,7 @@ describe("tsctl host restore", function () {
     cluster = await createCluster({ name: "hostrestore", number: 174, nodes: 7 });
     await Promise.all(["node1", "node2"].map((node) => cluster.startAgent(node)));
     const [first, second] = cluster.layout.nodes;
-    on("node1", `cluster init --advertise-addr ${first.ipv4}`);
+    on("node1", `cluster init --trusted-network --advertise-addr ${first.ipv4}`);
     const secret = on("node1", "cluster join-token --quiet worker").trim();
     on("node2", `cluster join --advertise-addr ${second.ipv4} --token ${secret} ${first.ipv4}:2377`);
     on(

@@ -44,7 +44,7 @@ describe("a cluster with only a repository", function () {
       setAgentEnvironment(node, [`NODE_OPTIONS=--import=${pathOf("clock.mjs")}`]);
       await cluster.startAgent(node.name);
     }
-    on("node1", `cluster init --advertise-addr ${first.ipv4}`);
+    on("node1", `cluster init --trusted-network --advertise-addr ${first.ipv4}`);
     const token = on("node1", "cluster join-token --quiet worker").trim();
     on("node2", `cluster join --advertise-addr ${second.ipv4} --token ${token} ${first.ipv4}:2377`);
   };

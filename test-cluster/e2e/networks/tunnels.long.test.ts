@@ -78,7 +78,7 @@ describe("tunnels between nodes", function () {
     [first, second, homeA, homeB] = hosts;
     for (const host of hosts) await makeFilesPrivate(host);
     await Promise.all(hosts.map(({ name }) => cluster.startAgent(name)));
-    at(`cluster init --advertise-addr ${first.ipv4}`);
+    at(`cluster init --trusted-network --advertise-addr ${first.ipv4}`);
     tsctl(second, ...joining());
     at("network create back");
     for (const name of ["node1", "node2"]) createEchoServer(cluster, name);

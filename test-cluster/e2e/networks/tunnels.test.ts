@@ -15,7 +15,7 @@ describe("two homes with the same subnet", () => {
     await findCluster(NAME)?.down();
     const cluster = await createCluster({ name: NAME, number: 236, nodes: 3, images: await usualArchives() });
     const hosts = await placeHosts(cluster, ["server", { site: "a" }, { site: "b" }]);
-    await formCluster(cluster, 1, ["--tunnel"], formOptionsOf(hosts));
+    await formCluster(cluster, 1, [], { ...formOptionsOf(hosts), hasDefaults: true });
     tsctl(hosts[0], "network", "create", "back");
     for (const name of ["node2", "node3"]) createEchoServer(cluster, name);
     const paths = await eventually("all tunnels answer", 20_000, () => list(cluster, "node1", "net", "tunnels"));

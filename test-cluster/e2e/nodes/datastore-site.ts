@@ -32,7 +32,15 @@ export class DatastoreSite {
   async form(): Promise<void> {
     const [first, second] = this.cluster.layout.nodes.map(({ ipv4 }) => ipv4);
     // Nodes are not declared down while a test has stopped their agent.
-    this.at("node1", "cluster", "init", `--advertise-addr=${first}`, "--dispatcher-heartbeat=30s", ...this.etcd.flags);
+    this.at(
+      "node1",
+      "cluster",
+      "init",
+      "--trusted-network",
+      `--advertise-addr=${first}`,
+      "--dispatcher-heartbeat=30s",
+      ...this.etcd.flags,
+    );
     const token = this.at("node1", "cluster", "join-token", "--quiet", "manager").trim();
     this.at("node2", "cluster", "join", `--advertise-addr=${second}`, `--token=${token}`, `${first}:2377`);
     await this.untilHealthy();

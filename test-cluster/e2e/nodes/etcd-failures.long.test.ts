@@ -38,7 +38,7 @@ describe("failures of a cluster in etcd", () => {
   after(() => site.cluster?.down());
 
   it("shares etcd with a cluster that has another prefix", async () => {
-    const init = ["cluster", "init", address("node3"), ...site.etcd.flags];
+    const init = ["cluster", "init", "--trusted-network", address("node3"), ...site.etcd.flags];
     expect(refusal("node3", ...init)).to.include("--datastore-prefix");
     site.at("node3", ...init, "--datastore-prefix=/tswarm/other");
     expect(list(site.cluster, "node3", "service", "ls")).to.deep.equal([]);

@@ -52,6 +52,8 @@ export type FormOptions = {
   readonly family?: 4 | 6;
   /** "etcd" starts three members, which `findEtcd` returns. The default is the variable DATASTORE. */
   readonly datastore?: DatastoreKind;
+  /** Without it, the cluster gets --trusted-network, which saves time. The flag --tunnel implies it. */
+  readonly hasDefaults?: boolean;
   /** Replaces those of the layout, for hosts with other addresses. */
   readonly nodes?: readonly (NodeLayout & { readonly joinFlags?: readonly string[] })[];
 };
@@ -64,14 +66,20 @@ export const formCluster = async (
   cluster: TestCluster,
   managers: number,
   initFlags: readonly string[] = [],
-  { family = 4, datastore = datastoreFromEnvironment(), nodes = cluster.layout.nodes }: FormOptions = {},
+  {
+    family = 4,
+    datastore = datastoreFromEnvironment(),
+    nodes = cluster.layout.nodes,
+    hasDefaults = initFlags.includes("--tunnel"),
+  }: FormOptions = {},
 ): Promise<void> => {
   const [first, ...others] = nodes;
   const address = (node: NodeLayout): string => node[`ipv${family}`];
   const manager = endpointOf(first!, family, 2377);
   const etcdFlags = datastore === "etcd" ? (await startEtcd(cluster, { family })).flags : [];
+  const networkFlags = hasDefaults ? [] : ["--trusted-network"];
   await Promise.all(cluster.layout.nodes.map((n) => cluster.startAgent(n.name)));
-  tsctl(first!, "cluster", "init", "--advertise-addr", address(first!), ...etcdFlags, ...initFlags);
+  tsctl(first!, "cluster", "init", "--advertise-addr", address(first!), ...etcdFlags, ...networkFlags, ...initFlags);
   for (const [i, node] of others.entries()) {
     const secret = token(cluster, i + 1 < managers ? "manager" : "worker");
     join(node, "--advertise-addr", address(node), "--token", secret, ...(node.joinFlags ?? []), manager);

@@ -95,14 +95,14 @@ const up = async (nodes: number, managers: number, homes: number): Promise<void>
   let ports: LoopbackPorts;
   try {
     let onSwitch = cluster.layout.nodes;
-    if (homes === 0) await formCluster(cluster, managers, [], { datastore });
+    if (homes === 0) await formCluster(cluster, managers, [], { datastore, hasDefaults: true });
     else {
       const servers = nodes - homes;
       const locations = cluster.layout.nodes.map((_, i) =>
         i < servers ? "server" : { site: `home${i - servers + 1}` },
       );
       const hosts = await placeHosts(cluster, locations);
-      await formCluster(cluster, managers, ["--tunnel"], formOptionsOf(hosts));
+      await formCluster(cluster, managers, [], { ...formOptionsOf(hosts), hasDefaults: true });
       onSwitch = hosts.slice(0, servers);
     }
     ports = await serveOnLoopback(cluster, onSwitch);

@@ -51,7 +51,7 @@ describe("address ranges of a cluster", () => {
   it("refuses the node's own LAN as the ingress subnet, and then accepts another one", () => {
     const node2 = cluster.node("node2");
     tsctl(node2, "cluster", "leave", "--force");
-    const init = ["cluster", "init", "--advertise-addr", node2.ipv4, "--ingress-subnet"];
+    const init = ["cluster", "init", "--trusted-network", "--advertise-addr", node2.ipv4, "--ingress-subnet"];
     expect(refused(cluster, "node2", ...init, "192.168.160.0/24")).to.include("a route of this host");
     tsctl(node2, ...init, "172.29.0.0/20");
   });
@@ -71,7 +71,7 @@ describe("address ranges of a cluster", () => {
     };
     tsctl(node2, "cluster", "leave", "--force");
     cluster.onHost("node2", "ip", "route", "add", "10.0.0.0/8", "via", node1.ipv4);
-    const init = ["cluster", "init", "--advertise-addr", node2.ipv4];
+    const init = ["cluster", "init", "--trusted-network", "--advertise-addr", node2.ipv4];
     expect(refused(cluster, "node2", ...init, "--default-addr-pool", "10.0.0.0/8")).to.include(
       "--default-addr-pool: no /24 is free in 10.0.0.0/8, which overlaps 10.0.0.0/8 of a route of this host",
     );

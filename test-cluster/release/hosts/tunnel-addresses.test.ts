@@ -61,7 +61,7 @@ describe("tunnels to a cloud with 1:1 NAT", function () {
     }
     for (const host of hosts) await makeFilesPrivate(host);
     await Promise.all(hosts.map(({ name }) => cluster.startAgent(name)));
-    at(`cluster init --advertise-addr ${hosts[0]!.ipv4}`);
+    at(`cluster init --trusted-network --advertise-addr ${hosts[0]!.ipv4}`);
     on("node2", joining(hosts[0]!.ipv4));
     at("network create --ipv6 back");
   });
@@ -87,7 +87,6 @@ describe("tunnels to a cloud with 1:1 NAT", function () {
     // A test can't take the module from a kernel that has it.
     if (await hosts[0]!.sh("unshare --net ip link add probe type wireguard || echo missing")) {
       await untilReported(/no module/);
-      expectRefusal("node3", "cluster init --tunnel");
       expectRefusal("node3", joining(`--tunnel ${PUBLIC}`));
       expectRefusal("node1", "vpn add laptop --network back --allow-to nodes");
       expectRefusal("node1", "node update --tunnel node2");

@@ -75,7 +75,7 @@ describe("tsctl cluster upgrade", () => {
     hosts = nodes.map((node) => makeUpgradedHost(cluster, node, join(dir, "key.pub")));
 
     const add = (...args: string[]): Promise<string> => tsctl("host", "add", "--package", old.path, ...args);
-    await add("--data-path-port", "7789", nodes[0]!.ipv4);
+    await add("--trusted-network", "--data-path-port", "7789", nodes[0]!.ipv4);
     // On a busy machine, an agent may take longer to restart than the default allows.
     await tsctl("cluster", "update", "--dispatcher-heartbeat", "30s");
     for (const { ipv4 } of nodes.slice(1, 3)) await add("--role", "manager", ipv4);
@@ -99,13 +99,14 @@ describe("tsctl cluster upgrade", () => {
     execFileSync("sh", ["-c", 'head -c 1000000 "$0" >"$1"', current.path, join(dir, "part.deb")]);
     expect(await run(1, "cluster", "upgrade", "--package", "part.deb")).to.contain("part.deb is incomplete");
     await tsctl("secret", "create", "password", join(dir, "key.pub"));
-    expect(await run(1, "cluster", "upgrade")).to.contain("the cluster has secrets");
+    expect(await run(1, "cluster", "upgrade")).to.match(/Add --tunnel .* UDP port 7793, or --trusted-network/);
+    expect(await run(1, "cluster", "upgrade", "--tunnel")).to.contain("the cluster has secrets");
     for (const flags of [
       ["--key-file", "missing/key"],
       ["--key-file", "backup.key", "--backup-dir", "missing"],
     ])
-      expect(await run(1, "cluster", "upgrade", "--dry-run", ...flags)).to.contain("missing/");
-    const plan = await tsctl("cluster", "upgrade", "--dry-run", "--key-file", "backup.key");
+      expect(await run(1, "cluster", "upgrade", "--tunnel", "--dry-run", ...flags)).to.contain("missing/");
+    const plan = await tsctl("cluster", "upgrade", "--tunnel", "--dry-run", "--key-file", "backup.key");
     expect(plan).to.match(/node4 +worker +0\.4\.0\S* +worker\n(.* manager .*\n){2}.* leader /);
     expect([backups(), existsSync(join(dir, "backup.key"))]).to.deep.equal([[], false]);
     expect(agentStarts()).to.deep.equal([1, 1, 1, 1]);
@@ -151,7 +152,9 @@ describe("tsctl cluster upgrade", () => {
     await tsctl("build", "-t", "localhost/asker:1", "asker");
     const asker = ["--mode", "global", "--network", "net", "localhost/asker:1", "sh", "-c", ASK_BY_NAME];
     await tsctl("service", "create", "--name", "asker", ...asker);
-    expect(await run(1, "cluster", "upgrade")).to.match(/\n {2}asker +\/notes\n.*tmpfs.*add --accept-changes/s);
+    expect(await run(1, "cluster", "upgrade", "--tunnel")).to.match(
+      /\n {2}asker +\/notes\n.*tmpfs.*add --accept-changes/s,
+    );
     const containers = liveContainers(cluster);
     expect(containers).to.have.length(8);
     const vip = JSON.parse(await tsctl("service", "inspect", "web"))[0].vips[0].ipv4.split("/")[0];
@@ -162,11 +165,20 @@ describe("tsctl cluster upgrade", () => {
       for (const { ipv4 } of cluster.layout.nodes)
         clients.push(await startHttpClient(laptop, ipv4, PUBLISHED, PAUSE_MS));
 
+      hosts[3]!.sh("nft 'table inet test { chain test { type filter hook input priority 0; udp dport 7793 drop; }; }'");
+      expect(await run(1, "cluster", "upgrade", "--tunnel", "--accept-changes")).to.match(
+        /node4 gets no answer .* UDP port 7793/,
+      );
+      hosts[3]!.sh("nft delete table inet test");
+      expect(await versions()).to.deep.equal(hosts.map(() => old.version));
+      expect(await tsctl("net", "tunnels")).to.contain("No node has a tunnel");
+      for (const name of backups()) rmSync(join(dir, name));
+
       const inManagers = (name: string): string[] =>
         cluster.layout.nodes.slice(0, 3).map((node) => join(node.dir, "data", name));
       for (const path of inManagers("hold")) writeFileSync(path, "");
-      const first = start("cluster", "upgrade", "--accept-changes");
-      const installing = eventually("a manager installs the package", 60_000, () =>
+      const first = start("cluster", "upgrade", "--tunnel", "--accept-changes");
+      const installing = eventually("a manager installs the package", 90_000, () =>
         inManagers("held").some(existsSync),
       );
       expect(await Promise.race([installing, first.ended])).to.equal(true);
@@ -213,8 +225,11 @@ describe("tsctl cluster upgrade", () => {
     expect(agentStarts()).to.deep.equal([2, 4, 2, 2]);
   });
 
-  it("is followed by a change-over to tunnels with `host add`, which restarts no container", async () => {
+  it("has left tunnels, which `host add` brings back for one node without restarting a container", async () => {
     const containers = liveContainers(cluster);
+    expect(await tsctl("net", "tunnels", "--format", "{{.Path}}")).to.equal("direct\n".repeat(12));
+    expect(await run(1, "host", "add", "--trusted-network", "worker")).to.contain("cluster update --trusted-network");
+    await tsctl("cluster", "update", "--trusted-network");
     expect(await tsctl("host", "add", "--tunnel", "worker")).to.contain("Preparing node1 for tunnels");
     expect(await tsctl("net", "tunnels", "--node", "node4", "--format", "{{.Path}}")).to.equal("direct\n".repeat(3));
     expect(liveContainers(cluster)).to.deep.equal(containers);

@@ -68,15 +68,15 @@ describe("tsctl host with tunnels", function () {
   });
   after(() => findCluster(NAME)?.down());
 
-  it("init installs WireGuard, and gives the first node a tunnel", async () => {
-    server.sh(`${TSCTL} host init --tunnel`);
-    await eventually("the link exists", 10_000, () => server.sh("wg show tswg0"));
+  it("init installs WireGuard, which the first node does not use yet", () => {
+    server.sh(`${TSCTL} host init`);
+    expect(server.sh("wg show interfaces").trim()).to.equal("");
+    expect(server.sh("cat /etc/default/tswarm-firewall")).to.contain("TUNNELS=yes");
     expect(onLaptop(`host add --tunnel ${SERVER}`)).to.contain("already in a cluster");
   });
 
   it("add warns of NAT, with a command that gives the node a tunnel", async () => {
-    onLaptop("cluster update --tunnel=false");
-    onLaptop("node update --no-tunnel node1");
+    onLaptop("cluster update --trusted-network");
     const text = onLaptop(`host add ${HOME}`);
     expect(text).to.contain(`Warning: NAT translates 192.168.1.10 to ${HOME}`);
     onLaptop(/`tsctl (host add --tunnel .*)`/.exec(text)![1]!);

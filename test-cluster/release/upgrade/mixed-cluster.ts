@@ -65,7 +65,9 @@ export const createMixedCluster = async (name: string, number: number, nodes: nu
     },
     async init(build, node, ...flags) {
       const tsctl = client(build, node);
-      await tsctl(`cluster init --autolock --advertise-addr ${hosts.node(node).ipv4}`, ...flags);
+      // Builds without the flag have no tunnels by default.
+      const network = (await tsctl("cluster init --help")).match(/--trusted-network/) ?? [];
+      await tsctl(`cluster init --autolock --advertise-addr ${hosts.node(node).ipv4}`, ...network, ...flags);
       unlockKey = (await tsctl("cluster unlock-key --quiet")).trim();
     },
     async join(build, node, role, manager) {

@@ -243,8 +243,8 @@ const FEATURES = [
   area(
     `node-agent/network/tunnels/** net/*/wireguard*.ts net/plan/overlay/tunnel.ts
      control-plane/operations/networks/tunnels.ts specs/network/tunnels.ts diagnosis/findings/kinds/tunnels.ts
-     control-plane/controllers/follow-tunnels.ts`,
-    "e2e/networks/tunnels.long release/hosts/{homes,tunnel-addresses} vm/release/machines/tunnels",
+     control-plane/controllers/follow-tunnels.ts tsctl/cluster/switch-tunnels.ts`,
+    "e2e/networks/{tunnels,default-tunnels}.long release/hosts/{homes,tunnel-addresses} vm/release/machines/tunnels",
   ),
   area("docs/guides/tunnels.md", "e2e/networks/tunnels.long"),
   area(
