@@ -137,6 +137,10 @@ export const tunnelPeerOf = (node: Node | undefined): TunnelPeer | undefined => 
 /** Whether the overlays of a node with this address, and without a tunnel, cross the internet. */
 export const isExposed = (address: string): boolean => address !== "" && !isPrivate(address);
 
+/** A node that connects over the internet, and so can't reach a manager at this address. */
+export const cutOffFrom = (address: string, nodes: readonly Node[]): Node | undefined =>
+  isExposed(address) ? undefined : nodes.find((node) => isBehindNat(node) && isExposed(node.status?.sourceAddr ?? ""));
+
 /** Undefined if the node's source differs from `addr` for a harmless reason, such as a proxy in a private network. */
 export const harmfulTranslation = (
   { status, description }: Node,

@@ -21,6 +21,7 @@ import { installRestic } from "#tsctl/host/install.ts";
 import { untilInterrupted } from "#tsctl/host/interrupt.ts";
 import { membershipOf } from "#tsctl/host/membership.ts";
 import { readPackageData } from "#tsctl/host/package-file.ts";
+import { restoreManagers } from "#tsctl/host/restore-managers.ts";
 import { sshHost } from "#tsctl/host/ssh-host.ts";
 import {
   type InstallOptions,
@@ -98,8 +99,8 @@ const restoreOn = async (host: Host, repository: RestoreRepository, options: Opt
   return recovery;
 };
 
-/** Returns the id of the host's node. */
-const enter = async (first: Host, host: Host, role: "manager" | "worker", options: Options): Promise<string> => {
+/** Returns the id of the host's node. It joins as a worker, because only joining shows whether it is behind NAT. */
+const enter = async (first: Host, host: Host, options: Options): Promise<string> => {
   const { cli } = first;
   const progress = progressOf(cli);
   const { spec, tunnels } = (await (await cli.control()).getCluster({})).view!.cluster!;
@@ -108,18 +109,12 @@ const enter = async (first: Host, host: Host, role: "manager" | "worker", option
   if (options.firewall) await openFirewalls(host.remote, spec!.dataPathPort, address, progress);
   const member = await membershipOf(await host.cli.local());
   const nodeId =
-    member?.nodeId ?? (await joinCluster(cli, { host: first.url }, host.remote, { role }, address, progress));
+    member?.nodeId ?? (await joinCluster(cli, { host: first.url }, host.remote, { role: "worker" }, address, progress));
   // The first host has failed to create its link, and would try again only after a minute.
   if (tunnels && member)
     await Array.fromAsync((await cli.control()).doctor({ node: nodeId, repair: true, watch: false }));
   if (host.url !== DEFAULT_HOST) await rememberHost(cli, nodeId, host.remote);
   return nodeId;
-};
-
-/** As many as the cluster had. An even number would survive no more failures than one less. */
-const managersAmong = (hosts: number, { managers }: Recovery): number => {
-  const most = Math.min(hosts, managers);
-  return most % 2 === 0 ? most - 1 : most;
 };
 
 const begin = async (hosts: readonly Host[], repository: RestoreRepository, options: Options): Promise<Begun> => {
@@ -130,8 +125,8 @@ const begin = async (hosts: readonly Host[], repository: RestoreRepository, opti
   const recovery = await restoreOn(first, repository, options);
   if (first.url !== DEFAULT_HOST) useHost(first.cli, first.url);
   const nodeIds = [];
-  for (const [i, host] of hosts.entries())
-    nodeIds.push(await enter(first, host, i < managersAmong(hosts.length, recovery) ? "manager" : "worker", options));
+  for (const host of hosts) nodeIds.push(await enter(first, host, options));
+  await restoreManagers(first.cli, nodeIds, recovery.managers);
   return {
     recovery,
     nodeIds,

@@ -21,6 +21,7 @@ import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { isAttached } from "#proto/model/task.ts";
 import { advertisedAddress, isBehindNat } from "#proto/model/tunnel.ts";
 import {
+  cutOffFrom,
   harmfulTranslation,
   isExposed,
   OTHER_SUBNET,
@@ -93,8 +94,7 @@ export const checkFirstTunnel = (tx: ReadTx): void => {
 
 /** Throws `conflict` if nodes that reach the managers over the internet would get one with a private address. */
 export const checkNewManager = (tx: ReadTx, name: string, address: string): void => {
-  if (tx.cluster()?.tunnels === undefined || isExposed(address)) return;
-  const far = [...tx.all("node")].find((node) => isBehindNat(node) && isExposed(node.status?.sourceAddr ?? ""));
+  const far = tx.cluster()?.tunnels && cutOffFrom(address, [...tx.all("node")]);
   if (far === undefined) return;
   const remedy = `While it is a worker, run \`tsctl node update --public-addr ADDRESS ${name}\`, and then promote it`;
   throw fieldError(
