@@ -1,4 +1,5 @@
 import { TswarmError } from "#base/errors.ts";
+import { checkJoinedTunnel } from "#client/joined-tunnel.ts";
 import { retryConflicts } from "#client/retry.ts";
 import { versionOf, withObject } from "#engine-api/http/objects.ts";
 import {
@@ -25,7 +26,6 @@ import {
 import type { InitRequest, InitResponse, JoinRequest, JoinResponse } from "#proto/gen/node.ts";
 import { NodeAvailability, NodeRole } from "#proto/gen/types.ts";
 import { advertisesLoopback } from "#proto/model/init-request.ts";
-import { checkJoinedTunnel } from "#specs/network/tunnels.ts";
 
 const ALREADY_MEMBER =
   'This node is already part of a swarm. Use "docker swarm leave" to leave this swarm and join another one.';

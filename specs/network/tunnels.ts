@@ -1,13 +1,11 @@
 // The settings of tunnels, and what a host needs for one. Pure.
 
-import { fieldError } from "#base/errors.ts";
 import { withPort } from "#base/text/host-port.ts";
 import { blockOf, formatBlock, overlap, readBlock } from "#net/ipam/prefix.ts";
 import { SPECIAL } from "#net/ipam/special-use.ts";
 import { familyOf, hostPrefix } from "#net/model/cidr.ts";
 import { tunnelPort } from "#net/model/encryption.ts";
 import { isPrivate } from "#net/model/private-addresses.ts";
-import type { JoinResponse } from "#proto/gen/node.ts";
 import type { TunnelPeer, TunnelSettings } from "#proto/gen/tunnel.ts";
 import { type Cluster, type ClusterSpec, type Node, NodeDescription, PortProtocol } from "#proto/gen/types.ts";
 import { isLost, isManager } from "#proto/model/node.ts";
@@ -96,12 +94,6 @@ export const tunnelObstacle = (
     return other !== undefined && other.length > 0 && overlap(other, block) && !isInWideRoute(other, block);
   });
   return hidden ? `its network ${hidden} overlaps the subnet of the tunnels, ${subnet}. ${OTHER_SUBNET}` : "";
-};
-
-/** Throws `unavailable` if a node has joined, but its tunnel does not work. It never falls back to plain text. */
-export const checkJoinedTunnel = ({ tunnelError }: JoinResponse): void => {
-  const remedy = "The node keeps trying, and gets no tasks until it succeeds";
-  if (tunnelError) throw fieldError("unavailable", "tunnel", tunnelError, remedy);
 };
 
 /** Where all nodes can dial this one. Empty if there is no such address. All nodes reach the managers, even at private addresses. */

@@ -1,11 +1,11 @@
 import { fieldError } from "#base/errors.ts";
+import { checkJoinedTunnel } from "#client/joined-tunnel.ts";
 import { examineNodes } from "#client/streams.ts";
 import { followChanges } from "#client/watch.ts";
 import type { DoctorResponse } from "#proto/gen/control.ts";
 import type { JoinResponse } from "#proto/gen/node.ts";
 import type { Node } from "#proto/gen/types.ts";
 import { nodeName } from "#proto/model/object-names.ts";
-import { checkJoinedTunnel } from "#specs/network/tunnels.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import type { JoinFlags } from "#tsctl/flags/tunnels.ts";
 import { resolveSelf } from "#tsctl/node/self.ts";
