@@ -6,7 +6,7 @@ import type { PortConfig } from "#proto/gen/types.ts";
 import { flagItems } from "#specs/flags/amounts.ts";
 import { joinFields, splitFields } from "#specs/flags/csv.ts";
 import { pairRanges, parsePortRange, parseShortPort } from "#specs/network/port-text.ts";
-import { givenPort, MODES, PROTOCOLS, portDefaults, protocolName } from "#specs/network/ports.ts";
+import { givenHostIp, givenPort, MODES, PROTOCOLS, portDefaults, protocolName } from "#specs/network/ports.ts";
 import { splitPair } from "#specs/quantities.ts";
 
 const KEYS = ["published", "target", "protocol", "mode", "host_ip", "name"] as const;
@@ -34,9 +34,37 @@ const parseLongPort = (written: string): PortConfig[] | Problem => {
   return pairRanges(published, target, rest, `the ranges in "${written}"`);
 };
 
-/** Parses "8080:80" or "published=8080,target=80,protocol=tcp,mode=ingress,host_ip=192.0.2.1,name=http". */
-export const parsePublish = (flag: string, written: string, issues: Issue[]): PortConfig[] =>
-  flagItems(issues, flag, written.includes("=") ? parseLongPort(written) : parseShortPort(written));
+/** Gives a port the address, mode and name that its number has, unless the flag names them. */
+const withKeptOptions = (
+  port: PortConfig,
+  named: ReadonlySet<string>,
+  existing: readonly PortConfig[],
+): PortConfig[] => {
+  const same = existing.filter((old) => (port.hostIp === "" ? hasSameNumber : isReplacedBy)(old, port));
+  if (same.length === 0) return [port];
+  // A port that is published on several addresses keeps them all.
+  return (port.hostIp === "" ? same : same.slice(0, 1)).map((old) => ({
+    ...port,
+    hostIp: port.hostIp || givenHostIp(old),
+    mode: named.has("mode") ? port.mode : old.mode,
+    name: named.has("name") ? port.name : old.name,
+  }));
+};
+
+/**
+ * Parses "8080:80" or "published=8080,target=80,protocol=tcp,mode=ingress,host_ip=192.0.2.1,name=http".
+ * @param existing the ports that the result may replace
+ */
+export const parsePublish = (
+  flag: string,
+  written: string,
+  issues: Issue[],
+  existing: readonly PortConfig[] = [],
+): PortConfig[] => {
+  const ports = flagItems(issues, flag, written.includes("=") ? parseLongPort(written) : parseShortPort(written));
+  const named = new Set(splitFields(written).map((field) => splitPair(field)[0]));
+  return ports.flatMap((port) => withKeptOptions(port, named, existing));
+};
 
 /** The inverse of `parsePublish`. */
 export const renderPublish = ({ published, target, protocol, mode, hostIp, name }: PortConfig): string =>
@@ -53,11 +81,14 @@ export const renderPublish = ({ published, target, protocol, mode, hostIp, name 
 const hasHostIp = (port: PortConfig, given: PortConfig): boolean =>
   [port, givenPort(port)].some((each) => portDefaults(each).hostIp === portDefaults(given).hostIp);
 
-const isSameBinding = (a: PortConfig, b: PortConfig): boolean =>
+const hasSameNumber = (a: PortConfig, b: PortConfig): boolean =>
   a.protocol === b.protocol &&
   a.published === b.published &&
-  hasHostIp(a, b) &&
   (a.published !== 0 || (a.target === b.target && a.mode === b.mode));
+
+/** 0.0.0.0 takes the place of all addresses. */
+const isReplacedBy = (old: PortConfig, added: PortConfig): boolean =>
+  hasSameNumber(old, added) && (hasHostIp(old, added) || portDefaults(added).allAddresses === true);
 
 /**
  * Whether `--publish-rm` with the port `given` removes `port`. As in Docker, "80" removes all ports with the target 80,
@@ -71,6 +102,6 @@ export const matchesPort = (port: PortConfig, given: PortConfig): boolean =>
 
 /** An added port replaces an existing one with the same published port. */
 export const addPorts = (current: readonly PortConfig[], added: readonly PortConfig[]): PortConfig[] => [
-  ...current.filter((p) => !added.some((other) => isSameBinding(p, other))),
+  ...current.filter((p) => !added.some((other) => isReplacedBy(p, other))),
   ...added,
 ];

@@ -72,15 +72,16 @@ const setOrAdd = (
     return value === undefined ? spec : withValue(spec, field, value);
   }
   const value = valueAt(spec, field);
+  const existing = value === undefined ? [] : type.items(value);
   const added: unknown[] = [];
   for (const item of given) {
-    added.push(...type.fromFlag(read, long, item, context));
+    added.push(...type.fromFlag(read, long, item, context, existing));
     // Only ranges yield more entries than there are flags. Other entries may still replace each other.
     if (added.length <= Math.max(MAX_ENTRIES, given.length)) continue;
     read.issues.push(issueOf(long, `it has more than ${MAX_ENTRIES} entries`, "Use fewer or smaller ranges"));
     return spec;
   }
-  const items = type.add(value === undefined ? [] : type.items(value), added, read, long, context);
+  const items = type.add(existing, added, read, long, context);
   return withValue(spec, field, type.of(items));
 };
 

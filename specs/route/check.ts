@@ -93,6 +93,10 @@ const UNUSED: readonly (readonly [isKind: (route: Route) => boolean, kind: strin
   [({ path }) => path === "", "no path", ["stripPath"]],
 ];
 
+export const hasUseFor = (route: Route, field: keyof Route): boolean =>
+  !UNUSED.some(([isKind, , fields]) => isKind(route) && fields.includes(field)) &&
+  !(field === "certificate" && route.scheme === "http");
+
 const checkOptions = (issues: Issues, at: string, route: Route): void => {
   const { backend, issuer } = route;
   if (backend && !["https", "h2c"].includes(backend))

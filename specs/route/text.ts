@@ -23,7 +23,12 @@ export const ROUTE_KEYS = [
   "basic_auth",
   "issuer",
 ] as const;
-const KEYS = ROUTE_KEYS.map((key) => key.replace("_", "-"));
+const dashed = (key: string): string => key.replace("_", "-");
+const KEYS = ROUTE_KEYS.map(dashed);
+/** The key of flags that removes an option from an existing route. */
+const UNSET = "unset";
+const OPTIONS = KEYS.filter((key) => !["host", "path", "port", "redirect"].includes(key));
+const REPEATABLE = ["allow-from", UNSET];
 /** HOST[/PATH][[:PUBLISHED]:PORT[/PROTOCOL]] */
 const SHORT = /^([^:/]*)(\/[^:]*)?(?:(?::(\d{1,5}))?:(\d{1,5})(?:\/(\w+))?)?$/;
 
@@ -65,17 +70,21 @@ const parseShort = (text: string): Route | Problem => {
 };
 
 const parseLong = (text: string): Route | Problem => {
-  const given = Map.groupBy(splitFields(text).map(splitPair), ([key]) => key.replace("_", "-"));
+  const given = Map.groupBy(splitFields(text).map(splitPair), ([key]) => dashed(key));
   for (const [key, fields] of given) {
-    if (!KEYS.includes(key))
+    if (!KEYS.includes(key) && key !== UNSET)
       return problem(key, "is not a key of a route", `Use ${KEYS.join(", ")}. Repeat allow-from for each source`);
-    if (fields.length > 1 && key !== "allow-from")
+    if (fields.length > 1 && !REPEATABLE.includes(key))
       return problem(text, `has ${key} twice`, "Use a flag for each route");
     if (key !== "path" && fields.some(([, value]) => value === ""))
       return problem(text, `has no value for ${key}`, `Write ${key}=VALUE`);
   }
   const all = (key: string): string[] => (given.get(key) ?? []).map(([, value]) => value);
   const one = (key: string): string => all(key)[0] ?? "";
+  for (const key of all(UNSET).map(dashed)) {
+    if (!OPTIONS.includes(key)) return problem(key, "is not an option of a route", `Use ${OPTIONS.join(", ")}`);
+    if (given.has(key)) return problem(text, `sets and unsets ${key}`, "Remove one of them");
+  }
   if (!/^\d{0,5}$/.test(one("port"))) return problem(one("port"), "is not a port", "Write it like port=8000");
   if (!/^(true|false|)$/.test(one("strip-path")))
     return problem(one("strip-path"), "is no value of strip-path", "Write strip-path=true or strip-path=false");
@@ -104,6 +113,16 @@ export const parseRoute = (text: string): Route | Problem => {
   const route = parseRoutePattern(text);
   if ("reason" in route || route.port !== 0 || route.redirect) return route;
   return problem(text, "has no port of the container", isLong(text) ? "Add it like port=8000" : REMEDY);
+};
+
+/** The keys that a valid route sets or unsets, with dashes. */
+export const namedKeys = (text: string): ReadonlySet<string> => {
+  if (!isLong(text)) {
+    const [, , , published, , scheme] = SHORT.exec(text) ?? [];
+    return new Set(published || scheme ? ["protocol"] : []);
+  }
+  const fields = splitFields(text).map(splitPair);
+  return new Set(fields.map(([key, value]) => dashed(key === UNSET ? value : key)));
 };
 
 /** The short form, which leaves out the options. */

@@ -322,7 +322,7 @@ export const networks: List<NetworkAttachmentConfig[], NetworkAttachmentConfig> 
 export const published: List<PortConfig[], PortConfig> = {
   ...arrayOf("<port>", "<target>"),
   accepts: (written) => !isRouteText(written),
-  fromFlag: ({ issues }, flag, written) => parsePublish(flag, written, issues),
+  fromFlag: ({ issues }, flag, written, _, existing) => parsePublish(flag, written, issues, existing),
   add: addPorts,
   removes: ({ issues }, flag, written) => {
     const given = parsePublish(flag, written, issues);

@@ -5,6 +5,7 @@ import { EndpointMode } from "#proto/gen/types.ts";
 import { isNot } from "#proto/model/reasons.ts";
 import { flagItems } from "#specs/flags/amounts.ts";
 import { checkRoutes } from "#specs/route/check.ts";
+import { withKeptOptions } from "#specs/route/kept-options.ts";
 import { isRouteText, parseRoute, parseRoutePattern, renderRoute } from "#specs/route/text.ts";
 import { stackRoutes } from "#specs/stack/service/x-ports.ts";
 import { arrayOf } from "./lists.ts";
@@ -16,7 +17,11 @@ const isSamePlace = (a: Route, b: Route): boolean => a.host === b.host && a.path
 const routeList: List<Route[], Route> = {
   ...arrayOf("<route>"),
   accepts: isRouteText,
-  fromFlag: ({ issues }, flag, written) => flagItems(issues, flag, parseRoute(written)),
+  fromFlag: ({ issues }, flag, written, _, existing = []) =>
+    flagItems(issues, flag, parseRoute(written)).map((route) => {
+      const old = existing.find((each) => isSamePlace(each, route));
+      return old ? withKeptOptions(route, written, old) : route;
+    }),
   add: (current, added) => [...current.filter((old) => !added.some((route) => isSamePlace(route, old))), ...added],
   removes: ({ issues }, flag, written) => {
     const [named] = flagItems(issues, flag, parseRoutePattern(written));
@@ -39,7 +44,7 @@ export const routing: readonly Setting[] = [
     stack: "x-ports",
     title: "Routes",
     text: "a route",
-    hint: '"example.com/api:8000/https" or "host=example.com,port=8000,allow-from=CIDR,sticky=cookie,certificate=SECRET", with the further keys redirect=HOST, strip-path=true, backend=https|h2c, protocol=tls, basic-auth=SECRET and issuer=local',
+    hint: '"example.com/api:8000/https" or "host=example.com,port=8000,allow-from=CIDR,sticky=cookie,certificate=SECRET", with the further keys redirect=HOST, strip-path=true, backend=https|h2c, protocol=tls, basic-auth=SECRET and issuer=local. An existing route keeps its other options, except those in unset=KEY',
     example: "shop.example.com/api:8000/https",
     docker: "not available in Docker",
     check: (issues, _, __, spec) => checkRoutes(issues, spec),

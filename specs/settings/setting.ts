@@ -91,8 +91,17 @@ export type List<T, Item> = {
   of(items: readonly Item[]): T;
   /** If several settings share a flag: whether this value is for this one. */
   accepts?(written: string): boolean;
-  /** The items of one flag. A range of ports yields several. */
-  fromFlag(read: FlagReader, flag: string, written: string, context: FlagContext): readonly Item[];
+  /**
+   * The items of one flag. A range of ports yields several.
+   * @param existing the items of the spec, which may supply what the flag does not name
+   */
+  fromFlag(
+    read: FlagReader,
+    flag: string,
+    written: string,
+    context: FlagContext,
+    existing?: readonly Item[],
+  ): readonly Item[];
   /** Combines the existing items with those that flags add. */
   add(items: readonly Item[], added: readonly Item[], read: FlagReader, flag: string, context: FlagContext): Item[];
   /** Returns a function that selects the items to remove for a `--…-rm` flag. */

@@ -5,10 +5,9 @@ import { proxyPortIssues, routeConflicts } from "#control-plane/orchestrator/rol
 import { countsForCluster } from "#control-plane/state/reports/counts-for-cluster.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { driverProperties } from "#net/model/drivers.ts";
-import type { Route } from "#proto/gen/route.ts";
 import { PortConfig, PortProtocol, type Service, type ServiceSpec } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
-import { PROXY_PORTS, routeKey } from "#proto/model/route.ts";
+import { PROXY_PORTS } from "#proto/model/route.ts";
 import { rateLimitWarnings } from "./acme.ts";
 
 const proxyListeners = (tx: ReadTx) =>
@@ -45,25 +44,6 @@ export const routeWarnings = (tx: ReadTx, specs: readonly (ServiceSpec | undefin
     ...proxyListeners(tx).map(({ text }) => `${text}, so that node serves no routes on this port`),
     ...rateLimitWarnings(tx, routes),
   ];
-};
-
-const lostOptions = (old: Route, next: Route): string[] => [
-  ...(old.certificate && !next.certificate ? [`certificate ${old.certificate}`] : []),
-  ...(old.sticky && !next.sticky ? [`sticky ${old.sticky}`] : []),
-  ...(old.stripPath && !next.stripPath ? ["strip_path"] : []),
-  ...(old.backend && !next.backend ? [`backend ${old.backend}`] : []),
-  ...(old.issuer && !next.issuer ? [`issuer ${old.issuer}`] : []),
-];
-
-/** A route is replaced as a whole, so it is easy to lose its options by accident. */
-export const lostOptionWarnings = (before: ServiceSpec | undefined, after: ServiceSpec | undefined): string[] => {
-  const former = new Map(before?.routes.map((route) => [routeKey(route), route]));
-  return (after?.routes ?? []).flatMap((route) => {
-    const key = routeKey(route);
-    return lostOptions(former.get(key) ?? route, route).map(
-      (lost) => `the route ${key} loses its ${lost}. To keep an option, repeat it in the new route`,
-    );
-  });
 };
 
 /** Throws TswarmError `conflict`, which names both services. */

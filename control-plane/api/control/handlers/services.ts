@@ -12,7 +12,6 @@ import { allowMissingImages } from "#control-plane/operations/images/images.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { automaticRollbackWarnings, watchOpenings } from "#control-plane/operations/openings/watch.ts";
 import { watchResets } from "#control-plane/operations/policy/resets.ts";
-import { lostOptionWarnings } from "#control-plane/operations/routes/checks.ts";
 import { rollbackWarnings } from "#control-plane/operations/services/rollback.ts";
 import { rollbackRefusal } from "#control-plane/operations/services/rollback-refusal.ts";
 import { promoteService } from "#control-plane/operations/services/traffic.ts";
@@ -150,8 +149,7 @@ export const serviceHandlers = (
       const stored = state.get("service", request.id)?.spec;
       const alone = request.rollback || hasPortOnAddress(request.spec) || hasNewRoutes(request.spec, stored);
       const { opened = [], ...written } = await write(call, update, { alone });
-      warnings.push(...opened, ...lostOptionWarnings(stored, written.spec));
-      warnings.push(...ops.serviceWarnings(state, written, answers));
+      warnings.push(...opened, ...ops.serviceWarnings(state, written, answers));
       return { service: withVersion(written), warnings };
     },
     promoteService: async (request, call) => ({

@@ -21,7 +21,7 @@ import { historyOf } from "#control-plane/operations/releases/history.ts";
 import { advisingPrune } from "#control-plane/operations/releases/prune-advice.ts";
 import { recordRelease } from "#control-plane/operations/releases/record.ts";
 import { deploymentOfRelease, type Restored } from "#control-plane/operations/releases/restore.ts";
-import { lostOptionWarnings, routeWarnings } from "#control-plane/operations/routes/checks.ts";
+import { routeWarnings } from "#control-plane/operations/routes/checks.ts";
 import { secretWarnings } from "#control-plane/operations/secrets/secret-warnings.ts";
 import { avoidWarnings } from "#control-plane/operations/services/avoid-warnings.ts";
 import { openPortWarnings } from "#control-plane/operations/services/host-binding.ts";
@@ -115,7 +115,6 @@ export const stackHandlers = (
         ...imageWarnings(tx, spec.task!.container!, answers),
         ...openPortWarnings(tx, spec),
         ...enforcementWarnings(tx, spec.task).map((warning) => `${specName(spec)}: ${warning}`),
-        ...lostOptionWarnings(state.serviceByName(specName(spec))?.spec, spec),
         ...shippingWarnings(state.serviceByName(specName(spec))?.spec, spec),
         ...volumeWarnings(tx, spec),
         ...avoidWarnings(tx, spec),
