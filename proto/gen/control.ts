@@ -347,7 +347,11 @@ export interface RemoveNetworkResponse {
 export interface UpdateNetworkRequest {
   id: string;
   version: number;
-  spec: NetworkSpec | undefined;
+  spec:
+    | NetworkSpec
+    | undefined;
+  /** the change may remove whole restrictions */
+  allowOpening?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -390,7 +394,11 @@ export interface RekeyNetworksResponse {
 export interface ConnectNetworkRequest {
   network: string;
   task: string;
-  config: NetworkAttachmentConfig | undefined;
+  config:
+    | NetworkAttachmentConfig
+    | undefined;
+  /** the change may remove whole restrictions */
+  allowOpening?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -404,6 +412,8 @@ export interface DisconnectNetworkRequest {
   network: string;
   task: string;
   force: boolean;
+  /** the change may remove whole restrictions */
+  allowOpening?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -529,7 +539,11 @@ export interface UpdateContainerRequest {
     | undefined;
   /** 0: no limit */
   ingressBits?: number | undefined;
-  egressBits?: number | undefined;
+  egressBits?:
+    | number
+    | undefined;
+  /** the change may remove whole restrictions */
+  allowOpening?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -601,7 +615,11 @@ export interface CreateServiceRequest {
   registryAuth?: RegistryAuthList | undefined;
   allowMissingImage?: boolean | undefined;
   deployedWith?: DeployedServices | undefined;
-  mustResolve?: boolean | undefined;
+  mustResolve?:
+    | boolean
+    | undefined;
+  /** the change may remove whole restrictions */
+  allowOpening?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -668,7 +686,11 @@ export interface UpdateServiceRequest {
   noResolveImage?: boolean | undefined;
   registryAuth?: RegistryAuthList | undefined;
   allowMissingImage?: boolean | undefined;
-  mustResolve?: boolean | undefined;
+  mustResolve?:
+    | boolean
+    | undefined;
+  /** the change may remove whole restrictions */
+  allowOpening?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1206,7 +1228,11 @@ export interface DeployStackRequest {
     | FirstFiles
     | undefined;
   /** only counts in plans */
-  builds?: PlannedBuilds | undefined;
+  builds?:
+    | PlannedBuilds
+    | undefined;
+  /** the change may remove whole restrictions */
+  allowOpening?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1253,7 +1279,11 @@ export interface DeployStackResponse {
     | number
     | undefined;
   /** in plans with `first_files` */
-  newVolumes?: NewVolumes | undefined;
+  newVolumes?:
+    | NewVolumes
+    | undefined;
+  /** for people. If there are any, the deployment needs `allow_opening` */
+  removedRestrictions: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1278,7 +1308,11 @@ export interface RestoreReleaseRequest {
   message: string;
   /** Without one of these, a rollback is refused if it would change variables of a service with data. */
   imagesOnly?: boolean | undefined;
-  allSettings?: boolean | undefined;
+  allSettings?:
+    | boolean
+    | undefined;
+  /** the change may remove whole restrictions */
+  allowOpening?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1320,7 +1354,11 @@ export interface RollBackStackRequest {
   /** those that it has updated: id -> spec_version after the deployment */
   services: { [key: string]: number };
   /** its release, which no longer counts as good */
-  releaseId?: string | undefined;
+  releaseId?:
+    | string
+    | undefined;
+  /** without it, services and networks keep the restrictions that the deployment has added */
+  allowOpening?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -4593,6 +4631,9 @@ export const UpdateNetworkRequest: MessageFns<UpdateNetworkRequest> = {
     if (message.spec !== undefined) {
       NetworkSpec.encode(message.spec, writer.uint32(26).fork()).join();
     }
+    if (message.allowOpening !== undefined) {
+      writer.uint32(880).bool(message.allowOpening);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -4641,6 +4682,14 @@ export const UpdateNetworkRequest: MessageFns<UpdateNetworkRequest> = {
             message.spec = NetworkSpec.decode(reader, reader.uint32());
             continue;
           }
+          case 110: {
+            if (tag !== 880) {
+              break;
+            }
+
+            message.allowOpening = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4675,6 +4724,7 @@ export const UpdateNetworkRequest: MessageFns<UpdateNetworkRequest> = {
     message.spec = (object.spec !== undefined && object.spec !== null)
       ? NetworkSpec.fromPartial(object.spec)
       : undefined;
+    message.allowOpening = object.allowOpening ?? undefined;
     return message;
   },
 };
@@ -5097,6 +5147,9 @@ export const ConnectNetworkRequest: MessageFns<ConnectNetworkRequest> = {
     if (message.config !== undefined) {
       NetworkAttachmentConfig.encode(message.config, writer.uint32(26).fork()).join();
     }
+    if (message.allowOpening !== undefined) {
+      writer.uint32(880).bool(message.allowOpening);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -5145,6 +5198,14 @@ export const ConnectNetworkRequest: MessageFns<ConnectNetworkRequest> = {
             message.config = NetworkAttachmentConfig.decode(reader, reader.uint32());
             continue;
           }
+          case 110: {
+            if (tag !== 880) {
+              break;
+            }
+
+            message.allowOpening = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5179,6 +5240,7 @@ export const ConnectNetworkRequest: MessageFns<ConnectNetworkRequest> = {
     message.config = (object.config !== undefined && object.config !== null)
       ? NetworkAttachmentConfig.fromPartial(object.config)
       : undefined;
+    message.allowOpening = object.allowOpening ?? undefined;
     return message;
   },
 };
@@ -5285,6 +5347,9 @@ export const DisconnectNetworkRequest: MessageFns<DisconnectNetworkRequest> = {
     if (message.force !== false) {
       writer.uint32(24).bool(message.force);
     }
+    if (message.allowOpening !== undefined) {
+      writer.uint32(880).bool(message.allowOpening);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -5333,6 +5398,14 @@ export const DisconnectNetworkRequest: MessageFns<DisconnectNetworkRequest> = {
             message.force = reader.bool();
             continue;
           }
+          case 110: {
+            if (tag !== 880) {
+              break;
+            }
+
+            message.allowOpening = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5365,6 +5438,7 @@ export const DisconnectNetworkRequest: MessageFns<DisconnectNetworkRequest> = {
     message.network = object.network ?? "";
     message.task = object.task ?? "";
     message.force = object.force ?? false;
+    message.allowOpening = object.allowOpening ?? undefined;
     return message;
   },
 };
@@ -6538,6 +6612,9 @@ export const UpdateContainerRequest: MessageFns<UpdateContainerRequest> = {
     if (message.egressBits !== undefined) {
       writer.uint32(144).uint64(message.egressBits);
     }
+    if (message.allowOpening !== undefined) {
+      writer.uint32(880).bool(message.allowOpening);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -6698,6 +6775,14 @@ export const UpdateContainerRequest: MessageFns<UpdateContainerRequest> = {
             message.egressBits = longToNumber(reader.uint64());
             continue;
           }
+          case 110: {
+            if (tag !== 880) {
+              break;
+            }
+
+            message.allowOpening = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6748,6 +6833,7 @@ export const UpdateContainerRequest: MessageFns<UpdateContainerRequest> = {
       : undefined;
     message.ingressBits = object.ingressBits ?? undefined;
     message.egressBits = object.egressBits ?? undefined;
+    message.allowOpening = object.allowOpening ?? undefined;
     return message;
   },
 };
@@ -7574,6 +7660,9 @@ export const CreateServiceRequest: MessageFns<CreateServiceRequest> = {
     if (message.mustResolve !== undefined) {
       writer.uint32(48).bool(message.mustResolve);
     }
+    if (message.allowOpening !== undefined) {
+      writer.uint32(880).bool(message.allowOpening);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -7646,6 +7735,14 @@ export const CreateServiceRequest: MessageFns<CreateServiceRequest> = {
             message.mustResolve = reader.bool();
             continue;
           }
+          case 110: {
+            if (tag !== 880) {
+              break;
+            }
+
+            message.allowOpening = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7687,6 +7784,7 @@ export const CreateServiceRequest: MessageFns<CreateServiceRequest> = {
       ? DeployedServices.fromPartial(object.deployedWith)
       : undefined;
     message.mustResolve = object.mustResolve ?? undefined;
+    message.allowOpening = object.allowOpening ?? undefined;
     return message;
   },
 };
@@ -8415,6 +8513,9 @@ export const UpdateServiceRequest: MessageFns<UpdateServiceRequest> = {
     if (message.mustResolve !== undefined) {
       writer.uint32(64).bool(message.mustResolve);
     }
+    if (message.allowOpening !== undefined) {
+      writer.uint32(880).bool(message.allowOpening);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -8503,6 +8604,14 @@ export const UpdateServiceRequest: MessageFns<UpdateServiceRequest> = {
             message.mustResolve = reader.bool();
             continue;
           }
+          case 110: {
+            if (tag !== 880) {
+              break;
+            }
+
+            message.allowOpening = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8544,6 +8653,7 @@ export const UpdateServiceRequest: MessageFns<UpdateServiceRequest> = {
       : undefined;
     message.allowMissingImage = object.allowMissingImage ?? undefined;
     message.mustResolve = object.mustResolve ?? undefined;
+    message.allowOpening = object.allowOpening ?? undefined;
     return message;
   },
 };
@@ -14458,6 +14568,9 @@ export const DeployStackRequest: MessageFns<DeployStackRequest> = {
     if (message.builds !== undefined) {
       PlannedBuilds.encode(message.builds, writer.uint32(82).fork()).join();
     }
+    if (message.allowOpening !== undefined) {
+      writer.uint32(880).bool(message.allowOpening);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -14570,6 +14683,14 @@ export const DeployStackRequest: MessageFns<DeployStackRequest> = {
             message.builds = PlannedBuilds.decode(reader, reader.uint32());
             continue;
           }
+          case 110: {
+            if (tag !== 880) {
+              break;
+            }
+
+            message.allowOpening = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -14616,6 +14737,7 @@ export const DeployStackRequest: MessageFns<DeployStackRequest> = {
     message.builds = (object.builds !== undefined && object.builds !== null)
       ? PlannedBuilds.fromPartial(object.builds)
       : undefined;
+    message.allowOpening = object.allowOpening ?? undefined;
     return message;
   },
 };
@@ -15043,7 +15165,7 @@ export const NewVolumes_NodeIdsEntry: MessageFns<NewVolumes_NodeIdsEntry> = {
 };
 
 function createBaseDeployStackResponse(): DeployStackResponse {
-  return { actions: [], planId: "", warnings: [] };
+  return { actions: [], planId: "", warnings: [], removedRestrictions: [] };
 }
 
 export const DeployStackResponse: MessageFns<DeployStackResponse> = {
@@ -15065,6 +15187,9 @@ export const DeployStackResponse: MessageFns<DeployStackResponse> = {
     }
     if (message.newVolumes !== undefined) {
       NewVolumes.encode(message.newVolumes, writer.uint32(50).fork()).join();
+    }
+    for (const v of message.removedRestrictions) {
+      writer.uint32(882).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -15138,6 +15263,14 @@ export const DeployStackResponse: MessageFns<DeployStackResponse> = {
             message.newVolumes = NewVolumes.decode(reader, reader.uint32());
             continue;
           }
+          case 110: {
+            if (tag !== 882) {
+              break;
+            }
+
+            message.removedRestrictions.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -15175,6 +15308,7 @@ export const DeployStackResponse: MessageFns<DeployStackResponse> = {
     message.newVolumes = (object.newVolumes !== undefined && object.newVolumes !== null)
       ? NewVolumes.fromPartial(object.newVolumes)
       : undefined;
+    message.removedRestrictions = object.removedRestrictions?.map((e) => e) || [];
     return message;
   },
 };
@@ -15356,6 +15490,9 @@ export const RestoreReleaseRequest: MessageFns<RestoreReleaseRequest> = {
     if (message.allSettings !== undefined) {
       writer.uint32(168).bool(message.allSettings);
     }
+    if (message.allowOpening !== undefined) {
+      writer.uint32(880).bool(message.allowOpening);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -15436,6 +15573,14 @@ export const RestoreReleaseRequest: MessageFns<RestoreReleaseRequest> = {
             message.allSettings = reader.bool();
             continue;
           }
+          case 110: {
+            if (tag !== 880) {
+              break;
+            }
+
+            message.allowOpening = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -15472,6 +15617,7 @@ export const RestoreReleaseRequest: MessageFns<RestoreReleaseRequest> = {
     message.message = object.message ?? "";
     message.imagesOnly = object.imagesOnly ?? undefined;
     message.allSettings = object.allSettings ?? undefined;
+    message.allowOpening = object.allowOpening ?? undefined;
     return message;
   },
 };
@@ -15836,6 +15982,9 @@ export const RollBackStackRequest: MessageFns<RollBackStackRequest> = {
     if (message.releaseId !== undefined) {
       writer.uint32(26).string(message.releaseId);
     }
+    if (message.allowOpening !== undefined) {
+      writer.uint32(880).bool(message.allowOpening);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -15887,6 +16036,14 @@ export const RollBackStackRequest: MessageFns<RollBackStackRequest> = {
             message.releaseId = reader.string();
             continue;
           }
+          case 110: {
+            if (tag !== 880) {
+              break;
+            }
+
+            message.allowOpening = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -15927,6 +16084,7 @@ export const RollBackStackRequest: MessageFns<RollBackStackRequest> = {
       {},
     );
     message.releaseId = object.releaseId ?? undefined;
+    message.allowOpening = object.allowOpening ?? undefined;
     return message;
   },
 };

@@ -30,6 +30,7 @@ export const REASONS = {
   below_memory_limit: "it is below the memory limit",
   file_in_use: "{name} is used by service {services}",
   no_previous_spec: "there is no previous spec",
+  opening: "this {change} removes {restrictions}",
 
   shared_network: "the container uses the network of {owner}",
   exclusive_network: "network {name} (driver {driver}) can't be combined with others",

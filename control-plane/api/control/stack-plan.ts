@@ -19,12 +19,12 @@ export const planOf = (request: DeployStackRequest, actions: readonly StackActio
     replaced: [],
     specVersion: undefined,
   }));
-  const plan = { actions: changes, planId: "" };
+  const plan = { actions: changes, planId: "", removedRestrictions: [] };
   const digest = createHash("sha256")
-    .update(DeployStackRequest.encode({ ...request, planId: "", message: undefined }).finish())
+    .update(DeployStackRequest.encode({ ...request, planId: "", message: undefined, allowOpening: undefined }).finish())
     .update(DeployStackResponse.encode({ ...plan, warnings: [] }).finish())
     .digest("hex");
-  return { actions: [...actions], warnings: [], planId: digest.slice(0, ID_LENGTH) };
+  return { actions: [...actions], warnings: [], removedRestrictions: [], planId: digest.slice(0, ID_LENGTH) };
 };
 
 /** Throws TswarmError `conflict` if the request names another plan. */

@@ -208,7 +208,7 @@ export const controlForWorkers = (
       const connected = { ...task, spec: { ...task.spec!, networks: [...task.spec!.networks, config] } };
       checkWorkerUpdate(connected);
       checkAddressShare(state, connected);
-      return control.connectNetwork({ network, task: task.id, config }, context);
+      return control.connectNetwork({ ...request, network, task: task.id, config }, context);
     },
     async disconnectNetwork(request, context) {
       const { network, task } = await connectionOf(request, context);

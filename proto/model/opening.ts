@@ -1,0 +1,26 @@
+// The refusal of a change that removes whole restrictions.
+import { fieldError, firstOf, type TswarmError } from "#base/errors.ts";
+import { coded } from "./reasons.ts";
+
+/** What a message calls its cause. */
+export type Change = "command" | "update" | "deployment" | "rollback";
+
+const ADD_FLAG = "If you mean that, add --allow-opening";
+
+/** Policies are often in a second file, which is easy to forget. */
+const FOR_FILES = `To keep a restriction, write it into the file, or deploy with -c for each file. ${ADD_FLAG}`;
+
+export const restrictionList = (restrictions: readonly string[]): string => firstOf(restrictions, "more").join(", ");
+
+/** @param restrictions such as "allow_from of db" */
+export const openingRefusal = (
+  change: Change,
+  restrictions: readonly string[],
+  remedy: string = change === "deployment" ? FOR_FILES : ADD_FLAG,
+): TswarmError =>
+  fieldError(
+    "conflict",
+    "restrictions",
+    coded("opening", { change, restrictions: restrictionList(restrictions) }),
+    remedy,
+  );
