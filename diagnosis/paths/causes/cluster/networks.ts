@@ -52,7 +52,7 @@ export const noWayOut = declareCause({
     if (isNear || own.some(({ spec }) => !spec?.internal)) return undefined;
     const state =
       own.length === 0 ? "on no network" : `only on internal networks (${namesOf(own)}), which lead nowhere else`;
-    const remedy = `Add another network: ${connectClient(path)}`;
+    const remedy = `Add another network${own.length === 0 ? "" : ", with --allow-opening"}: ${connectClient(path)}`;
     return { subject: client.task!.serviceName || client.name, reason: `${client.name} is ${state}`, remedy };
   },
 });

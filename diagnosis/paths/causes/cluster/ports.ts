@@ -77,11 +77,14 @@ const nothingAtNode = ({ cluster, to, end, host, entry }: Path, wanted: string):
     const { hostIp } = bound.port;
     const only = `${bound.name} publishes port ${wanted} only at the address ${hostIp}`;
     if (!cluster.nodes.some(({ description }) => hasAddress(description?.addresses, hostIp)))
-      return [`${only}, which no node has`, "Give the node that address, or publish the port without one"];
+      return [
+        `${only}, which no node has`,
+        "Give the node that address, or publish the port on 0.0.0.0 with --allow-opening",
+      ];
     const connect = isLoopback(hostIp)
       ? "Only programs of that node can connect to that address. For others,"
       : "Connect to that address, or";
-    return [`${only}, and not at ${host}`, `${connect} publish the port without one`];
+    return [`${only}, and not at ${host}`, `${connect} publish the port on 0.0.0.0 with --allow-opening`];
   }
   if (numbered[0] !== undefined) {
     const { name, port } = numbered[0];
