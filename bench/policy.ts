@@ -78,7 +78,13 @@ const setPolicy = async (
   const { id, meta, spec } = (await control.getService({ ref: name })).service!;
   const task = { ...spec!.task!, policy: policy && Policy.fromPartial(policy) };
   const began = Date.now();
-  await control.updateService({ id, version: meta!.version, spec: { ...spec!, task }, rollback: false });
+  await control.updateService({
+    id,
+    version: meta!.version,
+    spec: { ...spec!, task },
+    rollback: false,
+    allowOpening: true,
+  });
   return began;
 };
 

@@ -163,7 +163,11 @@ describe("the shared ingress network", function () {
       warningsOf("--allow-from-add near"),
       /resets open connections once.*from shop_near to the published port 8080/,
     );
-    for (const flags of ["--allow-from-add far", "--policy-rm all", "--allow-from-add near --allow-from-add nodes"])
+    for (const flags of [
+      "--allow-from-add far",
+      "--policy-rm all --allow-opening",
+      "--allow-from-add near --allow-from-add nodes",
+    ])
       assert.doesNotMatch(warningsOf(flags), /resets/);
   });
 });

@@ -218,7 +218,7 @@ describe("a network policy fails closed", function () {
       ["--allow-to-add api", "no"],
       ["--allow-to-add db,port=80", "yes"],
       ["--allow-to-rm db", "no"],
-      ["--policy-rm all", "yes"],
+      ["--policy-rm all --allow-opening", "yes"],
     ]) {
       at(`update ${flags} alone`);
       await eventually(`${flags} is in force`, 2_000, () => request() === expected);

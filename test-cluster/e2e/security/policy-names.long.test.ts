@@ -196,7 +196,7 @@ describe("policies for names and published ports", function () {
     });
 
     it("denies nothing in mode audit", async () => {
-      cli("service update --policy-mode audit own");
+      cli("service update --policy-mode audit --allow-opening own");
       await eventually("the name resolves", 5_000, () => dig("own", "shop.test") === SHOP);
       await eventually("all ports are open", 5_000, async () => (await openPorts("own", SHOP)).length === 2);
     });
@@ -296,7 +296,7 @@ describe("policies for names and published ports", function () {
       await until("bridged", WORKLOAD);
       const open = CLIENTS.flatMap(connectAll);
       await answers(open);
-      cli("service update --policy-rm all lone");
+      cli("service update --policy-rm all --allow-opening lone");
       try {
         await eventually("they have ended", 15_000, async () => {
           await answers(open.filter(({ destroyed }) => !destroyed));
@@ -334,7 +334,7 @@ describe("policies for names and published ports", function () {
     it("keep connections when the last restriction is lifted", async () => {
       const open = connectAll("roamer");
       const seen = await answers(open);
-      for (const name of ["solo", "lone"]) cli(`service update --policy-rm all ${name}`);
+      for (const name of ["solo", "lone"]) cli(`service update --policy-rm all --allow-opening ${name}`);
       await until("roamer", /^(192\.168\.|fd77:)/);
       expect(await answers(open)).to.deep.equal(seen);
     });

@@ -82,7 +82,7 @@ export const deploy = ({ cluster, driver }: Pick<Site, "cluster" | "driver">, po
     const file = join(cluster.layout.dir, `${stack}.json`);
     // Services of the same stack get their short names.
     writeFileSync(file, text.replaceAll(`"${stack}_s`, '"s'));
-    tsctl(cluster.node("node1"), "stack", "deploy", "--detach", "-c", file, stack);
+    tsctl(cluster.node("node1"), "stack", "deploy", "--detach", "--allow-opening", "-c", file, stack);
   }
 };
 

@@ -36,7 +36,7 @@ export const randomPolicies = ({ services, machines }: Site, seed: number): Poli
 
 const applyPolicies = (site: Site, { ofServices, networkDefault }: Policies): void => {
   deploy(site, ofServices);
-  tsctl(site.cluster.node("node1"), "network", "update", "--policy-default", networkDefault, "some");
+  tsctl(site.cluster.node("node1"), "network", "update", "--allow-opening", "--policy-default", networkDefault, "some");
 };
 
 type Way = { readonly client: Place; readonly server: Place; readonly by: string; readonly address: string };
