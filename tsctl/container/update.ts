@@ -6,24 +6,26 @@ import type { Verb } from "#tsctl/cli.ts";
 import { cpuQuotaOptions } from "#tsctl/container/options.ts";
 import { changedPolicy, policyOptions } from "#tsctl/container/policy-update.ts";
 import { UPDATE_REFUSALS } from "#tsctl/container/refusals.ts";
+import { allowOpeningOption, type OpeningFlag } from "#tsctl/flags/allow-opening.ts";
 import { refusedOptions } from "#tsctl/flags/refused-options.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 import { changeEach } from "#tsctl/output/each.ts";
 
-type Options = CpuQuotaFlags & {
-  readonly [K in
-    | "blkioWeight"
-    | "memory"
-    | "memoryReservation"
-    | "memorySwap"
-    | "cpuShares"
-    | "cpusetCpus"
-    | "cpusetMems"
-    | "pidsLimit"
-    | "limitIngress"
-    | "limitEgress"
-    | "restart"]?: string;
-};
+type Options = CpuQuotaFlags &
+  OpeningFlag & {
+    readonly [K in
+      | "blkioWeight"
+      | "memory"
+      | "memoryReservation"
+      | "memorySwap"
+      | "cpuShares"
+      | "cpusetCpus"
+      | "cpusetMems"
+      | "pidsLimit"
+      | "limitIngress"
+      | "limitEgress"
+      | "restart"]?: string;
+  };
 
 /** Converts the flags. Throws `invalid` naming every wrong one. */
 const changesOf = (options: Options): Omit<UpdateContainerRequest, "ref" | "name"> => {
@@ -60,8 +62,9 @@ export const containerUpdate: Verb = (program, cli) =>
     .option("--limit-ingress <rate>", "maximum rate of receiving, such as 100mbit; 0 means unlimited")
     .option("--limit-egress <rate>", "maximum rate of sending; 0 means unlimited")
     .option("--restart <policy>", "no, on-failure[:attempts], always or unless-stopped")
+    .addOption(allowOpeningOption())
     .action(async (refs: string[], options: Options) => {
-      const changes = changesOf(options);
+      const changes = { ...changesOf(options), allowOpening: options.allowOpening };
       const control = await cli.control();
       const update = async (ref: string): Promise<void> => {
         const policy = await changedPolicy(cli, ref, options);

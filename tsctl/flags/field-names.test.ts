@@ -83,6 +83,7 @@ const SAME: Readonly<Record<string, string>> = {
 
 /** Flags whose values are not sent to the managers, so these never refuse them. */
 const LOCAL = new Set([
+  "--allow-opening",
   ...["--detach", "--detach-keys", "--quiet", "--help", "--env-file", "--timeout", "--wait", "--with-registry-auth"],
   ...["--attach", "--sig-proxy", "--cidfile", "--label-file", "--platform", "--publish-all", "--volumes-from"],
   ...["--cpu-period", "--move-volumes", "--allow-downtime", "node update --force"],

@@ -4,10 +4,11 @@ import { parseLinks } from "#specs/container/links.ts";
 import { OPTION_REMEDY, setEndpointOption } from "#specs/network/attachment-text.ts";
 import { splitPair } from "#specs/quantities.ts";
 import type { Verb } from "#tsctl/cli.ts";
+import { allowOpeningOption, type OpeningFlag } from "#tsctl/flags/allow-opening.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 import { collect } from "#tsctl/output/list.ts";
 
-type Flags = {
+type Flags = OpeningFlag & {
   readonly ip?: string;
   readonly ip6?: string;
   readonly alias: readonly string[];
@@ -62,8 +63,14 @@ export const networkConnect: Verb = (noun, cli) =>
     .option("--interface <name>", "name of the interface (default: the first free name of eth0, eth1, …)")
     .option("--gw-priority <n>", "priority for the default route; the network with the highest wins (default: 0)")
     .option("--driver-opt <key=value>", "set an option of the connection (repeatable)", collect, [])
+    .addOption(allowOpeningOption())
     .action(async (network: string, task: string, flags: Flags) => {
       const config = attachment(flags);
-      const { warnings } = await (await cli.control()).connectNetwork({ network, task, config });
+      const { warnings } = await (await cli.control()).connectNetwork({
+        network,
+        task,
+        config,
+        allowOpening: flags.allowOpening,
+      });
       warn(cli, ...warnings);
     });

@@ -8,17 +8,19 @@ import { readPairs } from "#specs/flags/pairs.ts";
 import { hasPolicyLabels } from "#specs/policy/labels.ts";
 import type { Missing } from "#specs/settings/setting.ts";
 import type { Verb } from "#tsctl/cli.ts";
+import { allowOpeningOption, type OpeningFlag } from "#tsctl/flags/allow-opening.ts";
 import { warnAboutMissing, withoutLabels } from "#tsctl/flags/removals.ts";
 import { type IpamFlags, ipamConfigs } from "#tsctl/network/ipam-flags.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 import { collect } from "#tsctl/output/list.ts";
 
-type UpdateFlags = IpamFlags & {
-  readonly subnetAdd: readonly string[];
-  readonly labelAdd: readonly string[];
-  readonly policyDefault?: string;
-  readonly labelRm: readonly string[];
-};
+type UpdateFlags = IpamFlags &
+  OpeningFlag & {
+    readonly subnetAdd: readonly string[];
+    readonly labelAdd: readonly string[];
+    readonly policyDefault?: string;
+    readonly labelRm: readonly string[];
+  };
 
 /** Checks the flags and returns the change that they describe. Runs before tsctl connects to the cluster. */
 const changeOf = (flags: UpdateFlags, missing: Missing): ((spec: NetworkSpec) => NetworkSpec) => {
@@ -59,6 +61,7 @@ export const networkUpdate: Verb = (noun, cli) =>
     .option("--label-add <key=value>", "add or change a label (repeatable)", collect, [])
     .option("--label-rm <key>", "remove a label (repeatable)", collect, [])
     .option("--policy-default <action>", "deny: containers accept only what their allow-from rules name; or allow")
+    .addOption(allowOpeningOption())
     .addHelpText("after", "\nExample:\n  tsctl network update --subnet-add 10.78.0.0/24 backend")
     .action(async (ref: string, flags: UpdateFlags) => {
       const missing: Missing = new Set();
@@ -69,6 +72,7 @@ export const networkUpdate: Verb = (noun, cli) =>
         return control.updateNetwork({
           id,
           version: meta?.version ?? 0,
+          allowOpening: flags.allowOpening,
           spec: change(NetworkSpec.fromPartial(spec!)),
         });
       });

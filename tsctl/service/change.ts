@@ -17,7 +17,7 @@ export const changeService = async (
   cli: Cli,
   ref: string,
   change: (service: Service) => ServiceChange,
-  options: Pick<UpdateServiceRequest, "noResolveImage" | "registryAuth"> = {},
+  options: Pick<UpdateServiceRequest, "noResolveImage" | "registryAuth" | "allowOpening"> = {},
 ): Promise<Asked> => {
   const control = await cli.control();
   let seenVersion: number | undefined;

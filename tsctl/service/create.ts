@@ -1,6 +1,7 @@
 import { ServiceSpec } from "#proto/gen/types.ts";
 import { type Flags, newServiceSpec } from "#specs/flags/service.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
+import type { OpeningFlag } from "#tsctl/flags/allow-opening.ts";
 import { readEnvFiles } from "#tsctl/flags/env-file.ts";
 import { type RegistryAuthFlag, registryAuth } from "#tsctl/flags/registry-auth.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
@@ -11,6 +12,7 @@ import { askedWhole } from "#tsctl/service/overtaken.ts";
 
 type CreateFlags = Flags &
   FollowOptions &
+  OpeningFlag &
   RegistryAuthFlag & { readonly resolveImage: boolean } & { readonly [K in "env" | "envFile"]?: readonly string[] };
 
 const withEnvFiles = async (cli: Cli, flags: CreateFlags): Promise<Flags> => {
@@ -37,6 +39,7 @@ Examples:
       const { service, warnings } = await control.createService({
         spec: ServiceSpec.fromPartial(spec),
         noResolveImage: !flags.resolveImage,
+        allowOpening: flags.allowOpening,
         registryAuth: await registryAuth(cli, flags, [image]),
       });
       warn(cli, ...warnings);

@@ -1,5 +1,7 @@
 // The flags of commands for services that are not settings. They have the names that Docker uses.
+
 import { type Command, Option } from "commander";
+import { allowOpeningOption } from "#tsctl/flags/allow-opening.ts";
 import { registryAuthOption } from "#tsctl/flags/registry-auth.ts";
 import { settingOptions } from "#tsctl/flags/setting-options.ts";
 import { windowsOptions } from "#tsctl/flags/windows-options.ts";
@@ -14,6 +16,7 @@ export const followOptions = (command: Command): Command =>
 const commonOptions = (command: Command): Command => {
   timeoutOption(followOptions(command));
   windowsOptions(command);
+  command.addOption(allowOpeningOption());
   return registryAuthOption(command).option("--no-resolve-image", "don't ask the registry for the digest of the image");
 };
 
@@ -26,7 +29,7 @@ export const createOptions = (command: Command): Command => {
 };
 
 /** The options that don't change the spec. */
-const OF_ROLLBACK = new Set(["rollback", "detach", "quiet", "timeout"]);
+const OF_ROLLBACK = new Set(["rollback", "detach", "quiet", "timeout", "allowOpening"]);
 
 export const updateOptions = (command: Command): Command => {
   const rollback = new Option("--rollback", "revert to the previous spec");

@@ -11,6 +11,7 @@ import { clusterFromDocker } from "#engine-api/translate/swarm.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { PortProtocol } from "#proto/gen/types.ts";
 import { createClient } from "#proto/rpc/client.ts";
+import { renderRoute } from "#specs/route/text.ts";
 import { FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 const image = "localhost/web:1";
@@ -60,25 +61,51 @@ describe("routes with a manager", () => {
     await ok(update("web", "--publish-add host=a.org,port=80,allow-from=10.0.0.1"));
     expect(service("web").specVersion).to.equal(2);
     const flags = "--publish-add a.org:81 --publish-add 81:80 --load-balancing client-ip";
-    expect(await ok(update("web", flags))).to.contain("removes allow_from of route a.org");
+    await ok(update("web", flags));
     expect(await ok("service ls")).to.contain("*:81->80/tcp, a.org->81/https");
     expect(await ok("service inspect --pretty web")).to.match(
-      /Routes:\s+a.org:81\/https\s+Load balancing:\s+client-ip/,
+      /Routes:\s+host=a.org,port=81,protocol=https,allow-from=10.0.0.1\/32\s+Load balancing:\s+client-ip/,
     );
     await ok(update("web", "--load-balancing random"));
     expect([service("web").specVersion, service("web").spec.loadBalancing]).to.deep.equal([2, undefined]);
   });
 
-  it("warns of each option that a replaced route loses", async () => {
+  it("keeps the options of a route, and removes a restriction only with --allow-opening", async () => {
     await ok("secret create tls one");
     const full = "host=x.a.org,port=80,allow-from=10.0.0.1,sticky=cookie,certificate=tls";
     await ok(create("web", `-p ${full}`));
     expect(await ok("route ls")).to.match(/ALLOW FROM.*\n.*10\.0\.0\.1/);
-    expect(await ok(update("web", `--publish-add ${full.replace("80", "81")}`))).not.to.match(/loses|removes/);
-    expect(await ok(update("web", "--publish-add x.a.org:80"))).to.match(
-      /removes allow_from of route x.a.org.*\n.*loses its certificate tls.*\n.*loses its sticky cookie/,
-    );
+    const route = renderRoute(service("web").spec.routes[0]);
+    await ok(update("web", "--publish-add x.a.org:81"));
+    const opening = "--publish-add host=x.a.org,port=81,unset=allow-from";
+    await refused(update("web", opening), /removes allow_from of route x.a.org. If you mean that, add --allow-opening/);
+    expect(service("web").spec.routes.map(renderRoute)).to.eql([route.replace("80", "81")]);
+    expect(await ok(update("web", `${opening} --allow-opening`))).not.to.contain("removes");
     expect(await ok("route ls")).not.to.contain("ALLOW FROM");
+  });
+
+  it("needs --allow-opening to deploy or roll back past a restriction, which plans show", async () => {
+    const open = deploy({ a: ["a.org:80"] });
+    const needs = "This needs --allow-opening, because it removes allow_from of route a.org.";
+    await ok(open);
+    await ok(update("s_a", "--publish-add host=a.org,port=80,allow-from=10.0.0.1"));
+    const { out } = await run("stack plan --observe 0 --prune -c s.yaml");
+    expect(out).to.contain(needs);
+    expect((await run("stack rollback --plan --to 1 s")).out).to.contain(needs);
+    const planned = `${open} ${/--plan-id \w+/.exec(out)![0]}`;
+    for (const line of [
+      planned,
+      "service rollback -d s_a",
+      "stack rollback -d --to 1 s",
+      update("s_a", "--rollback"),
+    ]) {
+      await refused(line, /removes allow_from of route a.org\..* add --allow-opening/);
+      await ok(line.replace(" -d ", " -d --allow-opening "));
+      expect(service("s_a").spec.routes[0].allowFrom, line).to.eql([]);
+      await control.removeService({ ref: "s_a" });
+      await ok(open);
+      await ok(update("s_a", "--publish-add host=a.org,port=80,allow-from=10.0.0.1"));
+    }
   });
 
   it("keeps the users of a route valid and present, through rotations and rollbacks", async () => {
@@ -94,7 +121,7 @@ describe("routes with a manager", () => {
     await refused("secret rotate users one", /uses the secret for the users of a.org/);
     await ok("secret rotate -d users bob");
     expect([usersOf(), service("web").specVersion]).to.deep.equal([files.bob, 1]);
-    expect(await ok(update("web", "--publish-add a.org:80"))).to.contain("removes basic_auth of route a.org");
+    await ok(update("web", "--publish-add host=a.org,port=80,unset=basic-auth --allow-opening"));
     await ok("secret rotate -d users eve");
     await ok("service rollback -d web");
     expect(usersOf()).to.equal(files.eve);

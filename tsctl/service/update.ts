@@ -6,6 +6,7 @@ import { changedServiceSpec, type Flags } from "#specs/flags/service.ts";
 import { DIRECTION_NAMES, DIRECTIONS } from "#specs/policy/rule-text.ts";
 import type { Missing } from "#specs/settings/setting.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
+import type { OpeningFlag } from "#tsctl/flags/allow-opening.ts";
 import { type RegistryAuthFlag, registryAuth } from "#tsctl/flags/registry-auth.ts";
 import { warnAboutMissing } from "#tsctl/flags/removals.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
@@ -17,6 +18,7 @@ import { updateOptions } from "#tsctl/service/options.ts";
 
 type UpdateFlags = Flags &
   FollowOptions &
+  OpeningFlag &
   RegistryAuthFlag & { readonly resolveImage: boolean } & {
     readonly [K in "networkAdd" | "networkRm"]?: readonly string[];
   };
@@ -32,7 +34,9 @@ const imagesOf = async (cli: Cli, ref: string, { image, withRegistryAuth }: Upda
 const closedDirections = ({ spec }: Service, flags: UpdateFlags): string[] =>
   DIRECTIONS.filter((direction) => flags[`${direction}Rm`] && spec?.task?.policy?.[direction]?.rules.length === 0)
     .map((direction) => DIRECTION_NAMES[direction].flag)
-    .map((flag) => `${flag} has no rule left, so it allows nothing. To allow all, use --policy-rm ${flag}`);
+    .map(
+      (flag) => `${flag} has no rule left, so it allows nothing. To allow all, use --policy-rm ${flag} --allow-opening`,
+    );
 
 export const serviceUpdate: Verb = (noun, cli) =>
   updateOptions(
@@ -67,6 +71,7 @@ Examples:
       };
       const asked = await changeService(cli, ref, change, {
         noResolveImage: !flags.resolveImage || flags.image === undefined,
+        allowOpening: flags.allowOpening,
         registryAuth: await registryAuth(cli, flags, await imagesOf(cli, ref, flags)),
       });
       const { service } = asked;

@@ -1,6 +1,7 @@
 import { type Command, Option } from "commander";
 import { isChange } from "#proto/model/release.ts";
 import type { Verb } from "#tsctl/cli.ts";
+import { allowOpeningOption } from "#tsctl/flags/allow-opening.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 import { printUrls } from "#tsctl/route/urls.ts";
 import { describeAction } from "#tsctl/stack/describe-action.ts";
@@ -39,6 +40,7 @@ export const stackDeploy: Verb = (noun, cli) =>
         "planId",
       ),
     )
+    .addOption(allowOpeningOption())
     .option("--plan-id <id>", "deploy only what this plan of `stack plan` has shown, and fail if anything has changed")
     .addOption(
       new Option(

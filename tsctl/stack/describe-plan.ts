@@ -1,6 +1,7 @@
 import { Option } from "commander";
 import { someOf } from "#base/text/some-of.ts";
 import type { ReplacedTask, SpecChange, StackAction } from "#proto/gen/control.ts";
+import { restrictionList } from "#proto/model/opening.ts";
 import { withoutValues } from "#specs/spec-changes.ts";
 
 /** The exit code of a plan that would change something. */
@@ -34,3 +35,8 @@ export const describePlanned = (planned: StackAction, options: ValueOptions): st
   const isUpdate = kind === "service" && ["update", "recreate"].includes(action);
   return `${action} ${kind} ${name}${isUpdate ? effect : ""}\n${changes.map(describeChange).join("")}`;
 };
+
+export const describeRemovedRestrictions = (restrictions: readonly string[]): string =>
+  restrictions.length === 0
+    ? ""
+    : `\nThis needs --allow-opening, because it removes ${restrictionList(restrictions)}.\n`;

@@ -6,6 +6,7 @@ import { describePlannedTraffic } from "#tsctl/service/traffic-text.ts";
 import {
   CHANGES,
   describePlanned,
+  describeRemovedRestrictions,
   shownAction,
   showValuesOption,
   type ValueOptions,
@@ -43,6 +44,7 @@ export const stackPlan: Verb = (noun, cli) =>
           for (const action of changed)
             cli.out.write(describePlanned(action, options) + describePlannedTraffic(action, specs.services));
           if (policyImpact !== undefined) cli.out.write(describeImpact(policyImpact));
+          cli.out.write(describeRemovedRestrictions(plan.removedRestrictions));
           const advice =
             builds.length > 0 ? "this plan, add --build" : `exactly this plan, add --plan-id ${plan.planId}`;
           cli.out.write(`\nTo deploy ${advice} to \`tsctl stack deploy\`.\n`);

@@ -1,11 +1,13 @@
 import { type Command, Option } from "commander";
 import { type Issue, TswarmError, validationError } from "#base/errors.ts";
 import { type DeployStackRequest, type DeployStackResponse, PlannedBuilds, ResolveImage } from "#proto/gen/control.ts";
+import { openingRefusal } from "#proto/model/opening.ts";
 import { checkReleaseMessage } from "#proto/model/release.ts";
 import type { Places } from "#specs/stack/locate.ts";
 import type { NetworkTest } from "#specs/stack/network-tests.ts";
 import type { Stack } from "#specs/stack/parse.ts";
 import type { Cli } from "#tsctl/cli.ts";
+import type { OpeningFlag } from "#tsctl/flags/allow-opening.ts";
 import { type RegistryAuthFlag, registryAuth, registryAuthOption } from "#tsctl/flags/registry-auth.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 import type { StackSpecs } from "#tsctl/policy/impact.ts";
@@ -20,6 +22,7 @@ const RESOLVE_IMAGE = {
 };
 
 export type StackRequestOptions = StackFileOptions &
+  OpeningFlag &
   RegistryAuthFlag & {
     readonly build?: true;
     readonly quiet?: true;
@@ -96,17 +99,23 @@ const deployStack = async (
 ): Promise<Answered> => {
   const control = await cli.control();
   const failure = locatedIn(stack.places);
+  const tryOut = async (planned: DeployStackRequest): Promise<DeployStackResponse> => {
+    const plan = await control.planStack(planned);
+    if (plan.removedRestrictions.length > 0 && !options.allowOpening)
+      throw openingRefusal("deployment", plan.removedRestrictions);
+    return plan;
+  };
   let request = given;
   if (options.build) {
     const { buildStack, readBuilds } = await import("#tsctl/stack/build.ts");
     const builds = readBuilds(cli, stack);
-    await control.planStack(withBuilds(given, builds)).catch((error) => {
+    await tryOut(withBuilds(given, builds)).catch((error) => {
       // During an upgrade, the leader may not know planned builds.
       return TswarmError.from(error).code === "unsupported" ? undefined : failure(error);
     });
     request = { ...given, services: await buildStack(cli, stack, builds, options.quiet ?? false) };
   }
-  const { newVolumes } = request.firstFiles ? await control.planStack(request).catch(failure) : {};
+  const { newVolumes } = request.firstFiles ? await tryOut(request).catch(failure) : {};
   // They must be there before any task could miss them.
   if (newVolumes !== undefined && Object.keys(newVolumes.nodeIds).length > 0)
     await (await import("#tsctl/stack/send-first-files.ts")).sendFirstFiles(
@@ -151,6 +160,7 @@ export const sendStack = async (
     ...{ name: stack.name, networks, services, files },
     prune: options.prune ?? false,
     ...(options.message && { message: options.message }),
+    allowOpening: options.allowOpening,
     planId: options.planId ?? "",
     resolveImage: RESOLVE_IMAGE[options.resolveImage],
     registryAuth: await registryAuth(cli, options, images),

@@ -1,6 +1,7 @@
 import type { DeployStackResponse } from "#proto/gen/control.ts";
 import type { Service } from "#proto/gen/types.ts";
 import type { Cli } from "#tsctl/cli.ts";
+import type { OpeningFlag } from "#tsctl/flags/allow-opening.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";
 import { type FollowOptions, followServices } from "#tsctl/service/follow.ts";
 import { describeAction } from "#tsctl/stack/describe-action.ts";
@@ -14,7 +15,7 @@ export const restoreStack = async (
   cli: Cli,
   { actions, releaseId }: Pick<DeployStackResponse, "actions" | "releaseId">,
   deployed: readonly Service[],
-  options: FollowOptions,
+  options: FollowOptions & OpeningFlag,
 ): Promise<void> => {
   const control = await cli.control();
   const idsOf = (kind: string, action: string): string[] =>
@@ -24,6 +25,7 @@ export const restoreStack = async (
   const undone = await control.rollBackStack({
     networks: idsOf("network", "recreate"),
     services: Object.fromEntries(services),
+    ...(options.allowOpening && { allowOpening: true }),
     ...(releaseId && { releaseId }),
   });
   for (const action of undone.actions) cli.out.write(describeAction(action));

@@ -1,18 +1,26 @@
 import { Option } from "commander";
 import { fieldError } from "#base/errors.ts";
 import type { Verb } from "#tsctl/cli.ts";
+import { allowOpeningOption, type OpeningFlag } from "#tsctl/flags/allow-opening.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 import { printUrls } from "#tsctl/route/urls.ts";
 import type { FollowOptions } from "#tsctl/service/follow.ts";
 import { followOptions } from "#tsctl/service/options.ts";
 import { describeAction } from "#tsctl/stack/describe-action.ts";
-import { CHANGES, describePlanned, showValuesOption, type ValueOptions } from "#tsctl/stack/describe-plan.ts";
+import {
+  CHANGES,
+  describePlanned,
+  describeRemovedRestrictions,
+  showValuesOption,
+  type ValueOptions,
+} from "#tsctl/stack/describe-plan.ts";
 import { followDeployment } from "#tsctl/stack/follow-deployment.ts";
 import { messageOption } from "#tsctl/stack/request.ts";
 import { refuseSplitSecrets } from "#tsctl/stack/secret-values.ts";
 import { timeoutOption } from "#tsctl/waiting.ts";
 
 type Options = FollowOptions &
+  OpeningFlag &
   ValueOptions & {
     to?: number;
     plan?: true;
@@ -47,6 +55,7 @@ export const stackRollback: Verb = (noun, cli) =>
       ]),
     )
     .option("--all-settings", "bring back the variables of services with data too")
+    .addOption(allowOpeningOption())
     .addOption(showValuesOption())
     .option("--prune", "remove services that are not in that release")
     .addHelpText(
@@ -62,12 +71,13 @@ Examples:
     .action(async (name: string, options: Options) => {
       const { to: number = 0, plan = false, prune = false, message = "" } = options;
       const control = await cli.control();
-      const { actions, warnings, restoredRelease } = await control.restoreRelease({
+      const { actions, warnings, restoredRelease, removedRestrictions } = await control.restoreRelease({
         name,
         number,
         plan,
         prune,
         message,
+        allowOpening: options.allowOpening,
         imagesOnly: options.imagesOnly,
         allSettings: options.allSettings,
       });
@@ -76,6 +86,7 @@ Examples:
       if (plan) {
         const changed = actions.filter(({ action }) => action !== "unchanged");
         cli.out.write(changed.map((action) => describePlanned(action, options)).join("") || "No changes\n");
+        cli.out.write(describeRemovedRestrictions(removedRestrictions));
         if (changed.length > 0) cli.exit(CHANGES);
         return;
       }

@@ -22,7 +22,11 @@ describe("stack plan", () => {
     ],
   };
   const plan = (actions: Partial<StackAction>[], ...flags: string[]) => {
-    const planStack = async () => ({ actions: actions.map((one) => StackAction.fromPartial(one)), planId: "p1" });
+    const planStack = async () => ({
+      actions: actions.map((one) => StackAction.fromPartial(one)),
+      planId: "p1",
+      removedRestrictions: [],
+    });
     const control = fakeControl({ planStack });
     return tsctl(new FakeCluster(), ["stack", "plan", "-c", "s.yaml", ...flags, "s"], {
       files,

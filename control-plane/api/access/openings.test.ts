@@ -1,6 +1,7 @@
 import { expect } from "chai";
 import { twoStacks } from "#control-plane/api/access/testing/two-stacks.ts";
 import { haltOrRollBack } from "#control-plane/orchestrator/rollout/failure.ts";
+import { Task, TaskState } from "#proto/gen/types.ts";
 import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 
 const allows = (peer: string): string => `x-policy: { allow_from: [{ from: "${peer}" }] }`;
@@ -13,8 +14,13 @@ describe("openings beyond the spec of one service", () => {
     cluster = await twoStacks();
   });
 
+  /** A change that needs a permission is repeated with it, and gives the restrictions of its refusal. */
   const warningsOf = async (method: string, request: object, user = "root"): Promise<string> => {
-    const { warnings = [] } = await cluster.call(user, method, request);
+    const { warnings = [] } = await cluster.call(user, method, request).catch(async (error) => {
+      if (error.info?.code !== "opening") throw error;
+      const allowed = await cluster.call(user, method, { ...request, allowOpening: true });
+      return { warnings: [`refused: removes ${error.info.args.restrictions}`, ...allowed.warnings] };
+    });
     return warnings.filter((text) => / (adds|removes) /.test(text)).join("\n");
   };
   /** Each service has an image of its own, unless it names one. */
@@ -69,7 +75,7 @@ describe("openings beyond the spec of one service", () => {
   });
 
   describe("a new service in the place of a restricted one", () => {
-    const LOST = "removes allow_from of shop_next (in place of shop_db)";
+    const LOST = "refused: removes allow_from of shop_next (in place of shop_db)";
     for (const common of ["image: shop-web", "volumes: ['files:/data']", "ports: ['81:80']", route()])
       it(`is recognised by ${common}`, async () => {
         await deploy({ db: `${common}, ${CLOSED}` });
@@ -81,7 +87,13 @@ describe("openings beyond the spec of one service", () => {
     it("is recognised after the former one is deleted", async () => {
       await deploy({ db: CLOSED, web: "" });
       await cluster.write((tx) => tx.delete("service", tx.serviceByName("shop_db").id));
-      expect(await create({ db: "" })).to.equal("this command removes allow_from of shop_db");
+      expect(await create({ db: "" })).to.equal("refused: removes allow_from of shop_db");
+    });
+
+    it("is not looked for once the whole stack is removed", async () => {
+      await deploy({ db: CLOSED });
+      await cluster.call("root", "removeStack", { name: "shop" });
+      expect(await deploy({ db: "" })).to.equal("");
     });
 
     it("needs the image and the volume of one that keeps running", async () => {
@@ -101,12 +113,12 @@ describe("openings beyond the spec of one service", () => {
     const routes = (...list) => `x-ports: [${list.map((more) => `{ host: a.org, port: 80, ${more} }`)}]`;
     const ADMIN = "path: /admin, allow_from: [10.0.0.0/8]";
 
-    it("warns if a restricted path falls to another service", async () => {
+    it("is refused if a restricted path falls to another service", async () => {
       await deploy({ web: routes(""), db: routes(ADMIN) });
       expect(await deploy({ web: routes(""), db: "" })).to.contain("removes allow_from of route a.org/admin");
     });
 
-    it("warns if another service takes a part of it", async () => {
+    it("is refused if another service takes a part of it", async () => {
       await deploy({ db: routes(ADMIN) });
       const warnings = await deploy({ db: routes(ADMIN), web: routes("path: /admin/api") });
       expect(warnings).to.contain("removes allow_from of route a.org/admin/api");
@@ -119,12 +131,12 @@ describe("openings beyond the spec of one service", () => {
   });
 
   it("repeats the warnings with a deployment, for a day", async () => {
-    await deploy({ db: CLOSED });
+    await deploy({ db: `${CLOSED}, read_only: true` });
     await deploy({ db: "" });
-    expect(await deploy({ db: "" })).to.equal("release 3, which is deployed already, removes allow_from of shop_db");
+    expect(await deploy({ db: "" })).to.equal("release 3, which is deployed already, removes read_only of shop_db");
     await cluster.write((tx) => tx.put("release", { ...tx.releasesOf("shop")[0], deployedAt: 1 }));
     expect(await deploy({ db: "" })).to.equal("");
-    expect(await events()).to.eql(["service removes allow_from of shop_db"]);
+    expect(await events()).to.eql(["service removes allow_from of shop_db, read_only of shop_db"]);
   });
 
   it("names the ports and rights that an earlier release brings back", async () => {
@@ -138,18 +150,22 @@ describe("openings beyond the spec of one service", () => {
   it("announces what an automatic rollback would open, and records it", async () => {
     const rollsBack = "deploy: { update_config: { failure_action: rollback } }";
     await deploy({ a: rollsBack, b: "", c: rollsBack });
-    const changed = `${CLOSED}, command: next`;
+    const changed = `${CLOSED}, read_only: true`;
     expect(await deploy({ a: `${rollsBack}, ${changed}`, b: changed, c: `${rollsBack}, ${CLOSED}` })).to.equal(
-      "if the update fails, its automatic rollback removes allow_from of shop_a",
+      "if the update fails, its automatic rollback removes read_only of shop_a",
     );
     await cluster.write((tx, ctx) => haltOrRollBack({ tx, ctx }, tx.serviceByName("shop_a"), "failed"));
-    expect(await events()).to.eql(["service removes allow_from of shop_a"]);
+    expect(await events()).to.eql(["service removes read_only of shop_a"]);
   });
 
   describe("containers and networks", () => {
-    const run = async (networks: string[], policy?: object): Promise<void> => {
+    const run = async (networks: string[], policy?: object, isStarted = true): Promise<void> => {
       const spec = { container: { image: "shop-web" }, networks: networks.map((target) => ({ target })), policy };
       await cluster.call("root", "runContainer", { name: "box", node: "m1", spec, noStart: true });
+      if (!isStarted) return;
+      const attachments = networks.map((name) => ({ networkId: cluster.state.networkByName(name)!.id }));
+      const running = { attachments, status: { state: TaskState.TASK_RUNNING }, desiredState: TaskState.TASK_RUNNING };
+      await cluster.write((tx) => tx.put("task", Task.fromPartial({ ...tx.containersByName("box")[0], ...running })));
     };
     const change = (method: string, network: string) => warningsOf(method, { task: "box", network });
     beforeEach(async () => {
@@ -160,27 +176,34 @@ describe("openings beyond the spec of one service", () => {
       }
     });
 
-    it("warns when a container leaves `default: deny`", async () => {
+    it("needs a permission when a container leaves `default: deny`", async () => {
       await run(["shut", "inner", "plain"]);
       expect(await change("disconnectNetwork", "plain")).to.equal("");
-      expect(await change("disconnectNetwork", "shut")).to.equal("this command removes `default: deny` for box");
+      expect(await change("disconnectNetwork", "shut")).to.equal("refused: removes `default: deny` for box");
       expect(await change("disconnectNetwork", "inner")).to.equal("");
       expect(await events()).to.eql(["container removes `default: deny` for box"]);
     });
 
-    it("warns when a container gets a way outside, matches a rule, or loses its policy", async () => {
+    it("lets a client set up the networks of a container before it runs", async () => {
+      await run(["inner"], undefined, false);
+      expect(await change("connectNetwork", "plain")).to.equal("");
+    });
+
+    it("names a container that gets a way outside, matches a rule, or loses its policy", async () => {
       await deploy({ db: allows("network:plain") });
       await run(["inner"], { allowTo: { rules: [] } });
       expect(await change("connectNetwork", "plain")).to.equal(
-        'this command adds a way outside to box, box to "network:plain" in allow_from of shop_db',
+        'refused: removes the limit of box to internal networks\nthis command adds box to "network:plain" in allow_from of shop_db',
       );
-      expect(await warningsOf("updateContainer", { ref: "box", policy: {} })).to.contain("removes allow_to of box");
+      expect(await warningsOf("updateContainer", { ref: "box", policy: {} })).to.equal(
+        "refused: removes allow_to of box",
+      );
     });
 
-    it("warns when a network loses `default: deny`", async () => {
+    it("needs a permission when a network loses `default: deny`", async () => {
       const { id, meta, spec } = cluster.state.networkByName("shut")!;
       const request = { id, version: meta!.version, spec: { ...spec, policyDefault: "allow" } };
-      expect(await warningsOf("updateNetwork", request)).to.contain("removes `default: deny` of network shut");
+      expect(await warningsOf("updateNetwork", request)).to.equal("refused: removes `default: deny` of network shut");
       expect(await events()).to.eql(["network removes `default: deny` of network shut"]);
     });
   });

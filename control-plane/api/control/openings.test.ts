@@ -1,10 +1,14 @@
 import { expect } from "chai";
 import { realClock } from "#base/node/system.ts";
+import { sameData } from "#base/same-data.ts";
 import { seededRandom } from "#base/testing/seeded-random.ts";
 import { createControlService } from "#control-plane/api/control/control-service.ts";
 import { startTestManager, type TestManager } from "#control-plane/manager/testing/manager.ts";
-import { DeployStackRequest, UpdateServiceRequest } from "#proto/gen/control.ts";
+import { haltOrRollBack } from "#control-plane/orchestrator/rollout/failure.ts";
+import { liftedBy, protectionOf, serviceOpenings } from "#control-plane/orchestrator/rollout/openings.ts";
+import { DeployStackRequest, type RollBackStackRequest, UpdateServiceRequest } from "#proto/gen/control.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
+import { renderRoute } from "#specs/route/text.ts";
 import { parseStack } from "#specs/stack/testing/parse-stack.ts";
 
 const NETWORKS = "networks: { default: {}, shut: { x-policy: { default: deny } }, inner: { internal: true } }";
@@ -13,27 +17,38 @@ const from = (...rules: string[]): string => policy(`allow_from: [${rules.map((r
 const routes = (...list: string[]): string => `x-ports: [${list.map((more) => `{ host: a.org, port: 80, ${more} }`)}]`;
 const ADMIN = "path: /admin, allow_from: [10.0.0.0/24]";
 
+/** A service before and after, and the restriction that goes. */
+const LIFTED: readonly (readonly [string, string, string])[] = [
+  [from("nodes"), "", "allow_from of s_web"],
+  [policy("allow_to: []"), "", "allow_to of s_web"],
+  ["labels: [org.tswarm.policy.allow-from=none]", "", "allow_from of s_web"],
+  [policy("allow_to: []"), policy("allow_to: [], mode: audit"), "the enforcement of the policy of s_web"],
+  ["networks: [default, shut]", "", "`default: deny` for s_web"],
+  ["networks: [inner]", "networks: [inner, default]", "the limit of s_web to internal networks"],
+  [routes(ADMIN), routes("path: /admin"), "allow_from of route a.org/admin"],
+  [routes("", ADMIN), routes(""), "allow_from of route a.org/admin"],
+  [routes(ADMIN), routes(ADMIN, "path: /admin/x"), "allow_from of route a.org/admin/x"],
+  [routes(""), routes("protocol: http"), "HTTPS of route a.org"],
+  ['ports: ["127.0.0.1:81:80"]', 'ports: ["81:80"]', "host_ip 127.0.0.1 of port 80 of s_web"],
+  ['ports: ["127.0.0.1:81:80"]', 'ports: ["81:90"]', "host_ip 127.0.0.1 of port 90 of s_web"],
+  [
+    "x-ports: [{ host: '*.a.test', port: 80, allow_from: [10.0.0.1] }]",
+    "x-ports: [x.a.test:80]",
+    "allow_from of route x.a.test",
+  ],
+  ["networks: [shut]", policy("allow_from: [], mode: audit"), "the enforcement of the policy of s_web"],
+];
+
 /** A service before and after, the changes that warn, and the warning. */
 const OPENINGS: readonly (readonly [string, string, string, string])[] = [
-  [from("nodes"), "", "all", "removes allow_from of s_web"],
-  [policy("allow_to: []"), "", "all", "removes allow_to of s_web"],
-  ["labels: [org.tswarm.policy.allow-from=none]", "", "all", "removes allow_from of s_web"],
   [from("nodes"), from("nodes", "outside"), "all", 'adds "outside" to allow_from of s_web'],
   [from("nodes, ports: [80]"), from("nodes"), "all", 'adds "nodes" to allow_from'],
   [from("nodes, ports: [80]"), from("nodes, ports: [80-81]"), "all", 'adds "nodes,port=80-81"'],
   [from("nodes, ports: [80]"), from("nodes, ports: [80/udp]"), "all", 'adds "nodes,port=80/udp"'],
   [from("10.0.0.0/24"), from("10.0.0.0/8"), "all", 'adds "10.0.0.0/8"'],
-  [policy("allow_to: []"), policy("allow_to: [], mode: audit"), "all", "adds `mode: audit` to s_web"],
-  ["networks: [default, shut]", "", "all", "removes `default: deny` for s_web"],
-  ["networks: [inner]", "networks: [inner, default]", "all", "adds a way outside to s_web"],
   ["", "networks: [inner, default]", "rollback", "adds network s_inner to s_web"],
-  [routes(ADMIN), routes("path: /admin"), "all", "removes allow_from of route a.org/admin"],
-  [routes("", ADMIN), routes(""), "all", "removes allow_from of route a.org/admin"],
-  [routes(ADMIN), routes(ADMIN, "path: /admin/x"), "all", "removes allow_from of route a.org/admin/x"],
   [routes(ADMIN), routes(ADMIN.replace("24", "16")), "all", "adds 10.0.0.0/16 to allow_from of route"],
-  [routes(""), routes("protocol: http"), "all", "removes HTTPS of route a.org"],
   ["", routes(""), "rollback", "adds route a.org"],
-  ['ports: ["127.0.0.1:81:80"]', 'ports: ["81:80"]', "all", "removes host_ip 127.0.0.1 of port 80 of s_web"],
   ["", 'ports: ["81:80"]', "rollback", "adds a published port for 80 to s_web"],
   ["userns_mode: auto", "", "all", "removes the user namespace of s_web"],
   ["read_only: true, user: app", "user: '0:0'", "all", "removes read_only of s_web, the user other than root"],
@@ -56,7 +71,7 @@ const NO_OPENINGS: readonly (readonly [string, string])[] = [
   ["cap_drop: [NET_RAW]", "cap_drop: [ALL]"],
 ];
 
-describe("warnings about what becomes more open", () => {
+describe("changes that make a service more open", () => {
   const call = {} as RpcContext;
   let manager: TestManager;
   let control: ReturnType<typeof createControlService>;
@@ -73,7 +88,8 @@ describe("warnings about what becomes more open", () => {
   };
   const opened = ({ warnings }: { warnings: string[] }): string =>
     warnings.filter((text) => text.startsWith("this ")).join("\n");
-  const deploy = (web: string, networks?: string) => control.deployStack(request(web, networks), call);
+  const deploy = (web: string, networks?: string, allowOpening = true) =>
+    control.deployStack({ ...request(web, networks), allowOpening }, call);
   const stored = () => manager.replicated.state.serviceByName("s_web")!;
   const update = (more: Partial<UpdateServiceRequest>) =>
     control.updateService(
@@ -81,24 +97,32 @@ describe("warnings about what becomes more open", () => {
       call,
     );
 
+  /** Begins with a new service, because an unfinished update would keep its previous spec. */
+  const release = async (first: string, second: string): Promise<void> => {
+    await deploy(first);
+    await control.removeService({ ref: "s_web" }, call);
+    await deploy(first);
+    await deploy(second);
+  };
+  const undo = (more: Partial<RollBackStackRequest> = {}) =>
+    control.rollBackStack({ networks: [], services: { [stored().id]: stored().specVersion }, ...more }, call);
+  const refusalOf = (answer: Promise<unknown>): Promise<string> =>
+    answer.then(
+      () => "accepted",
+      ({ message }) => message,
+    );
+
   /** Replaces `before` by `after` in every way. Returns the kind of each change with its warnings. */
   const everyWay = async (before: string, after: string): Promise<[string, string][]> => {
-    /** Begins with a new service, because an unfinished update would keep its previous spec. */
-    const prepare = async (): Promise<void> => {
-      await deploy(after);
-      await control.removeService({ ref: "s_web" }, call);
-      await deploy(after);
-      await deploy(before);
-    };
+    const prepare = (): Promise<void> => release(after, before);
     await prepare();
     const planned = opened(await control.planStack(request(after), call));
-    const deployed = opened(await deploy(after));
+    const deployed = opened(await deploy(after, NETWORKS, false));
     const { spec } = stored();
     await prepare();
     const rolledBack = opened(await update({ rollback: true }));
     await prepare();
-    const services = { [stored().id]: stored().specVersion };
-    const ofStack = opened(await control.rollBackStack({ networks: [], services }, call));
+    const ofStack = opened(await undo());
     await prepare();
     return [
       ["deployment", planned],
@@ -108,6 +132,79 @@ describe("warnings about what becomes more open", () => {
       ["update", opened(await update({ spec }))],
     ];
   };
+
+  for (const [before, after, restriction] of LIFTED) {
+    it(`need a permission to remove ${restriction}: { ${before} } to { ${after} }`, async () => {
+      for (const change of [
+        (allowOpening: boolean) => deploy(after, NETWORKS, allowOpening),
+        (allowOpening: boolean) => update({ spec: stored().previousSpec, allowOpening }),
+        (allowOpening: boolean) => update({ rollback: true, allowOpening }),
+      ]) {
+        await release(after, before);
+        const { spec, previousSpec } = stored();
+        expect((await control.planStack(request(after), call)).removedRestrictions).to.contain(restriction);
+        expect(await refusalOf(change(false)))
+          .to.contain(restriction)
+          .and.to.contain("--allow-opening");
+        expect(stored().spec).to.eql(spec);
+        expect(opened(await change(true))).not.to.contain(restriction);
+        expect(sameData(stored().spec, previousSpec)).to.equal(true);
+      }
+    });
+
+    it(`keep ${restriction} when a release fails: { ${before} } to { ${after} }`, async () => {
+      const automatic = async (): Promise<string> => {
+        await manager.replicated.write((tx, ctx) => haltOrRollBack({ tx, ctx }, stored(), "failed"));
+        return stored().updateStatus!.message;
+      };
+      const version = (name: string): string =>
+        `user: ${name}, deploy: { update_config: { failure_action: rollback } }`;
+      const good = `${version("good")}, ${after}`;
+      for (const rollBack of [automatic, async () => (await undo()).warnings.join()]) {
+        await release(good, `${version("bad")}, ${before}`);
+        const bad = protectionOf(manager.replicated.state, stored().spec!);
+        expect(await rollBack())
+          .to.contain("the rollback keeps")
+          .and.to.contain(restriction);
+        expect(stored().spec!.task!.container!.user).to.equal("good");
+        expect(liftedBy(serviceOpenings(bad, protectionOf(manager.replicated.state, stored().spec!)))).to.eql([]);
+      }
+    });
+  }
+
+  it("lead a route that a rollback keeps to the port of the former version", async () => {
+    await release("x-ports: [a.org:70, b.org:70]", routes("allow_from: [10.0.0.0/8]"));
+    await undo();
+    expect(stored().spec!.routes.map(renderRoute)).to.eql([
+      "b.org:70/https",
+      "host=a.org,port=70,protocol=https,allow-from=10.0.0.0/8",
+    ]);
+  });
+
+  it("undo a failed deployment whole if that may open", async () => {
+    await release("", from("nodes"));
+    await undo({ allowOpening: true });
+    expect(stored().spec!.task!.policy).to.equal(undefined);
+  });
+
+  it("take a label from Docker's clients, which allows only one change", async () => {
+    await release("", from("nodes"));
+    const send = (labels: object, policy?: object) => {
+      const { annotations, task, ...spec } = stored().spec!;
+      const labelled = { ...annotations, labels: { ...annotations!.labels, ...labels } };
+      return update({ spec: { ...spec, annotations: labelled, task: { ...task, policy } }, allowMissingImage: true });
+    };
+    const askedLabel = async (labels: object): Promise<object> => {
+      const [, key, value] = /the label (\S+)=(\w+)/.exec(await refusalOf(send(labels)))!;
+      return { [key]: value };
+    };
+    const first = await askedLabel({ "tswarm.allow-opening": "true" });
+    expect(await refusalOf(update({ rollback: true, allowMissingImage: true }))).to.contain("as an update");
+    await send(first);
+    await send({}, { allowFrom: { rules: [] } });
+    await send(await askedLabel(first));
+    expect(stored().spec!.task!.policy).to.equal(undefined);
+  });
 
   for (const [before, after, warning, text] of OPENINGS)
     it(`${text}: { ${before} } to { ${after} }`, async () => {
@@ -131,10 +228,13 @@ describe("warnings about what becomes more open", () => {
     const closed = NETWORKS.replace("default: {}", "default: { internal: true }");
     await deploy("");
     const { actions } = await deploy("", closed);
-    expect(opened(await control.planStack(request(""), call))).to.contain("removes `internal` of network s_default");
+    expect(await refusalOf(deploy("", NETWORKS, false))).to.contain("removes `internal` of network s_default");
     const networks = actions.filter(({ action }) => action === "recreate").map(({ id }) => id);
-    expect(opened(await control.rollBackStack({ networks, services: {} }, call)))
-      .to.contain("this rollback removes `internal` of network s_default")
-      .and.to.contain("adds a way outside to s_web");
+    const isInternal = (): boolean => manager.replicated.state.networkByName("s_default")!.spec!.internal;
+    const { warnings, actions: undone } = await undo({ networks });
+    expect(warnings.join()).to.contain("the rollback keeps `internal` of network s_default");
+    expect([isInternal(), undone.map(({ name }) => name)]).to.eql([true, ["s_web"]]);
+    await undo({ networks, services: {}, allowOpening: true });
+    expect(isInternal()).to.equal(false);
   });
 });

@@ -21,18 +21,6 @@ describe("warnings about the policies of a stack", () => {
     return (await control[method](request, {} as RpcContext)).warnings.join("\n");
   };
 
-  it("name the restrictions that a deployment removes", async () => {
-    const closed = ["x-policy: { allow_from: [], allow_to: [] }", "x-policy: { default: deny }"] as const;
-    expect(await send("deployStack", "a", ...closed)).not.to.contain("removes");
-    expect(await send("planStack", "a", ...closed)).not.to.contain("removes");
-    const labels = "labels: [org.tswarm.policy.allow-from=none]";
-    expect(await send("planStack", "a", labels, closed[1])).to.contain("removes allow_to of a_web. ");
-    for (const method of ["planStack", "deployStack"] as const)
-      expect(await send(method, "a", "")).to.contain(
-        "removes `default: deny` of network a_default, allow_from of a_web, allow_to of a_web. ",
-      );
-  });
-
   for (const [policy, warns] of [
     ["allow_from: [{ from: outside, ports: [8200] }]", true],
     ["allow_to: [{ to: web, ports: [8200] }]", true],

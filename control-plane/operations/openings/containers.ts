@@ -24,7 +24,8 @@ const protectionOfTask = (tx: ReadTx, task: Task): Protection => {
 
 export const taskOpenings = (tx: ReadTx, former: Task, task: Task): Opening[] => {
   const [before, after] = [protectionOfTask(tx, former), protectionOfTask(tx, task)];
-  // Unlike a service, a container that has left its last network has no way outside.
-  const isInternal = after.isInternal || after.workload.networks.length === 0;
-  return [...serviceOpenings(before, { ...after, isInternal }), ...matchOpenings(tx, before.workload, after.workload)];
+  // Unlike a service, a container that has left its last network has no way in or out.
+  const isDetached = after.workload.networks.length === 0;
+  const own = serviceOpenings(before, after).filter(({ lifts }) => !(isDetached && lifts === "networks"));
+  return [...own, ...matchOpenings(tx, before.workload, after.workload)];
 };

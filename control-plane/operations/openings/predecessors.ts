@@ -1,9 +1,9 @@
 // Finds the service whose place a new one takes. No request says so, but the two have something in common.
 import { type Protection, protectionOf } from "#control-plane/orchestrator/rollout/openings.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import type { ServiceSpec } from "#proto/gen/types.ts";
+import type { Network, Service, ServiceSpec } from "#proto/gen/types.ts";
 import { isLocalVolume } from "#proto/model/data.ts";
-import { specName } from "#proto/model/object-names.ts";
+import { specName, stackOf } from "#proto/model/object-names.ts";
 import { routeKey } from "#proto/model/route.ts";
 import { withoutDigest } from "#proto/model/used-images.ts";
 import { splitName } from "#specs/image-filters.ts";
@@ -36,13 +36,24 @@ const deletedOf = (tx: ReadTx, stack: string): Candidate[] =>
     return spec ? { id: serviceId, protection: protectionOf(tx, spec, (name) => tx.networkByName(name)) } : [];
   });
 
+/** Whether the stack has not been removed as a whole. Docker's client prunes all renamed services first, but no network. */
+const lasts = (tx: ReadTx, stack: string, services: readonly Service[]): boolean => {
+  const networks = services.flatMap(({ spec }) =>
+    spec!.task!.networks.flatMap(({ target }) => tx.get("network", target) ?? []),
+  );
+  const isLasting = (part: Service | Network): boolean => stackOf(part) === stack && !part.pendingDelete;
+  return tx.releasesOf(stack).length > 0 || [...services, ...networks].some(isLasting);
+};
+
 /**
  * The removed services that those with these names may replace. Read them before the change.
  * @param isWhole the names are the whole stack, so its other services are candidates too
  */
 export const candidatesFor = (tx: ReadTx, names: readonly string[], stack: string, isWhole: boolean): Candidate[] => {
   const listed = new Set(names);
-  const services = stack === "" ? names.flatMap((name) => tx.serviceByName(name) ?? []) : tx.servicesOfStack(stack);
+  const services = stack === "" ? [] : tx.servicesOfStack(stack);
+  // Otherwise a refusal would depend on how fast the tasks of a removed stack end.
+  if (!lasts(tx, stack, services)) return [];
   const leaving = services.filter(({ spec, pendingDelete }) => {
     const name = specName(spec);
     return name !== "" && (pendingDelete || (isWhole && !listed.has(name)));

@@ -1,13 +1,14 @@
 // Compares services and networks before and after an operation.
+import { withRestrictionsOf } from "#control-plane/orchestrator/rollout/kept-restrictions.ts";
 import {
   networkOpenings,
   type Opening,
   openingsBesideRoutes,
   openingTexts,
   type Protection,
+  partialOf,
   protectionOf,
   routeOpenings,
-  serviceOpenings,
 } from "#control-plane/orchestrator/rollout/openings.ts";
 import { rollbackTarget } from "#control-plane/orchestrator/rollout/stable-revision.ts";
 import { updateStateOf } from "#control-plane/orchestrator/rollout/status.ts";
@@ -86,8 +87,9 @@ const openingsOfFailure = (tx: ReadTx, service: Service): Opening[] => {
   if (!rollsBack || updateStateOf(service) !== UpdateState.UPDATE_UPDATING) return [];
   const target = rollbackTarget(tx, service);
   if (target === undefined) return [];
-  const [before, after] = [protectionOf(tx, service.spec!), protectionOf(tx, target)];
-  return [...serviceOpenings(before, after), ...matchOpenings(tx, before.workload, after.workload)];
+  const { spec, openings } = withRestrictionsOf(tx, target, service.spec!);
+  const [before, after] = [protectionOf(tx, service.spec!), protectionOf(tx, spec)];
+  return [...partialOf(openings), ...matchOpenings(tx, before.workload, after.workload)];
 };
 
 /** No command may be waiting when an update fails, so the one that begins it says what a rollback would open. */

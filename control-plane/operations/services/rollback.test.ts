@@ -73,12 +73,12 @@ const enforcePolicies = (cluster: FakeCluster): void =>
     }
   });
 
-describe("an automatic rollback that lifts a policy", () => {
+describe("an automatic rollback to a version without a policy", () => {
   for (const [oldFate, state] of [
     ["run", UpdateState.UPDATE_ROLLBACK_COMPLETED],
     ["fail", UpdateState.UPDATE_ROLLBACK_PAUSED],
   ] as const)
-    it(`says so if the former tasks ${oldFate}`, () => {
+    it(`keeps the policy, and says so, if the former tasks ${oldFate}`, () => {
       const more = { update: { parallelism: 1, monitorMs: 5_000, failureAction: FailureAction.FAILURE_ROLLBACK } };
       const cluster = started(more);
       enforcePolicies(cluster);
@@ -87,7 +87,10 @@ describe("an automatic rollback that lifts a policy", () => {
       change(cluster, { ...bad, task: { ...bad.task!, policy: Policy.fromPartial({ allowFrom: {} }) } });
       cluster.settle(60_000);
       expect(web(cluster).updateStatus?.state).to.equal(state);
-      expect(web(cluster).updateStatus?.message).to.contain("tasks failed; this rollback removes allow_from of web");
+      expect(web(cluster).updateStatus?.message).to.contain("tasks failed; the rollback keeps allow_from of web");
+      const { policy, container } = web(cluster).spec!.task!;
+      expect(policy?.allowFrom).to.eql({ rules: [] });
+      expect(container!.env.version).not.to.equal("bad");
     });
 });
 

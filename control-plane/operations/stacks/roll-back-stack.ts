@@ -5,11 +5,13 @@ import { forEachInSteps, type Steps } from "#base/steps.ts";
 import { refuseLeftBehind, restoreNetwork } from "#control-plane/operations/networks/networks.ts";
 import { watchOpenings } from "#control-plane/operations/openings/watch.ts";
 import { watchResets } from "#control-plane/operations/policy/resets.ts";
+import { store } from "#control-plane/operations/references.ts";
 import { refuseRouteConflicts } from "#control-plane/operations/routes/checks.ts";
 import { keptSecretWarnings } from "#control-plane/operations/services/rollback.ts";
 import { updateService } from "#control-plane/operations/services/services.ts";
+import { keptText, withRestrictionsOf } from "#control-plane/orchestrator/rollout/kept-restrictions.ts";
 import { skippedRunWarnings } from "#control-plane/orchestrator/rollout/migrations.ts";
-import { openingWarnings } from "#control-plane/orchestrator/rollout/openings.ts";
+import { liftedBy, networkOpenings, openingWarnings } from "#control-plane/orchestrator/rollout/openings.ts";
 import { routeConflicts, withSharedCertificates } from "#control-plane/orchestrator/rollout/route-conflicts.ts";
 import { rollbackTarget } from "#control-plane/orchestrator/rollout/stable-revision.ts";
 import { amendStatus } from "#control-plane/orchestrator/rollout/status.ts";
@@ -17,6 +19,7 @@ import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { RollBackStackRequest, RollBackStackResponse, StackAction } from "#proto/gen/control.ts";
 import { type Network, type Service, type ServiceSpec, StableRevision } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
+import { openingRefusal } from "#proto/model/opening.ts";
 import { stableRevisionOf } from "#proto/model/revision.ts";
 import { usedImages } from "#proto/model/used-images.ts";
 import { restoreConfigs } from "./restore-configs.ts";
@@ -48,6 +51,14 @@ const moveService = (tx: Tx, ctx: WriteContext, service: Service, restored: Rest
   tx.put("service", { ...moved, previousSpec, updateStatus });
 };
 
+/** Gives the previous spec the restrictions of the present one. Returns the service as written, and notes for the user. */
+const keepRestrictions = (tx: Tx, service: Service, restored: readonly Restored[]): [Service, string[]] => {
+  const target = rollbackTarget(tx, service);
+  if (target === undefined) return [service, []];
+  const { spec, notes } = withRestrictionsOf(tx, target, restored.reduce(movedSpec, service.spec!));
+  return [notes.length === 0 ? service : store(tx, "service", { ...service, previousSpec: spec }), notes];
+};
+
 /** The ids of the services whose previous routes and ports are free if all of these are rolled back. */
 const returningTogether = function* (tx: Tx, services: readonly Service[]): Steps<ReadonlySet<string>> {
   const ids = new Set(services.filter(({ previousSpec }) => previousSpec !== undefined).map(({ id }) => id));
@@ -65,12 +76,13 @@ const returningTogether = function* (tx: Tx, services: readonly Service[]): Step
 /**
  * Returns updated services to their previous specs and recreated networks to their former ones. Other services on these
  * networks move with them. Services and networks for which that is not possible stay as they are, with a warning. Services
- * that were changed since the deployment, for example by an automatic rollback, keep their version.
+ * that were changed since the deployment, for example by an automatic rollback, keep their version. Without `allowOpening`,
+ * all keep their restrictions.
  */
 export const rollBackStack = function* (
   tx: Tx,
   ctx: WriteContext,
-  { networks, services, releaseId = "" }: RollBackStackRequest,
+  { networks, services, releaseId = "", allowOpening }: RollBackStackRequest,
 ): Steps<RollBackStackResponse> {
   const actions: StackAction[] = [];
   const warnings: string[] = [];
@@ -97,14 +109,23 @@ export const rollBackStack = function* (
     ].map(objectName),
   });
   const restored: Restored[] = [];
-  for (const network of networks.map((id) => tx.get("network", id)))
-    if (network?.former !== undefined && !network.pendingDelete)
-      attempt("network", network, () => restored.push({ network, former: restoreNetwork(tx, network) }));
+  for (const network of networks.map((id) => tx.get("network", id))) {
+    if (network?.former === undefined || network.pendingDelete) continue;
+    const kept = allowOpening ? [] : liftedBy(networkOpenings(network, { ...network, spec: network.former.spec }));
+    if (kept.length > 0) warnings.push(keptText(kept));
+    else attempt("network", network, () => restored.push({ network, former: restoreNetwork(tx, network) }));
+  }
   const deployed = Object.entries(services).flatMap(([id, specVersion]) => {
     const service = tx.get("service", id);
     return service === undefined || service.pendingDelete || service.specVersion !== specVersion ? [] : service;
   });
   warnings.push(...deployed.flatMap((service) => keptSecretWarnings(tx, service)));
+  if (!allowOpening)
+    yield* forEachInSteps(deployed, (service, i) => {
+      const [written, notes] = keepRestrictions(tx, service, restored);
+      deployed[i] = written;
+      warnings.push(...notes);
+    });
   const together = yield* returningTogether(tx, deployed);
   yield* forEachInSteps(deployed, (service) => {
     const { id } = service;
@@ -128,5 +149,10 @@ export const rollBackStack = function* (
   yield* forEachInSteps(Object.keys(services), (id) => restoreConfigs(tx, tx.get("service", id)));
   const release = tx.get("release", releaseId);
   if (release?.services.length) tx.put("release", { ...release, status: "rolled back" });
-  return { actions, warnings: [...warnings, ...openingWarnings("rollback", openings()), ...resets()] };
+  const opened = openings();
+  // A restricted route may have moved to another service.
+  const lifted = allowOpening ? [] : liftedBy(opened);
+  if (lifted.length > 0)
+    throw openingRefusal("rollback", lifted, "If you mean that, run `tsctl stack rollback --allow-opening STACK`");
+  return { actions, warnings: [...warnings, ...openingWarnings("rollback", opened), ...resets()] };
 };

@@ -11,9 +11,10 @@ import { createdAt, observed } from "#proto/model/task.ts";
 import { failureActionOf } from "#specs/update-policy.ts";
 import type { Pass } from "../pass.ts";
 import { endedByItself } from "../slot.ts";
+import { withRestrictionsOf } from "./kept-restrictions.ts";
 import { afterRollback } from "./migrations.ts";
 import { isOneShot } from "./one-shot.ts";
-import { openingWarnings, protectionOf, serviceOpenings } from "./openings.ts";
+import { liftedBy, openingWarnings } from "./openings.ts";
 import { routeConflicts, withSharedCertificates } from "./route-conflicts.ts";
 import { passwordObstacle } from "./shared-passwords.ts";
 import { rollbackTarget } from "./stable-revision.ts";
@@ -37,20 +38,23 @@ export const hasFailed = (task: Task, startedAt: number): boolean => {
  */
 export const haltOrRollBack = (pass: Pick<Pass, "tx" | "ctx">, service: Service, reason: string): Service => {
   if (isRollback(updateStateOf(service))) {
-    // The message of an automatic rollback says what it has opened.
+    // The message of an automatic rollback says what it has opened or kept.
     const { message } = service.updateStatus!;
     const both = message === "" ? reason : `${reason}; it began because ${message}`;
     return setStatus(pass, service, UpdateState.UPDATE_ROLLBACK_PAUSED, both);
   }
   const pause = (why: string): Service => setStatus(pass, service, UpdateState.UPDATE_PAUSED, why);
-  const previous = rollbackTarget(pass.tx, service);
+  const target = rollbackTarget(pass.tx, service);
   const rollsBack = hasCanary(service) || failureActionOf(service) === FailureAction.FAILURE_ROLLBACK;
   const [data] =
     isRouted(service) && !service.spec!.update?.failureAction ? dataOfService(service).filter(isWritable) : [];
   if (!rollsBack && data !== undefined)
     return pause(`${reason}; no rollback by default: the service has data in ${data.target}`);
   // Without a candidate, the update only replaces tasks that have missed the stable revision.
-  if (!rollsBack || !hasCandidate(service) || previous === undefined) return pause(reason);
+  if (!rollsBack || !hasCandidate(service) || target === undefined) return pause(reason);
+  const { spec: previous, openings, notes } = withRestrictionsOf(pass.tx, target, service.spec!);
+  const [lifted] = liftedBy(openings);
+  if (lifted !== undefined) return pause(`${reason}; no rollback: it would remove ${lifted}`);
   const removed = removedSecretOfService(pass.tx, previous, service.spec);
   if (removed !== undefined) return pause(`${reason}; no rollback: secret ${removed} was removed`);
   const obstacle = passwordObstacle(pass.tx, service, previous);
@@ -59,8 +63,7 @@ export const haltOrRollBack = (pass: Pick<Pass, "tx" | "ctx">, service: Service,
   const spec = withSharedCertificates(pass.tx, previous, own);
   const [conflict] = routeConflicts(pass.tx, spec, own);
   if (conflict !== undefined) return pause(`${reason}; no rollback: ${conflict.reason}`);
-  const openings = serviceOpenings(protectionOf(pass.tx, service.spec!), protectionOf(pass.tx, spec));
-  const message = [reason, ...openingWarnings("rollback", openings)].join("; ");
+  const message = [reason, ...openingWarnings("rollback", openings), ...notes].join("; ");
   const updateStatus = nextStatus(undefined, UpdateState.UPDATE_ROLLBACK_STARTED, message, pass.ctx.now);
   const back = { ...service, spec, previousSpec: undefined, specVersion: service.specVersion + 1, updateStatus };
   const written = afterRollback(pass.tx, service, back);

@@ -9,6 +9,7 @@ import type { Route } from "#proto/gen/route.ts";
 import type { ContainerSpec, Network, PortConfig, ServiceSpec } from "#proto/gen/types.ts";
 import { forbidsNewPrivileges } from "#proto/model/container.ts";
 import { specName } from "#proto/model/object-names.ts";
+import type { Change } from "#proto/model/opening.ts";
 import { routeKey } from "#proto/model/route.ts";
 import { plainCapability } from "#specs/container/container.ts";
 import { seccompSetting } from "#specs/container/seccomp-profile.ts";
@@ -17,8 +18,8 @@ import { DIRECTION_NAMES, DIRECTIONS, ruleText } from "#specs/policy/rule-text.t
 import { widerRules } from "#specs/policy/wider-rules.ts";
 import { deniesByDefault, type NetworkOf, workloadOfService } from "#specs/policy/workload.ts";
 
-/** What a warning calls its cause. */
-export type Change = "command" | "update" | "deployment" | "rollback";
+/** The part of a spec that holds a restriction. */
+export type Part = "policy" | "networks" | "ports" | "routes";
 
 export type Opening = {
   readonly verb: "removes" | "adds";
@@ -28,9 +29,14 @@ export type Opening = {
   readonly inFull?: { readonly stack: string; readonly what: string };
   /** A port or right that a user has to write down. Only a rollback reports it, since nobody has written down what that changes. */
   readonly isExplicit?: true;
+  /** Set if a whole restriction of access goes, which needs --allow-opening. All other openings are warnings. */
+  readonly lifts?: Part;
+  /** Of a route. */
+  readonly host?: string;
 };
 
 const removes = (what: string): Opening => ({ verb: "removes", what });
+const lifts = (part: Part, what: string): Opening => ({ verb: "removes", what, lifts: part });
 const adds = (what: string): Opening => ({ verb: "adds", what });
 const grants = (what: string): Opening => ({ verb: "adds", what, isExplicit: true });
 
@@ -77,14 +83,14 @@ const policyOpenings = (before: Protection, after: Protection): Opening[] => {
     if (next !== undefined)
       return widerRules(old.rules, next.rules).map((rule) => adds(`"${ruleText(rule)}" to ${list}`));
     const wasOwn = before.spec.task?.policy?.[direction] !== undefined;
-    return [wasOwn ? removes(list) : removes(`\`default: deny\` for ${name}`)];
+    return [wasOwn ? lifts("policy", list) : lifts("networks", `\`default: deny\` for ${name}`)];
   });
   const isAudited = policy?.mode === PolicyMode.POLICY_AUDIT;
-  return isAudited ? [...ofLists, adds(`\`mode: audit\` to ${name}`)] : ofLists;
+  return isAudited ? [...ofLists, lifts("policy", `the enforcement of the policy of ${name}`)] : ofLists;
 };
 
 /** Finds the route that gets the requests for a host and path. A wildcard only serves hosts without routes. */
-const routeFinder = (routes: readonly Route[]): ((place: Route) => Route | undefined) => {
+export const routeFinder = (routes: readonly Route[]): ((place: Route) => Route | undefined) => {
   const byHost = Map.groupBy(
     routes.toSorted((a, b) => b.path.length - a.path.length),
     ({ host }) => host,
@@ -108,34 +114,45 @@ export const routeOpenings = (before: readonly ServiceSpec[], after: readonly Se
     const [old, next] = [findOld(place), findNext(place)];
     const route = `route ${routeKey(place)}`;
     if (next === undefined || next.redirect) return [];
+    const loses = (option: string): Opening => ({ ...lifts("routes", `${option} of ${route}`), host: place.host });
     const added = grants(`${route} to ${owners.get(next)}`);
     if (old === undefined || old.redirect) return [added];
     const ofOptions = [
       former.get(old) !== owners.get(next) && added,
-      old.scheme !== "http" && next.scheme === "http" && removes(`HTTPS of ${route}`),
-      Boolean(old.basicAuth) && !next.basicAuth && removes(`basic_auth of ${route}`),
+      old.scheme !== "http" && next.scheme === "http" && loses("HTTPS"),
+      Boolean(old.basicAuth) && !next.basicAuth && loses("basic_auth"),
       Boolean(old.basicAuth && next.basicAuth) &&
         old.basicAuth !== next.basicAuth &&
         grants(`the users of secret ${next.basicAuth} to ${route}`),
       !old.stripPath && Boolean(next.stripPath) && grants(`strip_path to ${route}`),
     ].filter((opening) => opening !== false);
     if (old.allowFrom.length === 0) return ofOptions;
-    if (next.allowFrom.length === 0) return [...ofOptions, removes(`allow_from of ${route}`)];
+    if (next.allowFrom.length === 0) return [...ofOptions, loses("allow_from")];
     const wider = widerRules(sourcesOf(old), sourcesOf(next));
     return [...ofOptions, ...wider.map(({ peer }) => adds(`${peer} to allow_from of ${route}`))];
   });
 };
 
+const targetOf = ({ target, protocol }: PortConfig): string => `${target}/${protocol}`;
+const numberOf = ({ published, protocol }: PortConfig): string => `${published}/${protocol}`;
+
+/** Finds the former ports whose addresses a port on all addresses gives up: those with its target, or else with its number. */
+export const lostAddressFinder = (before: readonly PortConfig[]): ((port: PortConfig) => PortConfig[]) => {
+  const [byTarget, byNumber] = [Map.groupBy(before, targetOf), Map.groupBy(before, numberOf)];
+  return (port) => {
+    const former = byTarget.get(targetOf(port)) ?? (port.published === 0 ? [] : (byNumber.get(numberOf(port)) ?? []));
+    return port.hostIp === "" && former.every(({ hostIp }) => hostIp !== "") ? former : [];
+  };
+};
+
 const portOpenings = ({ spec: before }: Protection, { spec: after }: Protection): Opening[] => {
-  const keyOf = ({ target, protocol }: PortConfig): string => `${target}/${protocol}`;
-  const byTarget = Map.groupBy(before.ports, keyOf);
+  const [byTarget, lostBy] = [Map.groupBy(before.ports, targetOf), lostAddressFinder(before.ports)];
+  const name = specName(after);
   return after.ports.flatMap((port) => {
-    const former = byTarget.get(keyOf(port)) ?? [];
-    const name = specName(after);
-    const asOpen = former.filter(({ hostIp }) => hostIp === "" || hostIp === port.hostIp);
+    const [lost] = lostBy(port);
+    if (lost !== undefined) return [lifts("ports", `host_ip ${lost.hostIp} of port ${port.target} of ${name}`)];
+    const asOpen = (byTarget.get(targetOf(port)) ?? []).filter(({ hostIp }) => hostIp === "" || hostIp === port.hostIp);
     if (asOpen.some(({ published, mode }) => published === port.published && mode === port.mode)) return [];
-    if (port.hostIp === "" && former.length > 0 && asOpen.length === 0)
-      return [removes(`host_ip ${former[0]!.hostIp} of port ${port.target} of ${name}`)];
     return [grants(`a published port for ${port.target} to ${name}`)];
   });
 };
@@ -185,7 +202,9 @@ const containerOpenings = (before: Protection, after: Protection): Opening[] => 
 };
 
 const attachmentOpenings = (before: Protection, { workload, isInternal }: Protection): Opening[] => [
-  ...(before.isInternal && !isInternal ? [adds(`a way outside to ${workload.name}`)] : []),
+  ...(before.isInternal && !isInternal
+    ? [lifts("networks", `the limit of ${workload.name} to internal networks`)]
+    : []),
   ...missingIn(before.workload.networks, workload.networks).map((network) =>
     grants(`network ${network} to ${workload.name}`),
   ),
@@ -209,25 +228,26 @@ const networkRestrictionsOf = (network: Network): string[] =>
 
 export const networkOpenings = (before: Network, after: Network): Opening[] =>
   missingIn(networkRestrictionsOf(after), networkRestrictionsOf(before)).map((what) =>
-    removes(`${what} of network ${specName(after.spec)}`),
+    lifts("networks", `${what} of network ${specName(after.spec)}`),
   );
 
 /** One text for each verb, such as "removes allow_from of db". */
-const textsByVerb = (change: Change, openings: readonly Opening[]): { verb: Opening["verb"]; text: string }[] => {
+export const openingTexts = (change: Change, openings: readonly Opening[]): string[] => {
   const reported = openings.filter(({ isExplicit }) => !isExplicit || change === "rollback");
   return [...Map.groupBy(reported, ({ verb }) => verb)].map(([verb, same]) => {
     const list = firstOf([...new Set(same.map(({ what }) => what))], "more").join(", ");
-    return { verb, text: `${verb} ${list}` };
+    return `${verb} ${list}`;
   });
 };
 
-export const openingTexts = (change: Change, openings: readonly Opening[]): string[] =>
-  textsByVerb(change, openings).map(({ text }) => text);
+/** The whole restrictions that go, such as "allow_from of db". */
+export const liftedBy = (openings: readonly Opening[]): string[] => [
+  ...new Set(openings.flatMap(({ lifts, what }) => (lifts ? what : []))),
+];
 
-/** Sentences such as "this rollback removes allow_from of db". */
+/** The openings that need no permission. */
+export const partialOf = (openings: readonly Opening[]): Opening[] => openings.filter(({ lifts }) => !lifts);
+
+/** Sentences such as "this rollback removes read_only of db". */
 export const openingWarnings = (change: Change, openings: readonly Opening[]): string[] =>
-  textsByVerb(change, openings).map(({ verb, text }) => {
-    // Policies are often in a second file, which is easy to forget.
-    const mayLackFile = change === "deployment" && verb === "removes";
-    return `this ${change} ${text}${mayLackFile ? ". If that is in another file, deploy with -c for each file" : ""}`;
-  });
+  openingTexts(change, partialOf(openings)).map((text) => `this ${change} ${text}`);

@@ -34,6 +34,15 @@ export const runsStack = (shop: Shop, release: string): boolean =>
 const usesPassword = (shop: Shop, password: string): boolean =>
   shop.wanted().every((instance) => [undefined, password].includes(instance.password));
 
+export const ALLOW_OPENING = "--allow-opening";
+
+/** The same command with the flag that its refusal has named, or undefined after any other outcome. */
+export const allowingOpening = (action: Action, { code, out, err }: Outcome): Action | undefined => {
+  const isRefused = code !== 0 && !out && err.includes(`add ${ALLOW_OPENING}`);
+  if (!isRefused || action.line.includes(ALLOW_OPENING)) return undefined;
+  return { ...action, line: action.line.replace(/^\w+ \w+/, `$& ${ALLOW_OPENING}`) };
+};
+
 export const inTurn = (first: Action, ...rest: Action[]): Action => {
   const [second, ...others] = rest;
   return second === undefined ? first : { ...first, next: () => inTurn(second, ...others) };

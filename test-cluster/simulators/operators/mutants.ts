@@ -83,10 +83,10 @@ export const MUTANTS: readonly OperatorMutant[] = [
     seed: 45,
   },
   {
-    name: "G5: a rollback lifts a policy without a warning",
-    file: "control-plane/orchestrator/rollout/openings.ts",
-    from: '!isExplicit || change === "rollback");',
-    to: '!isExplicit && change !== "rollback");',
+    name: "G5: a rollback lifts a policy without --allow-opening",
+    file: "control-plane/api/control/handlers/openings.ts",
+    from: "if (allowOpening || lifted.length === 0) return;",
+    to: 'if (allowOpening || change === "rollback" || lifted.length === 0) return;',
     seed: 9,
   },
   {

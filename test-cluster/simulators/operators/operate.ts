@@ -12,6 +12,7 @@ import { between, chance, fork, pick } from "#test-cluster/simulators/kit/draw.t
 import {
   type Action,
   activate,
+  allowingOpening,
   createSecret,
   deploy,
   drawAction,
@@ -250,6 +251,8 @@ class Operation implements Operated {
       const output = this.#options.isVerbose ? `\n${out}${err}`.trimEnd() : err.trim().split("\n").at(-1);
       this.#tell(`exit code ${code} of ${line.split(" ", 2).join(" ")} ${output}`);
       this.#rules.end(running, outcome);
+      const allowing = allowingOpening(action, outcome);
+      if (allowing !== undefined) return this.#begin(allowing, onEnd);
       onEnd?.(outcome);
       const next = action.next?.(outcome);
       if (next !== undefined) this.#begin(next);

@@ -6,7 +6,7 @@ import { NodeAvailability, NodeState, type Service, type Task, TaskState, Update
 import { WITHIN_BUDGET } from "#test-cluster/simulators/control-plane/budget/rule.ts";
 import type { SimHost } from "#test-cluster/simulators/control-plane/host.ts";
 import type { World } from "#test-cluster/simulators/control-plane/world.ts";
-import type { Action } from "#test-cluster/simulators/operators/actions.ts";
+import { type Action, ALLOW_OPENING } from "#test-cluster/simulators/operators/actions.ts";
 import { Approvals, versionText } from "#test-cluster/simulators/operators/approvals.ts";
 import { BuiltImages } from "#test-cluster/simulators/operators/built-images.ts";
 import type { Request } from "#test-cluster/simulators/operators/command-log.ts";
@@ -24,7 +24,7 @@ export const RULES = {
   done: "G3: exit code 0 means that the containers are as the command has asked",
   drained: "G3: a drain empties the node, and names what stays down",
   secret: "G4: a retired value of a secret reaches no new container",
-  open: "G5: a policy is not lifted without a warning",
+  open: "G5: a policy is not lifted without --allow-opening",
   migration: "G6: a migration starts when its database runs",
   rerun: "G6: no rollback and no rotation runs a migration",
   repeated: "G6: repeating a deployment repairs",
@@ -43,8 +43,6 @@ const PLACEMENT_MS = 15_000;
 /** A task that is created so soon after a rotation may have been planned before it. */
 const IN_FLIGHT_MS = 1_000;
 
-const WARNING = /this \w+ removes .*allow_from/;
-
 /** A command that has not ended. */
 export type Running = {
   readonly action: Action;
@@ -53,14 +51,6 @@ export type Running = {
   /** The data on the node that it removes. */
   readonly lost: readonly Home[];
   wasTrue: boolean;
-};
-
-/** A policy was lifted while these commands ran, and none of them has warned of it. */
-type Opening = {
-  readonly service: string;
-  readonly release: string;
-  readonly isRecorded: boolean;
-  readonly suspects: Set<Running>;
 };
 
 type Home = { readonly volume: string; readonly task: Task; readonly host: SimHost };
@@ -74,9 +64,6 @@ export class OperatorRules {
   readonly #shop: Shop;
   readonly #violate: (rule: Rule, detail: string) => void;
   readonly #commands = new Set<Running>();
-  readonly #openings = new Set<Opening>();
-  /** The releases whose deployment has ended without an answer. It may take effect, and then only its release has the warning. */
-  readonly #unanswered = new Set<string>();
   /** "SERVICE_ID/SPEC_VERSION" of the versions that a deployment or an update has made. */
   readonly #askedRuns = new Set<string>();
   readonly #secrets: SecretValues;
@@ -158,17 +145,11 @@ export class OperatorRules {
     this.look();
     this.#commands.delete(running);
     const { line, drains, deploys } = running.action;
-    if (deploys !== undefined && code !== 0 && out === "") this.#unanswered.add(deploys);
     if (deploys !== undefined && code === 0) this.#approvals.deployed();
     if (code === 0 && !running.wasTrue) this.#violate("done", line);
     for (const { volume } of code === 0 ? running.lost : [])
       if (!(out + err).includes(volume)) this.#violate("named", `${line} does not name ${volume}`);
     if (code === 0 && drains !== undefined) this.#checkDrain(running, out + err);
-    for (const opening of this.#openings) {
-      if (!opening.suspects.delete(running)) continue;
-      if (WARNING.test(err)) this.#openings.delete(opening);
-      else this.#judge(opening);
-    }
   }
 
   /** Call this with the output of `tsctl status` after a minute without commands. */
@@ -249,23 +230,10 @@ export class OperatorRules {
     }
   }
 
-  #serviceChanged({ spec, updateStatus }: Service, previous: Service): void {
+  #serviceChanged({ spec }: Service, previous: Service): void {
     if (!previous.spec?.task?.policy?.allowFrom || spec?.task?.policy?.allowFrom) return;
-    // An automatic rollback has no command that could warn.
-    const isAutomatic = updateStatus?.state === UpdateState.UPDATE_ROLLBACK_STARTED;
-    if (isAutomatic && WARNING.test(updateStatus.message)) return;
-    const release = spec!.task!.container!.env.RELEASE!;
-    const isRecorded = this.#state.releasesOf("shop")[0]?.openings.some((text) => text.includes("allow_from")) ?? false;
-    const opening = { service: spec!.annotations!.name, release, isRecorded, suspects: new Set(this.#commands) };
-    this.#openings.add(opening);
-    this.#judge(opening);
-  }
-
-  #judge(opening: Opening): void {
-    if (opening.suspects.size > 0) return;
-    this.#openings.delete(opening);
-    if (!this.#unanswered.has(opening.release) || !opening.isRecorded)
-      this.#violate("open", `${opening.service} has lost allow_from`);
+    if (!this.#shop.commands.activeSince().some(({ line }) => line.includes(ALLOW_OPENING)))
+      this.#violate("open", `${spec!.annotations!.name} has lost allow_from`);
   }
 
   #versionBegun({ id, spec, specVersion }: Service): void {

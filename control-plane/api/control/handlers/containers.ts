@@ -17,12 +17,13 @@ import { policyWarnings } from "#control-plane/operations/policy/warnings.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { WriteOptions } from "#control-plane/store/replicated-state.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { isRunning } from "#proto/model/task.ts";
+import { isUp } from "#proto/model/container.ts";
+import { isRunning, isStandalone } from "#proto/model/task.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 import { rawSocketWarnings } from "#specs/policy/enforceable.ts";
 import { withLiveSettings } from "#specs/policy/live-settings.ts";
 import { workloadIdOf } from "#specs/policy/workload.ts";
-import { warningsFor } from "./opening-warnings.ts";
+import { checkOpenings, type Permission } from "./openings.ts";
 import type { ControlHandlers, StateAccess } from "./state-access.ts";
 
 /** Maximum time that connecting or disconnecting a network waits for the node to change the interfaces. */
@@ -42,6 +43,12 @@ const howToStart = (state: ReadTx, ref: string): WriteOptions => {
   const [task] = [state.get("task", ref) ?? state.containersByName(ref)].flat();
   return { alone: task?.requestedPorts.length !== 0 };
 };
+
+/** Compose and other clients set up the networks of a container one by one, before they start it. */
+const connectPermission = (task: Task, { allowOpening }: Permission): Permission => ({
+  allowOpening: allowOpening || (isStandalone(task) && !isUp(task)),
+  remedy: "If you mean that, add --allow-opening. With docker, stop the container first, or update its service",
+});
 
 type Change<R> = (tx: Tx, ctx: WriteContext, request: R) => Task;
 
@@ -69,15 +76,14 @@ export const containerHandlers = (
 ) => {
   const { state, read, write, current } = access;
   const changeNetworks =
-    <R extends { readonly task: string }>(change: Change<R>) =>
+    <R extends { readonly task: string } & Permission>(change: Change<R>) =>
     async (given: R, call: RpcContext): Promise<{ task: Task; warnings: string[] }> => {
       const request = { ...given, task: idOnOwnNode(state, given.task, call) };
       const { opened = [], ...task } = await write(call, (tx, ctx) => {
         const after = change(tx, ctx, request);
-        return {
-          ...after,
-          opened: warningsFor(call, "command", taskOpenings(tx, state.get("task", after.id)!, after)),
-        };
+        const before = state.get("task", after.id)!;
+        const openings = taskOpenings(tx, before, after);
+        return { ...after, opened: checkOpenings(tx, call, "command", openings, connectPermission(before, request)) };
       });
       await caughtUp(task.nodeId, INTERFACE_TIMEOUT_MS);
       return { task: current("task", task), warnings: opened };
@@ -132,7 +138,7 @@ export const containerHandlers = (
       } = await write(call, (tx, ctx) => {
         const before = ops.resolveTask(tx, request.ref);
         const updated = ops.updateContainer(tx, ctx, request);
-        const opened = warningsFor(call, "update", taskOpenings(tx, before, updated));
+        const opened = checkOpenings(tx, call, "update", taskOpenings(tx, before, updated), request);
         return { ...updated, opened, resets: containerResetWarnings(tx, before, updated) };
       });
       const warnings = [...opened, ...resets, ...ops.discardWarnings(request, task.spec!.container!)];

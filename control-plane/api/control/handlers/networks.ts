@@ -2,11 +2,12 @@
 
 import { refuseOlderClient } from "#control-plane/api/control/older-clients.ts";
 import * as ops from "#control-plane/operations/index.ts";
-import { networkOpenings, openingWarnings } from "#control-plane/orchestrator/rollout/openings.ts";
+import { liftedBy, networkOpenings } from "#control-plane/orchestrator/rollout/openings.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { Network } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { conflictText, routeConflicts } from "#specs/network/route-conflicts.ts";
+import { refuseLifted } from "./openings.ts";
 import type { ControlHandlers, StateAccess } from "./state-access.ts";
 
 const routeWarnings = (state: ReadTx, network: Network): string[] =>
@@ -34,13 +35,14 @@ export const networkHandlers = ({ state, read, write, writeAlone, current }: Sta
     },
 
     async updateNetwork(request, call) {
-      const { opened = [], ...updated } = await writeAlone(call, (tx, ctx) => {
+      const updated = await writeAlone(call, (tx, ctx) => {
         const network = ops.resolveNetwork(tx, request.id);
         refuseOlderClient(tx, call);
         const after = ops.updateNetwork(tx, ctx, request);
-        return { ...after, opened: openingWarnings("update", networkOpenings(network, after)) };
+        refuseLifted(tx, call, "update", liftedBy(networkOpenings(network, after)), request);
+        return after;
       });
-      return { network: current("network", updated), warnings: [...opened, ...routeWarnings(state, updated)] };
+      return { network: current("network", updated), warnings: routeWarnings(state, updated) };
     },
     pruneNetworks: async (request, call) => ({
       removed: await writeAlone(call, (tx, ctx) => ops.pruneNetworks(tx, ctx, request)),

@@ -31,7 +31,7 @@ import { isRecovering } from "#proto/model/task.ts";
 import { withDigests } from "#proto/model/used-images.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 import { limitsOf } from "./limits.ts";
-import { warningsFor } from "./opening-warnings.ts";
+import { checkOpenings, dockerRollbackPermission, permissionByLabel } from "./openings.ts";
 import type { ControlHandlers, StateAccess } from "./state-access.ts";
 
 const isRunning = (task: Task): boolean =>
@@ -53,6 +53,9 @@ const serviceView = (tx: State, service: Service, now: number): ServiceView => {
     lastRelease: lastReleaseOf(tx, service),
   };
 };
+
+/** Only Docker's API allows missing images. */
+const isFromDocker = ({ allowMissingImage }: CreateServiceRequest): boolean => allowMissingImage === true;
 
 const loginStack = (call: RpcContext, spec: ServiceSpec | undefined): string | undefined =>
   limitsOf(call) && (spec?.annotations?.labels[STACK_LABEL] ?? "");
@@ -100,7 +103,9 @@ export const serviceHandlers = (
         const withAuth = ops.withRegistryAuth(tx, ctx, spec, auths, loginStack(call, spec));
         const service = ops.createService(tx, ctx, { spec: withAuth, answers });
         const created = followSingleRename(tx, ctx, service, request.deployedWith?.ids ?? []);
-        return { ...created, opened: warningsFor(call, "command", openings(created)) };
+        const found = openings(created);
+        const permission = isFromDocker(request) ? permissionByLabel(undefined, created, found) : request;
+        return { ...created, opened: checkOpenings(tx, call, "command", found, permission) };
       };
       const alone = hasPortOnAddress(spec) || hasNewRoutes(spec);
       const { opened = [], ...written } = await write(call, create, { alone });
@@ -111,8 +116,7 @@ export const serviceHandlers = (
     listServices: ({ filters }) =>
       read((tx) => ({ services: ops.selectServices(tx, filters).map((s) => serviceView(state, s, clock.now())) })),
     async updateService(request, call) {
-      // Only Docker's API allows missing images.
-      const viaDocker = request.allowMissingImage && !request.rollback;
+      const viaDocker = isFromDocker(request) && !request.rollback;
       const container = request.rollback ? undefined : request.spec?.task?.container;
       const auths = request.registryAuth?.items;
       const { answers, warnings } = await findServiceImages(call, container, request);
@@ -131,6 +135,12 @@ export const serviceHandlers = (
           answers,
         });
         refuseNewTwin(tx, service, updated);
+        const found = openings();
+        const ofDocker = request.rollback
+          ? dockerRollbackPermission(service)
+          : permissionByLabel(service, updated, found);
+        const change = request.rollback ? "rollback" : "update";
+        const opened = checkOpenings(tx, call, change, found, isFromDocker(request) ? ofDocker : request);
         const skipped = request.rollback ? skippedRunWarnings(updated) : skippedWarnings(service, updated);
         const repeated = viaDocker ? repeatFailedOfStack(tx, service, updated) : [];
         // Part of the result, so that a repeated request gets them too.
@@ -139,7 +149,7 @@ export const serviceHandlers = (
           opened: [
             ...ofRollback,
             ...skipped,
-            ...warningsFor(call, request.rollback ? "rollback" : "update", openings()),
+            ...opened,
             ...automaticRollbackWarnings(tx, [updated]),
             ...resets(),
             ...repeated,

@@ -33,7 +33,7 @@ import { shippingWarnings } from "#control-plane/operations/stacks/shipping-warn
 import { recordDeployment } from "#control-plane/operations/tags/record.ts";
 import { declareVolumes } from "#control-plane/operations/volumes/stack-volumes.ts";
 import { volumeWarnings } from "#control-plane/operations/volumes/volume-warnings.ts";
-import { openingTexts } from "#control-plane/orchestrator/rollout/openings.ts";
+import { liftedBy, openingTexts, partialOf } from "#control-plane/orchestrator/rollout/openings.ts";
 import { createRoom } from "#control-plane/scheduler/replacement.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { MAX_PROPOSAL_BYTES } from "#control-plane/store/log/limits.ts";
@@ -48,7 +48,7 @@ import type { RpcContext } from "#proto/rpc/server.ts";
 import { withValue } from "#specs/settings/spec-path.ts";
 import { limitsOf } from "./limits.ts";
 import { newSubnetWarnings } from "./networks.ts";
-import { warningsFor } from "./opening-warnings.ts";
+import { refuseLifted, warningsFor } from "./openings.ts";
 import type { ControlHandlers, StateAccess } from "./state-access.ts";
 
 /** What a command needs besides the deployment and its release. */
@@ -132,7 +132,12 @@ export const stackHandlers = (
       ...routeWarnings(tx, services),
       ...policyWarnings(tx, written),
     ];
-    const response = { ...plan, warnings: all, ...(restored && { restoredRelease: restored.number }) };
+    const response = {
+      ...plan,
+      warnings: all,
+      removedRestrictions: liftedBy(openings),
+      ...(restored && { restoredRelease: restored.number }),
+    };
     const { firstFiles } = request;
     if (isPlan) {
       const placed = request.builds ? written.map(withAvailableImages) : written;
@@ -147,7 +152,7 @@ export const stackHandlers = (
       user: call.account ?? (call.user || ROOT),
       rollbackTo: restored?.number ?? 0,
       actions: plan.actions,
-      openings: openingTexts(change, openings),
+      openings: openingTexts(change, partialOf(openings)),
       before: state,
       mostBytes: MAX_PROPOSAL_BYTES - SPARE_BYTES,
     });
@@ -172,7 +177,9 @@ export const stackHandlers = (
     return function* (tx: Tx, ctx: WriteContext): Steps<DeployStackResponse> {
       const services = known.map((spec) => ops.withRegistryAuth(tx, ctx, spec, auths, limitsOf(call) && request.name));
       refuseOlderClient(tx, call);
-      return yield* deploy(tx, ctx, call, request, { services, answers, isPlan });
+      const response = yield* deploy(tx, ctx, call, request, { services, answers, isPlan });
+      if (!isPlan) refuseLifted(tx, call, "deployment", response.removedRestrictions, request);
+      return response;
     };
   };
 
@@ -188,11 +195,14 @@ export const stackHandlers = (
         const deployment = { ...content, name, prune, message, planId: "" };
         return deploy(tx, ctx, call, deployment, { services: content.services, restored, isPlan });
       };
-      const attempt = (tx: Tx, ctx: WriteContext): Steps<DeployStackResponse> =>
-        advisingPrune(
+      const attempt = function* (tx: Tx, ctx: WriteContext): Steps<DeployStackResponse> {
+        const response = yield* advisingPrune(
           restore(tx, ctx, request.prune),
           request.prune ? undefined : () => restore(state.begin(), ctx, true),
         );
+        if (!isPlan) refuseLifted(tx, call, "rollback", response.removedRestrictions, request);
+        return response;
+      };
       return writeInSteps(call, attempt, { isPlan });
     },
     rollBackStack: (request, call) => writeInSteps(call, (tx, ctx) => ops.rollBackStack(tx, ctx, request)),

@@ -78,8 +78,6 @@ export type Sample = {
   readonly open: readonly string[];
   /** Those that have one. */
   readonly closed: readonly string[];
-  /** The message of the last update, for each service. */
-  readonly messages: Readonly<Record<string, string>>;
 };
 
 export type Evidence = {

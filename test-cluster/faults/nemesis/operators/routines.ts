@@ -24,7 +24,7 @@ export const PATIENT = "--quiet --timeout 120s";
 const BRIEF = "--quiet --timeout 10s";
 
 export const deploy = (shop: Shop, release: string, hasPolicy: boolean, wait = WAIT): Request => ({
-  line: `stack deploy ${wait} -c - shop`,
+  line: `stack deploy ${wait}${hasPolicy ? "" : " --allow-opening"} -c - shop`,
   stdin: shop.stackFile(release, hasPolicy),
   releases: { release, replicas: { shop_app: 1, shop_web: WEB_REPLICAS } },
 });
@@ -74,6 +74,7 @@ const ROUTINES: Readonly<Record<string, Routine>> = {
     // The policy must stay long enough for a sample to see it.
     await sleep(1_500);
     await run(ROLLBACK);
+    await run({ line: `service rollback ${WAIT} --allow-opening shop_web` });
   },
 
   async rotationAndRollback({ run }, _random, number) {

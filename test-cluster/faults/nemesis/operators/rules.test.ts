@@ -35,7 +35,7 @@ const samples = (at = () => ({})) =>
   Array.from({ length: 120 }, (_, second) => ({
     startedAt: second * 1_000,
     endedAt: second * 1_000 + 10,
-    ...{ silent: [], active: NODES, degraded: [], unplaced: [], waiting: [], open: [], closed: [], messages: {} },
+    ...{ silent: [], active: NODES, degraded: [], unplaced: [], waiting: [], open: [], closed: [] },
     ...at(second),
   }));
 
@@ -124,15 +124,12 @@ describe("the rules for operators of a real cluster", () => {
   ]);
 
   const lifted = samples((second) => (second < 15 ? { closed: ["shop_web"] } : { open: ["shop_web"] }));
-  const warning = { err: "warning: this removes allow_from of shop_web" };
+  const allowing = "service rollback --allow-opening";
   describeRule("open", { samples: lifted }, [
-    ["the command warns", { commands: [command("service rollback", 14, 20, warning)] }],
-    [
-      "an automatic rollback warns",
-      { samples: lifted.map((one) => ({ ...one, messages: { shop_web: warning.err } })) },
-    ],
-    ["the command does not warn", { commands: [command("service rollback", 14, 20)] }, "shop_web has lost"],
-    ["only an earlier command has warned", { commands: [command("stack deploy", 1, 5, warning)] }, "shop_web has lost"],
+    ["the command allows it", { commands: [command(allowing, 14, 20)] }],
+    ["no command runs", { commands: [] }, "shop_web has lost"],
+    ["the command does not allow it", { commands: [command("service rollback", 14, 20)] }, "shop_web has lost"],
+    ["only an earlier command has allowed it", { commands: [command(allowing, 1, 5)] }, "shop_web has lost"],
   ]);
 
   const migrate = container("migrate", 20, 21, { password: "p1" });

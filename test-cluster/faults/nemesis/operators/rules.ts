@@ -15,7 +15,6 @@ const PLACEMENT_MS = 5_000;
 const IN_FLIGHT_MS = 1_000;
 const FINDING_MS = 60_000;
 
-const WARNING = /removes .*allow_from/;
 const DATABASE = "shop_db";
 const MIGRATION = "shop_migrate";
 
@@ -159,18 +158,16 @@ const secret: Check = ({ commands, containers, createdAt }) => {
   });
 };
 
-/** An automatic rollback may have no command that waits for it. Its warning is in the message of the update. */
 const open: Check = ({ samples, commands }) =>
   samples.slice(1).flatMap((after, index) => {
     const before = samples[index]!;
     const suspects = commands.filter(
       ({ startedAt, endedAt }) => startedAt < after.endedAt && endedAt > before.startedAt,
     );
-    const hasWarned = (service: string): boolean =>
-      [after.messages[service] ?? "", ...suspects.map(({ err }) => err)].some((text) => WARNING.test(text));
+    const isAllowed = suspects.some(({ line }) => line.includes("--allow-opening"));
     return before.closed
       .filter((service) => after.open.includes(service))
-      .map((service) => (hasWarned(service) ? undefined : `${service} has lost allow_from at ${clock(after.endedAt)}`));
+      .map((service) => (isAllowed ? undefined : `${service} has lost allow_from at ${clock(after.endedAt)}`));
   });
 
 /** Another command may stop the database between the creation of the task and its start. */

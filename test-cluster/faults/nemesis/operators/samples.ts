@@ -53,7 +53,6 @@ export class Sampler {
       unplaced,
       waiting: services.filter(({ waitsFor }) => waitsFor !== "").map(nameOf),
       open: services.filter((service) => !isClosed(service)).map(nameOf),
-      messages: Object.fromEntries(services.map((service) => [nameOf(service), service.updateStatus?.message ?? ""])),
       closed: services.filter(isClosed).map(nameOf),
     });
   }
