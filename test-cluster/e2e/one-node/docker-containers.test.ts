@@ -133,6 +133,24 @@ describe("Docker's clients and the containers of a node", () => {
     }
   });
 
+  it("removes a policy only with the label that the refusal names, and only once", async () => {
+    const policy = "org.tswarm.policy.allow-from";
+    const open = `docker service update -d --label-rm ${policy}`;
+    try {
+      await shell(`docker service create -d --no-resolve-image --replicas 0 --name shut -l ${policy}=none ${TOOLS}`);
+      const { err } = await shell(`${open} shut`);
+      expect(err).to.contain("this update removes allow_from of shut");
+      const allowed = `${open} --label-add ${/tswarm\.allow-opening=\w+/.exec(err)![0]} shut`;
+      const close = `docker service update -d --label-add ${policy}=none shut`;
+      const outcomes = [];
+      for (const line of [allowed, close, allowed, "docker service rollback -d shut"]) outcomes.push(await shell(line));
+      expect(outcomes.map(({ code }) => code)).to.eql([0, 0, 1, 1]);
+      expect(outcomes[3].err).to.contain("tsctl service rollback --allow-opening shut");
+    } finally {
+      await shell("docker service rm shut");
+    }
+  });
+
   it("starts a container again after it was disconnected from a removed network", async () => {
     const { out, err } = await shell(`docker network create brief >&2
       docker run --name left --network brief ${TOOLS} true
