@@ -12,7 +12,8 @@ import { hasEnded } from "#proto/model/task.ts";
 import { hasNodeAddress } from "#proto/model/tunnel.ts";
 import { ingressPorts, portDefaults, protocolName, sameHostIp } from "#specs/network/ports.ts";
 import { peerOf } from "#specs/policy/peer.ts";
-import { type Connection, type Consent, hasPort, type Party, PROXY_PARTY } from "#specs/policy/verdict.ts";
+import { hasPort } from "#specs/policy/server-port.ts";
+import { type Connection, type Consent, type Party, PROXY_PARTY } from "#specs/policy/verdict.ts";
 import { type NetworkOf, workloadIdOf, workloadOfContainer, workloadOfService } from "#specs/policy/workload.ts";
 
 export type PolicyCluster = ClusterView & { readonly workloads: ReadonlyMap<string, Workload> };
@@ -75,7 +76,12 @@ export const behindPublishedPort = (cluster: PolicyCluster, connection: Connecti
   const owner = owners.find(({ ports }) => ports.some(isIt));
   const workload = owner && cluster.workloads.get(owner.id);
   if (workload === undefined) return connection;
-  return { ...connection, to: { kind: "workload", workload }, port: owner!.ports.find(isIt)!.target };
+  return {
+    ...connection,
+    to: { kind: "workload", workload },
+    port: owner!.ports.find(isIt)!.target,
+    isPublished: true,
+  };
 };
 
 const partyOf = (cluster: PolicyCluster, { kind, id, host }: FlowEnd, networkId: string): Party | undefined => {
@@ -108,7 +114,9 @@ export const dependsOnAddress = ({ workload, direction, rule }: Consent, connect
   rule === undefined &&
   connection.to.dnsNames === undefined &&
   connection[direction === "allowTo" ? "to" : "from"].address === undefined &&
-  workload.policy![direction]!.rules.some((one) => peerOf(one.peer).kind === "prefix" && hasPort(one, connection));
+  (workload.policy?.[direction]?.rules ?? []).some(
+    (one) => peerOf(one.peer).kind === "prefix" && hasPort(one, connection),
+  );
 
 export const partyName = (party: Party): string => {
   if (party.kind === "workload") return party.workload.name;

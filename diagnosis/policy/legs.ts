@@ -58,6 +58,10 @@ const areApart = ({ from, to }: Connection): boolean =>
   from.workload.id !== to.workload.id &&
   !from.workload.networks.some((name) => to.workload.networks.includes(name));
 
+const publishes = (end: End, port: number): boolean =>
+  end.kind === "tasks" &&
+  (end.service?.spec?.ports ?? end.tasks[0]!.requestedPorts).some(({ target }) => target === port);
+
 /** `lacksPath`: it is between containers with no common network, and not by a published port. */
 export type Leg = Connection & { readonly lacksPath?: boolean };
 
@@ -71,7 +75,14 @@ export const legOf = (cluster: PolicyCluster, client: string, { host, port, prot
   );
   const family = Math.max(familyOf(client), familyOf(host));
   const from = partyOf(cluster, source, target, family);
-  const direct = { from, to: partyOf(cluster, target, source, family), port, protocol };
+  const to = partyOf(cluster, target, source, family);
+  const direct = {
+    from,
+    to,
+    port,
+    protocol,
+    ...(from.kind === "outside" && publishes(target, port) && { isPublished: true }),
+  };
   const connection = behindPublishedPort(cluster, direct);
   if (!areApart(connection)) return connection;
   return connection === direct ? { ...direct, lacksPath: true } : withWorkloadAddresses(connection, familyOf(host));

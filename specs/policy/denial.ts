@@ -1,9 +1,10 @@
 // Puts in words why a connection is denied or audited.
-import { PolicyMode, type Workload } from "#proto/gen/policy.ts";
+import type { Workload } from "#proto/gen/policy.ts";
 import { PROXY_PEER } from "#proto/model/route.ts";
+import { databaseAt } from "./database-ports.ts";
 import { lineToAdd } from "./remedy.ts";
 import { DIRECTION_NAMES } from "./rule-text.ts";
-import type { Connection, Consent, Party, Verdict } from "./verdict.ts";
+import { type Closure, type Connection, type Consent, isAudit, type Party, type Verdict } from "./verdict.ts";
 
 /** Sentences without a final period. */
 export type DenialText = { readonly reason: string; readonly remedy: string };
@@ -26,6 +27,13 @@ const policyText = ({ workload: { name, denyingNetworks }, direction }: Consent)
   return `${name} (${DIRECTION_NAMES[direction].key}${byDefault})`;
 };
 
+const CLOSURES: Readonly<Record<Closure, (connection: Connection) => string>> = {
+  database: (to) =>
+    `port ${to.port}/${to.protocol} is that of ${databaseAt(to)}, so it admits only private addresses, nodes and VPN clients`,
+};
+
+export const closureText = (closure: Closure, connection: Connection): string => CLOSURES[closure](connection);
+
 /** The verdict must not be "allowed". A policy in mode audit is not blamed for what another one denies. */
 export const denialText = (
   connection: Connection,
@@ -33,13 +41,13 @@ export const denialText = (
   isService: (workload: Workload) => boolean,
 ): DenialText => {
   const isAudited = outcome === "audited";
-  const refusals = consents.filter(
-    ({ rule, workload }) => rule === undefined && (isAudited || workload.policy?.mode !== PolicyMode.POLICY_AUDIT),
-  );
+  const refusals = consents.filter((consent) => consent.rule === undefined && (isAudited || !isAudit(consent)));
+  const closure = refusals.find((refusal) => refusal.closure)?.closure;
   const whose = refusals.map((refusal) => `the policy of ${policyText(refusal)}`).join(" and by ");
+  const cause = closure ? `: ${closureText(closure, connection)}` : ` by ${whose}`;
   const lines = refusals.map((one) => lineToAdd(one, connection, isService(one.workload) ? "service" : "container"));
   return {
-    reason: `${connectionText(connection)} ${isAudited ? "passes in mode audit, but would be" : "is"} denied by ${whose}`,
+    reason: `${connectionText(connection)} ${isAudited ? "passes in mode audit, but would be" : "is"} denied${cause}`,
     remedy: lines.join(". "),
   };
 };

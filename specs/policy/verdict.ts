@@ -1,8 +1,12 @@
 // The meaning of network policies: rules only allow, and a connection needs the consent of both ends.
 import { contains } from "#net/model/cidr.ts";
+import { isPrivate } from "#net/model/private-addresses.ts";
 import { PolicyMode, type PolicyRule, type Workload } from "#proto/gen/policy.ts";
 import { COMPOSE_SERVICE_LABEL } from "#proto/model/object-names.ts";
+import { databaseAt } from "./database-ports.ts";
 import { matchesDnsName, type Peer, peerOf } from "./peer.ts";
+import { hasPort, type ServerPort } from "./server-port.ts";
+import { enforcesAllowFrom } from "./workload.ts";
 
 /** One end of a connection. */
 export type Party = (
@@ -20,16 +24,24 @@ export const PROXY_PARTY: Party = { kind: "node", isProxy: true };
 
 export type Direction = "allowFrom" | "allowTo";
 
-export type Connection = {
+export type Connection = ServerPort & {
   readonly from: Party;
   readonly to: Party;
-  /** As in `PolicyPorts`, or another name. */
-  readonly protocol: string;
-  readonly port: number;
+  /** Whether a client outside reaches the server by a published port. */
+  readonly isPublished?: boolean;
 };
 
+/** What is closed even without a policy, until a rule names the other end. */
+export type Closure = "database";
+
 /** What one policy says about a connection. Without a rule it does not consent. */
-export type Consent = { readonly workload: Workload; readonly direction: Direction; readonly rule?: PolicyRule };
+export type Consent = {
+  readonly workload: Workload;
+  readonly direction: Direction;
+  readonly rule?: PolicyRule;
+  /** Why it does not consent, whatever its mode. The workload may then have no policy at all. */
+  readonly closure?: Closure;
+};
 
 export type Verdict = {
   /** "audited": only policies in mode audit don't consent, so the connection passes. */
@@ -69,10 +81,6 @@ export const isPeer = (owner: Workload, peer: Peer, party: Party): boolean => {
   }
 };
 
-export const hasPort = ({ ports }: PolicyRule, { protocol, port }: Connection): boolean =>
-  ports.length === 0 ||
-  ports.some((one) => one.protocol === protocol && (protocol === "icmp" || (one.first <= port && port <= one.last)));
-
 const consentOf = (own: Party, direction: Direction, other: Party, connection: Connection): Consent[] => {
   if (own.kind !== "workload") return [];
   const { workload } = own;
@@ -82,11 +90,27 @@ const consentOf = (own: Party, direction: Direction, other: Party, connection: C
   return [{ workload, direction, ...(rule && { rule }) }];
 };
 
+/** A server that enforces `allow_from` admits no further client outside, so its own refusal says enough. */
+const closedDatabase = (connection: Connection): Consent[] | undefined => {
+  const { from, to, isPublished } = connection;
+  if (!isPublished || from.kind !== "outside" || to.kind !== "workload" || !databaseAt(connection)) return undefined;
+  const { workload } = to;
+  const isNamed = consentOf(to, "allowFrom", from, connection)[0]?.rule !== undefined;
+  if (isNamed || enforcesAllowFrom(workload.policy) || (from.address && isPrivate(from.address))) return undefined;
+  return [{ workload, direction: "allowFrom", closure: "database" }];
+};
+
+/** Whether a refusal only reports the connection. */
+export const isAudit = ({ workload, closure }: Consent): boolean =>
+  closure === undefined && workload.policy?.mode === PolicyMode.POLICY_AUDIT;
+
 export const verdictOf = (connection: Connection): Verdict => {
   const { from, to } = connection;
-  const consents = [...consentOf(from, "allowTo", to, connection), ...consentOf(to, "allowFrom", from, connection)];
+  const consents = [
+    ...consentOf(from, "allowTo", to, connection),
+    ...(closedDatabase(connection) ?? consentOf(to, "allowFrom", from, connection)),
+  ];
   const refusals = consents.filter(({ rule }) => rule === undefined);
   if (refusals.length === 0) return { outcome: "allowed", consents };
-  const isAudited = refusals.every(({ workload }) => workload.policy?.mode === PolicyMode.POLICY_AUDIT);
-  return { outcome: isAudited ? "audited" : "denied", consents };
+  return { outcome: refusals.every(isAudit) ? "audited" : "denied", consents };
 };

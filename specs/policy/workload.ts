@@ -16,6 +16,9 @@ export const deniesByDefault = (network: Pick<Network, "spec"> | undefined): boo
 export const restricts = (policy: Policy | undefined): boolean =>
   policy?.allowFrom !== undefined || policy?.allowTo !== undefined;
 
+export const enforcesAllowFrom = (policy: Policy | undefined): boolean =>
+  policy?.allowFrom !== undefined && policy.mode !== PolicyMode.POLICY_AUDIT;
+
 const onNetworks = (
   spec: TaskSpec | undefined,
   attached: Iterable<string>,

@@ -9,6 +9,7 @@ import type { Workload } from "#proto/gen/policy.ts";
 import type { Service, Task } from "#proto/gen/types.ts";
 import { COMPOSE_SERVICE_LABEL } from "#proto/model/object-names.ts";
 import { isAttached, isStandalone } from "#proto/model/task.ts";
+import { isDatabasePort } from "#specs/policy/database-ports.ts";
 import { peerOf } from "#specs/policy/peer.ts";
 import {
   deniesByDefault,
@@ -45,10 +46,12 @@ export type PolicyChanges = {
 const NO_CHANGES: PolicyChanges = { workloads: [], networks: [] };
 
 const isRestrictedContainer = (task: Task): boolean =>
-  isStandalone(task) && restricts(task.spec?.policy) && isAttached(task);
+  isStandalone(task) && (restricts(task.spec?.policy) || task.ports.some(isDatabasePort)) && isAttached(task);
 
 const isRestrictedService = (service: Service): boolean =>
-  restricts(service.spec?.task?.policy) || isPublishedByDeployer(service);
+  restricts(service.spec?.task?.policy) ||
+  isPublishedByDeployer(service) ||
+  (service.spec?.ports ?? []).some(isDatabasePort);
 
 const isSource = ({ table, action, object }: StateEvent): boolean => {
   if (action === "remove") return false;

@@ -6,7 +6,8 @@ import { PolicyMode, type Workload } from "#proto/gen/policy.ts";
 import { type PortConfig, PortProtocol, type Task } from "#proto/gen/types.ts";
 import { isRunning } from "#proto/model/task.ts";
 import { peerOf } from "#specs/policy/peer.ts";
-import { type Connection, hasPort, verdictOf } from "#specs/policy/verdict.ts";
+import { hasPort } from "#specs/policy/server-port.ts";
+import { type Connection, verdictOf } from "#specs/policy/verdict.ts";
 import { type NetworkOf, workloadOfContainer, workloadOfService } from "#specs/policy/workload.ts";
 
 const OF_CONTAINERS: readonly string[] = ["name", "stack", "network", "label"];

@@ -8,6 +8,7 @@ import { mistakenPort } from "#specs/policy/mistaken-port.ts";
 import { DIRECTION_NAMES, DIRECTIONS } from "#specs/policy/rule-text.ts";
 import { type NetworkOf, workloadOfContainer, workloadOfService } from "#specs/policy/workload.ts";
 import { closestName } from "#specs/stack/closest.ts";
+import { containerPortWarnings, databaseWarnings } from "./database-ports.ts";
 import { peerWarnings } from "./peers.ts";
 import { closedRouteWarnings } from "./routes.ts";
 import { sharedNameWarnings } from "./shared-names.ts";
@@ -48,5 +49,12 @@ export const policyWarnings = (
     ...sharedNameWarnings(tx, owner),
   ]);
   const ofRoutes = services.flatMap((service) => closedRouteWarnings(tx, service));
-  return [...peerWarnings(tx, services, containers), ...firstOf([...ofRoutes, ...new Set(warnings)], "more warnings")];
+  return [
+    ...peerWarnings(tx, services, containers),
+    ...firstOf([...ofRoutes, ...new Set(warnings)], "more warnings"),
+    ...services.flatMap((service) =>
+      databaseWarnings(workloadOfService(service, networkOf), service.spec?.ports ?? [], "service"),
+    ),
+    ...containers.flatMap(containerPortWarnings),
+  ];
 };

@@ -50,6 +50,15 @@ describe("a path under a network policy", () => {
     expect(await remedyFor("198.51.100.0/24")).to.contain("{ from: CIDR, ports: [80] }");
   });
 
+  it("is closed outside by the port of a database alone", async () => {
+    const cluster = structuredClone(smallCluster);
+    cluster.services[1]!.ports[0]!.target = 3306;
+    const path = pathsBetween(cluster, "outside", "node1:8080")[0]!;
+    const found = await diagnosisOf(path, { connect: { outcome: "timeout" } }, { source: "203.0.113.1" });
+    expect(JSON.stringify(found)).to.contain("is that of MySQL");
+    expect(found.remedy).to.contain("{ from: CIDR, ports: [3306] }");
+  });
+
   it("needs a line at each end for a published port without a common network", async () => {
     const cluster = clusterWith([]);
     cluster.networks[2]!.spec!.internal = false;

@@ -58,7 +58,7 @@ const toBackend = (path: Path, backend: Task, port: number, { target, source }: 
   if (client.outside !== undefined) {
     const address = client.outside || source;
     const kind = address && nodeAt(cluster, address) ? "node" : "outside";
-    return [rule({ ...server, from: { kind, ...at(address) } }, backend)];
+    return [rule({ ...server, from: { kind, ...at(address) }, isPublished: path.published !== undefined }, backend)];
   }
   const fromNode = rule({ ...server, from: { kind: "node", ...at(client.node?.status?.addr) } }, backend);
   if (client.task === undefined || isOnHostNetwork(cluster, client.task)) return [fromNode];

@@ -19,7 +19,7 @@ const declareCause = causesIn("Policies and injected faults");
 const hasPassed = (evidence: Evidence, { backend }: Ruling): boolean =>
   ((backend && seenAt(evidence, { task: backend }).connect) ?? evidence.connect)?.outcome === "answered";
 
-/** For any client outside, the address of the probe is only an example. A server that names ranges should not be opened to all. */
+/** For any client outside, the address of the probe is only an example. A database, or a server that names ranges, should not be opened to all. */
 const textOf = ({ cluster, client, isWatched }: Path, ruling: Ruling): Problem => {
   if (client.outside !== "" || isWatched) return rulingText(cluster, ruling);
   const { connection, verdict } = ruling;
@@ -31,8 +31,8 @@ const textOf = ({ cluster, client, isWatched }: Path, ruling: Ruling): Problem =
   const peers = (verdict.consents[0]!.workload.policy?.allowFrom?.rules ?? []).map(({ peer }) => peerOf(peer));
   const ranges = peers.flatMap((peer) => (peer.kind === "prefix" ? peer.prefix : []));
   const own = ranges.find((range) => connection.from.address && contains(range, connection.from.address));
-  if (ranges.length === 0 || own !== undefined) return textFor(own);
-  const remedy = `${textFor("CIDR").remedy}, with the range of your clients. To test one of them, write outside:ADDRESS`;
+  if (own !== undefined || (ranges.length === 0 && !verdict.consents[0]!.closure)) return textFor(own);
+  const remedy = `${textFor("CIDR").remedy}. CIDR is the range of your clients. To test one of them, write outside:ADDRESS`;
   return { reason: textFor().reason, remedy };
 };
 

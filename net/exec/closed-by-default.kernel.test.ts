@@ -1,0 +1,184 @@
+// What is closed without a policy, on two hosts. The segment between them has the machines outside.
+import { once } from "node:events";
+import { createServer, type Server, Socket } from "node:net";
+import { expect } from "chai";
+import { netnsPathOf } from "#net/exec/kernel.ts";
+import { PatientReconciler } from "#net/exec/testing/patient-reconciler.ts";
+import { type ScratchHost, scratchHost } from "#net/exec/testing/scratch-host.ts";
+import { tcpListenerIn, tcpSocketIn } from "#net/kernel/sockets.ts";
+import { type ScratchNetns, scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
+import type { HostNetworks, MeshMember, PublishedPort } from "#net/model/host-networks.ts";
+import { deriveMac } from "#net/model/mac.ts";
+import { attach, bridgeNetwork, container, overlayNetwork, remote } from "#net/plan/testing/testdata.ts";
+
+type Side = 0 | 1;
+
+const SIDES = [0, 1] as const;
+const NODES = [
+  ["192.0.2.1", "2001:db8::1"],
+  ["192.0.2.2", "2001:db8::2"],
+] as const;
+const ROUTER = ["192.0.2.254", "2001:db8::254"];
+const STRANGER = ["203.0.113.9", "2001:db8:5::9"];
+const OFFICE = ["198.51.100.9", "2001:db8:6::9"];
+const PRIVATE = ["192.168.7.9", "fd00:7::9"];
+const PORT = 5432;
+
+const ingress = overlayNetwork(1);
+const app = overlayNetwork(2);
+const bridge = bridgeNetwork(1, {
+  subnets: [
+    { subnet: "172.20.1.0/24", gateway: "172.20.1.1" },
+    { subnet: "fd00:21::/64", gateway: "fd00:21::1" },
+  ],
+});
+const routed = bridgeNetwork(3, { options: { "com.docker.network.bridge.gateway_mode_ipv4": "routed" } });
+
+const member = (side: number): MeshMember => ({
+  ipv4: `10.1.0.20${side}`,
+  ipv6: `fd00:1::20${side}`,
+  mac: deriveMac(`mesh ${side}`),
+  vtep: NODES[side]![0],
+});
+const onIngress = (n: number): string[] => [`10.1.0.${n}`, `fd00:1::${n}`];
+const published = (port: number, [ipv4, ipv6 = ""]: string[], publicClients?: string[]): PublishedPort => ({
+  ...{ protocol: "tcp", port, hostIp: "", target: PORT, backends: [{ ipv4: ipv4!, ipv6 }] },
+  ...(publicClients && { publicClients }),
+});
+
+/** The numbers of the containers on the ingress network, by host. */
+const TASKS = [
+  [2, 3, 4, 5],
+  [6, 7],
+] as const;
+
+const desired = (side: Side): HostNetworks => ({
+  node: { vtep: NODES[side][0], dataPathPort: 4789, managers: [] },
+  networks: [{ ...ingress, mesh: { self: member(side), others: [member(1 - side)] } }, app, bridge, routed],
+  containers: [
+    ...TASKS[side].map((n) => container(`i${n}`, attach(ingress, n))),
+    ...[2, 3].flatMap((n) => [container(`a${n}`, attach(app, n)), container(`b${n}`, attach(bridge, n))]),
+    container("r2", attach(routed, 2)),
+  ],
+  remotes: TASKS[1 - side]!.map((n) => remote(ingress, n, NODES[1 - side]![0])),
+  nodeAddresses: NODES.flat(),
+  published: [
+    published(8000, onIngress(6)),
+    published(8001, onIngress(6), []),
+    published(8002, ["172.20.1.2", "fd00:21::2"], []),
+    published(8003, onIngress(6), ["198.51.100.0/24", "198.51.100.8/29", "2001:db8:6::/48"]),
+    published(8004, onIngress(6), ["0.0.0.0/0"]),
+    published(8005, ["172.20.3.2"], []),
+  ],
+});
+
+describe("without a policy", () => {
+  const hosts: (ScratchHost & { readonly reconciler: PatientReconciler })[] = [];
+  const servers: Server[] = [];
+  let segment: ScratchNetns;
+
+  const pathOf = (task: string, side: Side = 0): string => netnsPathOf(hosts[side]!.place.runDir, `c-${task}`);
+  const listen = (path: string, port: number): void => {
+    for (const address of ["0.0.0.0", "::"])
+      servers.push(createServer((socket) => socket.destroy()).listen({ fd: tcpListenerIn(path, address, port) }));
+  };
+  const connect = async (path: string, source: string, address: string, port: number, waitMs: number) => {
+    const socket = new Socket({ fd: tcpSocketIn(path, source) }).connect(port, address);
+    try {
+      await once(socket, "connect", { signal: AbortSignal.timeout(waitMs) });
+      return "open";
+    } catch (error) {
+      return error.name === "AbortError" ? "silent" : error.code;
+    } finally {
+      socket.destroy();
+    }
+  };
+  /** Tries each address at once, from the source of the same family. */
+  const expectAll = async (outcome: string, path: string, to: readonly string[], port = PORT, from?: string[]) => {
+    const sourceFor = (address: string): string => (from ?? ["0.0.0.0", "::"])[address.includes(":") ? 1 : 0]!;
+    const waitMs = outcome === "silent" ? 300 : 20_000;
+    const found = await Promise.all(to.map((address) => connect(path, sourceFor(address), address, port, waitMs)));
+    expect(found, `${from ?? path} to ${to} port ${port}`).to.deep.equal(to.map(() => outcome));
+  };
+  const apply = (side: Side, change: Partial<HostNetworks> = {}) => {
+    const report = hosts[side]!.reconciler.apply({ ...desired(side), ...change });
+    expect(report.errors).to.deep.equal([]);
+    return report;
+  };
+
+  before(() => {
+    const ip = (netns: ScratchNetns, ...lines: string[]): void => {
+      for (const line of lines) netns.exec("ip", ...line.split(" "));
+    };
+    const addresses = (link: string, [ipv4, ipv6]: readonly string[]): string[] => [
+      `addr add ${ipv4}/24 dev ${link}`,
+      `addr add ${ipv6}/64 dev ${link} nodad`,
+    ];
+    segment = scratchNetns();
+    segment.exec("sysctl", "-qw", "net.ipv6.conf.default.accept_dad=0");
+    ip(segment, "link add segment type bridge", "link set segment up", "link set lo up");
+    ip(segment, ...[ROUTER, STRANGER, OFFICE, PRIVATE].flatMap((pair) => addresses("segment", pair)));
+    for (const side of SIDES) {
+      const host = scratchHost();
+      hosts.push({ ...host, reconciler: new PatientReconciler(host.place) });
+      host.netns.exec("sysctl", "-qw", "net.ipv6.conf.default.accept_dad=0");
+      ip(segment, `link add p${side} master segment type veth peer name uplink netns ${host.netns.name}`);
+      ip(segment, `link set p${side} up`);
+      ip(host.netns, "link set lo up", "link set uplink up", ...addresses("uplink", NODES[side]));
+      ip(host.netns, ...ROUTER.map((router) => `route add default via ${router}`));
+      apply(side);
+      for (const { taskId } of desired(side).containers) listen(pathOf(taskId, side), PORT);
+    }
+    ip(segment, `route add 172.20.3.0/24 via ${NODES[0][0]}`);
+  });
+  after(() => {
+    for (const server of servers) server.close();
+    for (const host of hosts) {
+      host.reconciler.teardown();
+      host.remove();
+    }
+    segment?.remove();
+  });
+
+  describe("the published port of a database", () => {
+    it("is closed to a stranger, unlike other ports", async () => {
+      await expectAll("open", segment.path, NODES.flat(), 8000, STRANGER);
+      await Promise.all(
+        [8001, 8002, 8003].map((port) => expectAll("silent", segment.path, NODES.flat(), port, STRANGER)),
+      );
+    });
+
+    it("admits private addresses, nodes and containers", async () => {
+      for (const port of [8001, 8002]) {
+        await expectAll("open", segment.path, NODES.flat(), port, PRIVATE);
+        for (const path of [hosts[0]!.netns.path, pathOf("a3"), pathOf("b3"), pathOf("i2")])
+          await expectAll("open", path, NODES.flat(), port);
+      }
+    });
+
+    it("admits the clients that it names, in their family", async () => {
+      await expectAll("open", segment.path, NODES.flat(), 8003, OFFICE);
+      await expectAll("open", segment.path, [NODES[0][0]], 8004, STRANGER);
+      await expectAll("silent", segment.path, [NODES[0][1]], 8004, STRANGER);
+    });
+
+    it("is closed at the container's own address on a routed bridge", async () => {
+      await expectAll("open", segment.path, ["172.20.3.2"], PORT, PRIVATE);
+      await expectAll("silent", segment.path, ["172.20.3.2"], PORT, STRANGER);
+    });
+
+    it("admits a node that joins", async () => {
+      apply(0, { nodeAddresses: [...NODES.flat(), ...STRANGER] });
+      await expectAll("open", segment.path, NODES[0], 8001, STRANGER);
+      apply(0);
+    });
+  });
+
+  it("the rules are found as they were written, also after they were saved and loaded", () => {
+    const [{ netns, place, inside }] = hosts as [ScratchHost];
+    const reload = 'rules=$(nft list ruleset); printf "flush ruleset\\n%s\\n" "$rules" | nft -c -f -';
+    netns.exec("sh", "-c", reload);
+    inside("o-4097", "sh", "-c", reload);
+    expect(new PatientReconciler(place).apply(desired(0)).ops).to.equal(0);
+  });
+});
