@@ -16,6 +16,8 @@ export type HostNetworks = {
   readonly remotes: readonly RemoteEndpoint[];
   /** Published ports on which this host accepts connections. */
   readonly published: readonly PublishedPort[];
+  /** Of all nodes, for ports with `publicClients`. Absent: none. */
+  readonly nodeAddresses?: readonly string[] | undefined;
   /** The hosts with which containers on encrypted overlays can talk. Absent: none. */
   readonly encrypted?: readonly EncryptedPeer[];
   /** Absent: none. */
@@ -86,6 +88,8 @@ export type PublishedPort = {
   readonly backends: readonly { readonly ipv4: string; readonly ipv6: string }[];
   /** Absent: a random backend. */
   readonly balancing?: Balancing;
+  /** The prefixes that may connect, besides private addresses, nodes and containers. Absent: everybody may. */
+  readonly publicClients?: readonly string[];
 };
 
 export type NodeDataPath = {

@@ -1,7 +1,7 @@
 import { contains } from "#net/model/cidr.ts";
 
 /** The internet does not route these. */
-const PRIVATE_RANGES = [
+export const PRIVATE_RANGES: readonly string[] = [
   "10.0.0.0/8",
   "100.64.0.0/10",
   "127.0.0.0/8",

@@ -116,6 +116,7 @@ const PUBLISHED: Rules<PublishedPort> = {
   port: PORT,
   target: PORT,
   hostIp: { expected: "an IP address", accepts: (text) => text === "" || isAddress(text) },
+  publicClients: { expected: "prefixes", accepts: (prefixes = []) => prefixes.every(isDestination) },
 };
 const ONE_FAMILY = {
   expected: "IP addresses of one family",
@@ -379,6 +380,9 @@ export const withoutInvalid = (
       containers,
       remotes,
       published,
+      ...(desired.nodeAddresses && {
+        nodeAddresses: desired.nodeAddresses.filter((text) => succeeds(() => canonicalAddress(text) !== "")),
+      }),
       ...(encrypted && { encrypted }),
       ...(shortcuts && { shortcuts }),
       ...(restricted && { restricted }),

@@ -17,6 +17,7 @@ import { planOverlay } from "#net/plan/drivers/overlay.ts";
 import { forwardingGuard, keepRouters, settleForwarding } from "#net/plan/forwarding.ts";
 import { noPlacement, type Placement } from "#net/plan/nat/backend-sets.ts";
 import { forContainer } from "#net/plan/nat/balanced-sets.ts";
+import { privateClientChains } from "#net/plan/nat/database-ports.ts";
 import { encryptedPortChains } from "#net/plan/nat/encrypted-ports.ts";
 import type { GatewayLink } from "#net/plan/nat/gateway-link.ts";
 import { hostRuleset } from "#net/plan/nat/masquerade.ts";
@@ -106,6 +107,7 @@ export const targetOf = (desired: HostNetworks, observed: HostState, limits: Lim
       ...tunnelChains(desired.node, links),
       ...routing,
       ...restricted,
+      ...privateClientChains(desired, links),
       ...(links.length > 0 ? tunnelMtuChains(desired, observed) : []),
     ],
     guard,

@@ -13,6 +13,7 @@ import {
 import { type Leg, legOf } from "#diagnosis/policy/legs.ts";
 import { PROXY_PEER } from "#proto/model/route.ts";
 import { parseTarget, TARGET_EXAMPLES, type Target } from "#specs/network/target.ts";
+import { closureText } from "#specs/policy/denial.ts";
 import { mistakenPort } from "#specs/policy/mistaken-port.ts";
 import { lineToAdd } from "#specs/policy/remedy.ts";
 import { DIRECTION_NAMES, ruleText } from "#specs/policy/rule-text.ts";
@@ -48,7 +49,9 @@ const reasonOf = (cluster: PolicyCluster, consent: Consent, connection: Connecti
   const [denying] = direction === "allowFrom" ? workload.denyingNetworks : [];
   const cause = denying === undefined ? "" : `, and network ${denying} denies by default`;
   const doubt = dependsOnAddress(consent, connection) ? " (to check its CIDRs, give an address)" : "";
-  const reason = `${list} has no rule for it${doubt}${cause}`;
+  const reason = consent.closure
+    ? closureText(consent.closure, connection)
+    : `${list} has no rule for it${doubt}${cause}`;
   if (portAdvice(cluster, connection) !== undefined) return reason;
   return `${reason}. ${lineToAdd(consent, connection, kindOf(cluster, workload))}`;
 };

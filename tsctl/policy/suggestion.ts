@@ -7,10 +7,12 @@ import type { Service } from "#proto/gen/types.ts";
 import { stackOf } from "#proto/model/object-names.ts";
 import { routedPorts, routesOf } from "#proto/model/route.ts";
 import { protocolName } from "#specs/network/ports.ts";
+import { databaseAt, narrowedPorts } from "#specs/policy/database-ports.ts";
 import { peerOf } from "#specs/policy/peer.ts";
 import { DIRECTION_NAMES, DIRECTIONS, PORT_PROTOCOLS, ruleFor, ruleYaml } from "#specs/policy/rule-text.ts";
 import { peerProblem } from "#specs/policy/rules.ts";
-import { type Connection, type Direction, hasPort, PROXY_PARTY } from "#specs/policy/verdict.ts";
+import { hasPort } from "#specs/policy/server-port.ts";
+import { type Connection, type Direction, PROXY_PARTY } from "#specs/policy/verdict.ts";
 import { escapeLine } from "#tsctl/output/control-characters.ts";
 import type { Observation } from "#tsctl/policy/observe.ts";
 import { unobservedServices } from "#tsctl/policy/unobserved.ts";
@@ -44,6 +46,8 @@ const neededRules = (workload: Workload, direction: Direction, connection: Conne
   const present = rule.peer === "outside" ? (workload.policy?.[direction]?.rules ?? []) : [];
   const chosen = present.filter((known) => peerOf(known.peer).kind === "prefix" && hasPort(known, connection));
   if (chosen.length > 0) return chosen;
+  const isOpen = present.some((known) => known.peer === "outside" && hasPort(known, connection));
+  if (direction === "allowFrom" && rule.peer === "outside" && databaseAt(connection) && !isOpen) return [];
   const isManyPorts = port === 0 && PORT_PROTOCOLS.includes(protocol);
   return [isManyPorts ? { ...rule, ports: [{ protocol, first: 1, last: 65_535 }] } : rule];
 };
@@ -107,7 +111,11 @@ const listLines = (
     ...published.map((rule) => `  - ${ruleYaml(direction, rule, stack)} # published, but not observed`),
     ...ofDependencies.map((rule) => `  - ${ruleYaml(direction, rule, stack)} # in depends_on, but not observed`),
   ];
-  return [`${DIRECTION_NAMES[direction].key}:${items.length === 0 ? " []" : ""}`, ...items];
+  const databases = direction === "allowFrom" ? narrowedPorts(workload.policy, service.ports) : [];
+  const notes = databases.map(
+    ({ port }) => `  # port ${port} is that of a database: add the CIDRs of its clients outside`,
+  );
+  return [`${DIRECTION_NAMES[direction].key}:${items.length === 0 ? " []" : ""}`, ...items, ...new Set(notes)];
 };
 
 export const suggestion = (cluster: PolicyCluster, observed: Observation, options: SuggestionOptions): string => {

@@ -12,6 +12,7 @@ import type { NamespaceState } from "#net/model/host-state.ts";
 import { linksOfContainers } from "#net/plan/forwarding.ts";
 import type { Placement } from "#net/plan/nat/backend-sets.ts";
 import { balancedSet, bucketLookup, bucketMap, bucketMapName } from "#net/plan/nat/balanced-sets.ts";
+import { clientRules } from "#net/plan/nat/database-ports.ts";
 import type { GatewayLink } from "#net/plan/nat/gateway-link.ts";
 import { anyOf, type Chain, ipOf, quoted, quotedLink } from "#net/plan/nat/ruleset.ts";
 import { earlyPrerouting } from "#net/plan/nat/shared-chains.ts";
@@ -61,7 +62,7 @@ export const publishRules = (
   const dispatch = `meta l4proto ${protocols} fib daddr type local jump published`;
   return {
     chains: [
-      ...published.map((port) => ({ name: chainName(port), rules: portRules(port) })),
+      ...published.map((port) => ({ name: chainName(port), rules: [...clientRules(port), ...portRules(port)] })),
       { name: PUBLISHED, rules: dispatchRules(published) },
       // With `route_localnet` containers could otherwise reach programs that listen on the host's loopback address
       // only.
@@ -141,7 +142,11 @@ const open = (port: PublishedPort, isRouted: IsRouted): string[] =>
   FAMILIES.flatMap(({ family, ip }) =>
     addressesOf(port, family)
       .filter(isRouted)
-      .map((address) => `${ip} daddr ${address} ${port.protocol} dport ${port.target} accept`),
+      .map((address) => `${ip} daddr ${address} ${port.protocol} dport ${port.target}`)
+      .flatMap((match) => [
+        ...clientRules(port, [family]).map((rule) => `${match} ct state new ${rule}`),
+        `${match} accept`,
+      ]),
   );
 
 /** The families in which a port accepts connections: both, or that of its `hostIp`. */

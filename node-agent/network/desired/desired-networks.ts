@@ -20,20 +20,24 @@ import { containerNs } from "#net/model/ifname.ts";
 import { meshMac } from "#net/model/mac.ts";
 import { ingressOf, type View } from "#node-agent/cluster/session/view.ts";
 import { balancingOf, type Here } from "#node-agent/network/desired/balancing.ts";
+import { policyOfTask } from "#node-agent/network/desired/policy-of-task.ts";
 import type { LanPlan } from "#node-agent/network/lan/lan-attachment.ts";
 import type { Endpoint, PublishedService, ServiceEndpoint } from "#proto/gen/dispatcher.ts";
+import type { Policy } from "#proto/gen/policy.ts";
 import { type Network, type PortConfig, PortProtocol, type Task } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { isWanted } from "#proto/model/task.ts";
 import { sameHostIp } from "#specs/network/ports.ts";
+import { isDatabasePort, publicClients } from "#specs/policy/database-ports.ts";
 
 /** The networking part of the node view. */
-export type NetworkView = Pick<View, "tasks" | "site" | "networks" | "endpoints" | "services" | "published"> & {
-  /** What the LAN determines for an attachment, by task and network. Undefined unless its addresses come from there. */
-  readonly lanPlan?: (taskId: string, networkId: string) => LanPlan | undefined;
-  /** Containers reach those of other nodes over the ingress network. */
-  readonly hasRestrictedPorts?: boolean;
-};
+export type NetworkView = Pick<View, "tasks" | "site" | "networks" | "endpoints" | "services" | "published"> &
+  Partial<Pick<View, "workloads" | "nodes">> & {
+    /** What the LAN determines for an attachment, by task and network. Undefined unless its addresses come from there. */
+    readonly lanPlan?: (taskId: string, networkId: string) => LanPlan | undefined;
+    /** Containers reach those of other nodes over the ingress network. */
+    readonly hasRestrictedPorts?: boolean;
+  };
 
 export type HostPort = Pick<PublishedPort, "protocol" | "port" | "hostIp">;
 
@@ -69,12 +73,13 @@ export const desiredNetworks = (view: NetworkView, self: Self, taskIds: Readonly
     const network = networkOf(view.networks.get(id)!, services.get(id) ?? [], self, view);
     return mesh !== undefined && id === ingress!.id ? { ...network, mesh } : network;
   };
-  const hostPorts = tasks.flatMap((task) => hostPortsOf(task, view.networks));
+  const hostPorts = tasks.flatMap((task) => hostPortsOf(task, view));
   const ownPorts = Map.groupBy(hostPorts, ({ port }) => port);
   // A container of a worker keeps its port when a service of the cluster publishes the same one.
   const isFree = (port: PublishedPort): boolean => !ownPorts.get(port.port)?.some((own) => overlaps(own, port));
   const inMesh = mesh === undefined ? [] : [...view.published.values()];
   const ingressPorts = inMesh.flatMap((service) => publishedPortsOf(service, view)).filter(isFree);
+  const published = [...ingressPorts, ...hostPorts];
   return {
     node: {
       vtep: self.ownVtep,
@@ -88,9 +93,13 @@ export const desiredNetworks = (view: NetworkView, self: Self, taskIds: Readonly
     remotes: [...view.endpoints.values()]
       .filter((e) => used.has(e.networkId) && e.vtep !== "" && e.vtep !== self.vtep && !isMember(e))
       .map(remoteOf),
-    published: [...ingressPorts, ...hostPorts],
+    published,
+    ...(published.some(({ publicClients }) => publicClients) && { nodeAddresses: addressesOfNodes(view) }),
   };
 };
+
+const addressesOfNodes = ({ nodes }: NetworkView): string[] =>
+  [...(nodes?.values() ?? [])].flatMap(({ addresses }) => addresses);
 
 const overlaps = (a: HostPort, b: HostPort): boolean => a.protocol === b.protocol && sameHostIp(a.hostIp, b.hostIp);
 
@@ -122,27 +131,32 @@ export const hostPortOf = ({ protocol, published, hostIp }: PortConfig): HostPor
   hostIp,
 });
 
-const publishedPort = (port: PortConfig, backends: PublishedPort["backends"]): PublishedPort => ({
-  ...hostPortOf(port),
-  target: port.target,
-  backends,
-});
+const publishedPort = (
+  port: PortConfig,
+  backends: PublishedPort["backends"],
+  policy: Policy | undefined,
+): PublishedPort => {
+  const open = { ...hostPortOf(port), target: port.target, backends };
+  if (!isDatabasePort(port)) return open;
+  return { ...open, publicClients: publicClients(policy, { protocol: open.protocol, port: port.target }) };
+};
 
-const publishedPortsOf = (service: PublishedService, here: Here): PublishedPort[] => {
+const publishedPortsOf = (service: PublishedService, view: NetworkView): PublishedPort[] => {
   const backends = service.backends.map(({ ipv4, ipv6 }) => ({ ipv4, ipv6 }));
-  const balancing = balancingOf(service, here);
-  return service.ports.map((port) => ({ ...publishedPort(port, backends), ...balancing }));
+  const balancing = balancingOf(service, view);
+  const policy = view.workloads?.get(service.serviceId)?.policy;
+  return service.ports.map((port) => ({ ...publishedPort(port, backends, policy), ...balancing }));
 };
 
 /**
  * Returns the task's ports of mode host. They lead to its address on a local bridge, or else on the ingress network. A
  * task that should stop has none, so that it gets no new connections.
  */
-const hostPortsOf = (task: Task, networks: ReadonlyMap<string, Network>): PublishedPort[] => {
+const hostPortsOf = (task: Task, view: NetworkView): PublishedPort[] => {
   if (task.ports.length === 0 || !isWanted(task)) return [];
   const attachmentTo = (condition: (network: Network) => boolean) =>
     task.attachments.find(({ networkId }) => {
-      const network = networks.get(networkId);
+      const network = view.networks.get(networkId);
       return network !== undefined && condition(network);
     });
   const attachment =
@@ -150,7 +164,7 @@ const hostPortsOf = (task: Task, networks: ReadonlyMap<string, Network>): Publis
     attachmentTo(({ spec }) => spec?.ingress === true);
   if (attachment === undefined) return [];
   const [ipv4, ipv6] = [attachment.ipv4, attachment.ipv6].map((address) => address.split("/")[0]!) as [string, string];
-  return task.ports.map((port) => publishedPort(port, [{ ipv4, ipv6 }]));
+  return task.ports.map((port) => publishedPort(port, [{ ipv4, ipv6 }], policyOfTask(view, task)));
 };
 
 /** Whether the task uses the host's network namespace. */

@@ -11,6 +11,7 @@ import { nodeForContainer } from "#control-plane/operations/container/volume-nod
 import * as ops from "#control-plane/operations/index.ts";
 import { addVpnClient } from "#control-plane/operations/networks/vpn-clients.ts";
 import { taskOpenings } from "#control-plane/operations/openings/containers.ts";
+import { containerPortWarnings } from "#control-plane/operations/policy/database-ports.ts";
 import { enforcementWarnings, networksOf } from "#control-plane/operations/policy/enforceable.ts";
 import { containerResetWarnings } from "#control-plane/operations/policy/resets.ts";
 import { policyWarnings } from "#control-plane/operations/policy/warnings.ts";
@@ -103,7 +104,7 @@ export const containerHandlers = (
       const task = await write(call, (tx, ctx) => ops.runContainer(tx, ctx, { ...request, byWorker }, answers), how);
       const discarded = ops.discardWarnings(request.spec!.container!, task.spec!.container!);
       // Workers may not see what other nodes have.
-      const ofPolicy = task.byWorker ? [] : policyWarnings(state, [], [task]);
+      const ofPolicy = task.byWorker ? containerPortWarnings(task) : policyWarnings(state, [], [task]);
       return {
         task: current("task", task),
         warnings: [...discarded, ...ofPolicy, ...enforcementWarnings(state, task.spec)],

@@ -185,6 +185,14 @@ const CHAINS: Readonly<Record<string, (dropped: Dropped) => Promise<Problem | un
   "inet resets": invalidState,
   "inet early_output": invalidState,
   "inet early_prerouting": closedPort,
+  "inet private_clients": (dropped) =>
+    firewallRule.report(
+      because(
+        dropped,
+        "the port of a database admits only private addresses, nodes and VPN clients",
+        `Add ${dropped.packet.source} to the server's allow_from`,
+      ),
+    ),
   "inet no_router": noRouter,
   "inet encrypted_input": encryptionRequired,
   "inet encrypted_output": encryptionRequired,
