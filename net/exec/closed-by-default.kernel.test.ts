@@ -1,11 +1,12 @@
 // What is closed without a policy, on two hosts. The segment between them has the machines outside.
+import { createSocket, type Socket as UdpSocket } from "node:dgram";
 import { once } from "node:events";
 import { createServer, type Server, Socket } from "node:net";
 import { expect } from "chai";
 import { netnsPathOf } from "#net/exec/kernel.ts";
 import { PatientReconciler } from "#net/exec/testing/patient-reconciler.ts";
 import { type ScratchHost, scratchHost } from "#net/exec/testing/scratch-host.ts";
-import { tcpListenerIn, tcpSocketIn } from "#net/kernel/sockets.ts";
+import { tcpListenerIn, tcpSocketIn, udpSocketIn } from "#net/kernel/sockets.ts";
 import { type ScratchNetns, scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
 import type { HostNetworks, MeshMember, PublishedPort } from "#net/model/host-networks.ts";
 import { deriveMac } from "#net/model/mac.ts";
@@ -22,6 +23,8 @@ const ROUTER = ["192.0.2.254", "2001:db8::254"];
 const STRANGER = ["203.0.113.9", "2001:db8:5::9"];
 const OFFICE = ["198.51.100.9", "2001:db8:6::9"];
 const PRIVATE = ["192.168.7.9", "fd00:7::9"];
+/** Stands for a metadata service. No test may send to a real one. */
+const STAND_IN = ["198.51.100.200", "2001:db8:6::200"];
 const PORT = 5432;
 
 const ingress = overlayNetwork(1);
@@ -33,6 +36,16 @@ const bridge = bridgeNetwork(1, {
   ],
 });
 const routed = bridgeNetwork(3, { options: { "com.docker.network.bridge.gateway_mode_ipv4": "routed" } });
+
+const lan = bridgeNetwork(5, {
+  driver: "macvlan",
+  parent: "uplink",
+  subnets: [
+    { subnet: "192.0.2.0/24", gateway: ROUTER[0]! },
+    { subnet: "2001:db8::/64", gateway: ROUTER[1]! },
+  ],
+});
+const onLan = (n: number) => ({ ...attach(lan, n), ipv4: `192.0.2.${n}/24`, ipv6: `2001:db8::${n}/64` });
 
 const member = (side: number): MeshMember => ({
   ipv4: `10.1.0.20${side}`,
@@ -54,14 +67,16 @@ const TASKS = [
 
 const desired = (side: Side): HostNetworks => ({
   node: { vtep: NODES[side][0], dataPathPort: 4789, managers: [] },
-  networks: [{ ...ingress, mesh: { self: member(side), others: [member(1 - side)] } }, app, bridge, routed],
+  networks: [{ ...ingress, mesh: { self: member(side), others: [member(1 - side)] } }, app, bridge, routed, lan],
   containers: [
     ...TASKS[side].map((n) => container(`i${n}`, attach(ingress, n))),
     ...[2, 3].flatMap((n) => [container(`a${n}`, attach(app, n)), container(`b${n}`, attach(bridge, n))]),
     container("r2", attach(routed, 2)),
+    ...[2, 3].map((n) => container(`l${n}`, onLan(10 * (side + 1) + n))),
   ],
   remotes: TASKS[1 - side]!.map((n) => remote(ingress, n, NODES[1 - side]![0])),
   nodeAddresses: NODES.flat(),
+  metadata: { addresses: STAND_IN, openTo: { a3: STAND_IN, b3: STAND_IN, l3: STAND_IN, i3: [STAND_IN[0]!] } },
   published: [
     published(8000, onIngress(6)),
     published(8001, onIngress(6), []),
@@ -71,6 +86,8 @@ const desired = (side: Side): HostNetworks => ({
     published(8005, ["172.20.3.2"], []),
   ],
 });
+
+const closing = (socket: UdpSocket) => Object.assign(socket, { [Symbol.dispose]: () => void socket.close() });
 
 describe("without a policy", () => {
   const hosts: (ScratchHost & { readonly reconciler: PatientReconciler })[] = [];
@@ -117,7 +134,7 @@ describe("without a policy", () => {
     segment = scratchNetns();
     segment.exec("sysctl", "-qw", "net.ipv6.conf.default.accept_dad=0");
     ip(segment, "link add segment type bridge", "link set segment up", "link set lo up");
-    ip(segment, ...[ROUTER, STRANGER, OFFICE, PRIVATE].flatMap((pair) => addresses("segment", pair)));
+    ip(segment, ...[ROUTER, STRANGER, OFFICE, PRIVATE, STAND_IN].flatMap((pair) => addresses("segment", pair)));
     for (const side of SIDES) {
       const host = scratchHost();
       hosts.push({ ...host, reconciler: new PatientReconciler(host.place) });
@@ -170,6 +187,42 @@ describe("without a policy", () => {
     it("admits a node that joins", async () => {
       apply(0, { nodeAddresses: [...NODES.flat(), ...STRANGER] });
       await expectAll("open", segment.path, NODES[0], 8001, STRANGER);
+      apply(0);
+    });
+  });
+
+  describe("a metadata service", () => {
+    before(() => {
+      for (const port of [53, 80]) listen(segment.path, port);
+    });
+
+    it("refuses containers of all drivers, but answers their DNS queries", async () => {
+      for (const task of ["a2", "b2", "i2", "l2"]) {
+        await expectAll("ECONNREFUSED", pathOf(task), STAND_IN, 80);
+        await expectAll("open", pathOf(task), STAND_IN, 53);
+        await expectAll("open", pathOf(task), OFFICE, 80);
+      }
+    });
+
+    it("gets the datagrams of containers, such as those of NTP", async () => {
+      using server = closing(createSocket("udp4").bind({ fd: udpSocketIn(segment.path, STAND_IN[0]!, 123) }));
+      for (const task of ["a2", "b2", "l2"]) {
+        using client = closing(createSocket("udp4").bind({ fd: udpSocketIn(pathOf(task), "0.0.0.0", 0) }));
+        client.send(task, 123, STAND_IN[0]);
+        expect(String((await once(server, "message"))[0])).to.equal(task);
+      }
+    });
+
+    it("is open to the node, and to a container only at the addresses that it names", async () => {
+      for (const path of [hosts[0]!.netns.path, ...["a3", "b3", "l3"].map((task) => pathOf(task))])
+        await expectAll("open", path, STAND_IN, 80);
+      await expectAll("open", pathOf("i3"), [STAND_IN[0]!], 80);
+      await expectAll("ECONNREFUSED", pathOf("i3"), [STAND_IN[1]!], 80);
+    });
+
+    it("is closed again when the exception ends", async () => {
+      apply(0, { metadata: { addresses: STAND_IN, openTo: {} } });
+      for (const task of ["a3", "b3", "l3"]) await expectAll("ECONNREFUSED", pathOf(task), STAND_IN, 80);
       apply(0);
     });
   });

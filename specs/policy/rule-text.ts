@@ -2,6 +2,8 @@
 import type { PolicyPorts, PolicyRule, PolicyRules } from "#proto/gen/policy.ts";
 import { PROXY_PEER } from "#proto/model/route.ts";
 import { joinFields } from "#specs/flags/csv.ts";
+import { isMetadataService } from "./metadata.ts";
+import type { ServerPort } from "./server-port.ts";
 import type { Connection, Direction, Party } from "./verdict.ts";
 
 /** The names of each direction: its key in stack files, the key of its peers, and its flag without dashes. */
@@ -45,8 +47,9 @@ export const ruleYaml = (direction: Direction, { peer, ports }: PolicyRule, stac
   return `{ ${DIRECTION_NAMES[direction].peer}: ${yamlText(shortName(peer, stack))}${list} }`;
 };
 
-const peerFor = (party: Party, direction: Direction): string => {
+const peerFor = (party: Party, direction: Direction, port: ServerPort): string => {
   if (party.kind === "workload") return party.workload.name;
+  if (direction === "allowTo" && isMetadataService(party.address ?? "", port)) return party.address!;
   if (party.kind === "node") return party.isProxy ? PROXY_PEER : "nodes";
   const name = direction === "allowTo" ? party.dnsNames?.find((known) => known.includes(".")) : undefined;
   return name ?? party.address ?? "outside";
@@ -54,7 +57,7 @@ const peerFor = (party: Party, direction: Direction): string => {
 
 /** The narrowest rule with which the client (`allowTo`) or the server (`allowFrom`) consents to a connection. */
 export const ruleFor = (direction: Direction, { from, to, protocol, port }: Connection): PolicyRule => {
-  const peer = peerFor(direction === "allowTo" ? to : from, direction);
+  const peer = peerFor(direction === "allowTo" ? to : from, direction, { protocol, port });
   if (protocol === "icmp") return { peer, ports: [{ protocol, first: 0, last: 0 }] };
   return { peer, ports: PORT_PROTOCOLS.includes(protocol) && port > 0 ? [{ protocol, first: port, last: port }] : [] };
 };

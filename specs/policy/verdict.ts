@@ -4,6 +4,7 @@ import { isPrivate } from "#net/model/private-addresses.ts";
 import { PolicyMode, type PolicyRule, type Workload } from "#proto/gen/policy.ts";
 import { COMPOSE_SERVICE_LABEL } from "#proto/model/object-names.ts";
 import { databaseAt } from "./database-ports.ts";
+import { isMetadataService, namedAddresses } from "./metadata.ts";
 import { matchesDnsName, type Peer, peerOf } from "./peer.ts";
 import { hasPort, type ServerPort } from "./server-port.ts";
 import { enforcesAllowFrom } from "./workload.ts";
@@ -32,7 +33,7 @@ export type Connection = ServerPort & {
 };
 
 /** What is closed even without a policy, until a rule names the other end. */
-export type Closure = "database";
+export type Closure = "database" | "metadata";
 
 /** What one policy says about a connection. Without a rule it does not consent. */
 export type Consent = {
@@ -100,6 +101,15 @@ const closedDatabase = (connection: Connection): Consent[] | undefined => {
   return [{ workload, direction: "allowFrom", closure: "database" }];
 };
 
+const closedMetadata = (connection: Connection): Consent[] | undefined => {
+  const { from, to } = connection;
+  if (from.kind !== "workload" || to.kind === "workload" || !isMetadataService(to.address ?? "", connection))
+    return undefined;
+  const { workload } = from;
+  if (namedAddresses(workload.policy, [to.address!]).length > 0) return undefined;
+  return [{ workload, direction: "allowTo", closure: "metadata" }];
+};
+
 /** Whether a refusal only reports the connection. */
 export const isAudit = ({ workload, closure }: Consent): boolean =>
   closure === undefined && workload.policy?.mode === PolicyMode.POLICY_AUDIT;
@@ -107,7 +117,7 @@ export const isAudit = ({ workload, closure }: Consent): boolean =>
 export const verdictOf = (connection: Connection): Verdict => {
   const { from, to } = connection;
   const consents = [
-    ...consentOf(from, "allowTo", to, connection),
+    ...(closedMetadata(connection) ?? consentOf(from, "allowTo", to, connection)),
     ...(closedDatabase(connection) ?? consentOf(to, "allowFrom", from, connection)),
   ];
   const refusals = consents.filter(({ rule }) => rule === undefined);

@@ -1,0 +1,42 @@
+// A cloud's metadata service has the credentials of the node. It is closed to containers unless `allow_to` names its address.
+import { blockOf, formatBlock } from "#net/ipam/prefix.ts";
+import { canonicalAddress, hostPrefix, isAddress } from "#net/model/cidr.ts";
+import type { Policy, PolicyRule } from "#proto/gen/policy.ts";
+import { peerOf } from "./peer.ts";
+import type { ServerPort } from "./server-port.ts";
+
+/** In canonical form. */
+export const METADATA_ADDRESSES: readonly string[] = [
+  // AWS, Azure, Google, Oracle, Hetzner, DigitalOcean, OpenStack and most others
+  "169.254.169.254",
+  // AWS, Google, Oracle, Akamai and OpenStack
+  "fd00:ec2::254",
+  "fd20:ce::254",
+  "fd00:c1::a9fe:a9fe",
+  "fd00:a9fe:a9fe::1",
+  "fe80::a9fe:a9fe",
+  // Azure's WireServer
+  "168.63.129.16",
+  // Alibaba
+  "100.100.100.200",
+  "fd00:100::100:200",
+  // Tencent
+  "169.254.0.23",
+  // Scaleway
+  "169.254.42.42",
+  "fd00:42::42",
+];
+
+/** These services speak HTTP. Clouds also serve DNS, NTP and DHCP at their addresses, which must keep working. */
+export const isMetadataService = (address: string, { protocol, port }: ServerPort): boolean =>
+  protocol === "tcp" && port !== 53 && isAddress(address) && METADATA_ADDRESSES.includes(canonicalAddress(address));
+
+/** Neither a wider prefix nor a DNS name counts. */
+export const namesAddress = (rule: Pick<PolicyRule, "peer">, address: string): boolean => {
+  const peer = peerOf(rule.peer);
+  return peer.kind === "prefix" && formatBlock(blockOf(peer.prefix)) === hostPrefix(canonicalAddress(address));
+};
+
+/** Those of the addresses that `allow_to` names, in any mode and for any port. */
+export const namedAddresses = (policy: Policy | undefined, addresses: readonly string[]): string[] =>
+  addresses.filter((address) => policy?.allowTo?.rules.some((rule) => namesAddress(rule, address)));
