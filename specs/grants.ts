@@ -18,6 +18,7 @@ export const SETTING_GRANTS = {
   "volume-options": "volumes with driver options",
   "log-drivers": "the log drivers syslog, gelf and journald",
   "network-options": "macvlan and ipvlan networks, all driver options, and fixed subnets and addresses",
+  metadata: "a cloud's metadata service, which has the node's credentials",
 } as const;
 export type SettingGrant = keyof typeof SETTING_GRANTS;
 

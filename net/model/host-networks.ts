@@ -23,8 +23,15 @@ export type HostNetworks = {
   /** Absent: none. */
   readonly shortcuts?: readonly ShortcutGroup[];
   readonly restricted?: RestrictedPorts | undefined;
+  readonly metadata?: MetadataServices | undefined;
   /** The addresses that the host has now, as prefixes. They only decide which flows are stale. Absent: unknown. */
   readonly hostAddresses?: readonly string[] | undefined;
+};
+
+/** The addresses of clouds that are closed to containers. `openTo`: the exceptions, by task id. */
+export type MetadataServices = {
+  readonly addresses: readonly string[];
+  readonly openTo: Readonly<Record<string, readonly string[]>>;
 };
 
 /** The published ports of servers with `allow_from`, on all nodes. */

@@ -386,6 +386,7 @@ export const withoutInvalid = (
       ...(encrypted && { encrypted }),
       ...(shortcuts && { shortcuts }),
       ...(restricted && { restricted }),
+      ...(desired.metadata && { metadata: desired.metadata }),
     },
     invalid,
   };

@@ -21,6 +21,7 @@ import { privateClientChains } from "#net/plan/nat/database-ports.ts";
 import { encryptedPortChains } from "#net/plan/nat/encrypted-ports.ts";
 import type { GatewayLink } from "#net/plan/nat/gateway-link.ts";
 import { hostRuleset } from "#net/plan/nat/masquerade.ts";
+import { lanMetadataChains, metadataChains } from "#net/plan/nat/metadata.ts";
 import { withArrivals } from "#net/plan/nat/publish.ts";
 import { wantRestrictedPorts } from "#net/plan/nat/restricted-ports.ts";
 import type { Chain } from "#net/plan/nat/ruleset.ts";
@@ -85,6 +86,7 @@ export const targetOf = (desired: HostNetworks, observed: HostState, limits: Lim
       attachments: attachments.get(network.id) ?? [],
       remotes: remotes.get(network.id) ?? [],
       restricted: desired.restricted,
+      metadata: desired.metadata,
     };
     const gatewayLink = DRIVERS[network.driver](on, target);
     if (gatewayLink === undefined) continue;
@@ -101,12 +103,15 @@ export const targetOf = (desired: HostNetworks, observed: HostState, limits: Lim
   const forwarding = desired.node.tunnel ? [...links, TUNNEL_LINK] : links;
   const guard = forwardingGuard(settleForwarding(host, observed), forwarding, observed.namespaces.get("")!);
   const restricted = wantRestrictedPorts(host, desired, withGateway, gatewayLinks, observed.namespaces.get("")!);
+  const bridgeLinks = gatewayLinks.filter(({ isTransit }) => !isTransit).map(({ link }) => link);
+  const onBridges = withGateway.flatMap((on) => (on.transit === undefined ? on.attachments : []));
   host.ruleset = hostRuleset(
     [
       ...encryptedPortChains(desired),
       ...tunnelChains(desired.node, links),
       ...routing,
       ...restricted,
+      ...metadataChains(desired.metadata, bridgeLinks, onBridges),
       ...privateClientChains(desired, links),
       ...(links.length > 0 ? tunnelMtuChains(desired, observed) : []),
     ],
@@ -135,7 +140,11 @@ const planContainers = (desired: HostNetworks, observed: HostState, target: Targ
   for (const [shortcuts = [], containers] of Map.groupBy(inNamespaces, ({ taskId }) => shortcutsOf.get(taskId))) {
     const rulesetFor = rulesetsByNetworks(containers, shortcuts, observed);
     for (const container of containers) {
-      const ownRuleset: typeof rulesetFor = (on, guard) => forContainer(rulesetFor(on, guard), container.attachments);
+      const ownRuleset: typeof rulesetFor = (on, guard) =>
+        forContainer(
+          rulesetFor(on, [...guard, ...lanMetadataChains(desired.metadata, container.taskId, on)]),
+          container.attachments,
+        );
       planContainer(container, networks, ownRuleset, target);
       wantShortcutRouting(targetNamespace(target, container.netns), shortcuts);
     }

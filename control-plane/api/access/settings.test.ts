@@ -42,6 +42,11 @@ const REFUSED = [
   ..."SYS_MODULE SYS_RAWIO ALL SYS_ADMIN DAC_READ_SEARCH BPF PERFMON SYS_PTRACE SYS_TIME SYSLOG NET_ADMIN"
     .split(" ")
     .map((name) => ["task.container.capAdd", container({ capAdd: [`cap_${name.toLowerCase()}`] }), `cap ${name}`]),
+  [
+    "task.policy.allowTo.rules.peer",
+    task({ policy: { allowTo: { rules: [{ peer: "169.254.169.254" }] } } }),
+    "setting metadata",
+  ],
   ["task.container.mounts", mount({ source: "billing_data" }), "volume billing_data"],
   ["task.container.mounts", mount({ source: "uploads" }), "volume uploads"],
   ["task.container.mounts.labels", mount({ labels: { [STACK_LABEL]: "billing" } })],

@@ -100,6 +100,7 @@ const TASK: Rows = {
     "policy",
     free("mode"),
     within("allowFrom.rules allowTo.rules", free("peer"), within("ports", free("protocol first last"))),
+    { "allowTo.rules.peer": is.destination },
   ),
 };
 

@@ -118,7 +118,10 @@ const judgeDenied = (path: Path, results: readonly ProbeResult[], atServers: rea
   if (denied === undefined)
     return failed(audited ? rulingText(path.cluster, audited).reason : `no policy denies it: ${seen}`);
   const { reason } = rulingText(path.cluster, denied);
-  const isEnforced = other === undefined || (open === undefined && atServers.some((result) => result.denied));
+  // Nodes don't record what they deny without a policy.
+  const isClosed = denied.verdict.consents.some(({ closure }) => closure !== undefined);
+  const isEnforced =
+    other === undefined || (open === undefined && (isClosed || atServers.some((result) => result.denied)));
   return isEnforced ? { ok: true, found: reason } : failed(`${reason}, but no node was seen to enforce that: ${seen}`);
 };
 

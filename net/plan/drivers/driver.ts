@@ -2,6 +2,7 @@ import type {
   Attachment,
   HostNetwork,
   LocalContainer,
+  MetadataServices,
   NodeDataPath,
   RemoteEndpoint,
   RestrictedPorts,
@@ -33,6 +34,7 @@ export type NetworkOnHost = {
   readonly attachments: readonly LocalAttachment[];
   readonly remotes: readonly RemoteEndpoint[];
   readonly restricted: RestrictedPorts | undefined;
+  readonly metadata: MetadataServices | undefined;
 };
 
 /**

@@ -27,6 +27,7 @@ import { wantVeth } from "#net/plan/drivers/veth.ts";
 import { wantForwarding } from "#net/plan/forwarding.ts";
 import type { GatewayLink, GatewayPrefix } from "#net/plan/nat/gateway-link.ts";
 import { overlayRuleset } from "#net/plan/nat/masquerade.ts";
+import { metadataChains } from "#net/plan/nat/metadata.ts";
 import { restrictedOverlayChains } from "#net/plan/nat/restricted-ports.ts";
 import { placePorts } from "#net/plan/overlay/bridges.ts";
 import { meshChains, neighbourRules, wantMesh, wayBackChains } from "#net/plan/overlay/mesh.ts";
@@ -90,7 +91,11 @@ export const planOverlay: PlanNetwork = (on, target) => {
   const { mesh } = network;
   if (mesh !== undefined) wantMesh(ns, network, mesh, on.remotes);
   ns.ruleset = overlayRuleset(
-    [...(mesh === undefined ? [] : meshChains(network, mesh)), ...restrictedOverlayChains(on)],
+    [
+      ...(mesh === undefined ? [] : meshChains(network, mesh)),
+      ...restrictedOverlayChains(on),
+      ...metadataChains(on.metadata, network.internal ? [] : [OVERLAY_BRIDGE], on.attachments),
+    ],
     !network.internal,
     ns,
     overlayMtu(packetBytes, node.vtep, asked, false),

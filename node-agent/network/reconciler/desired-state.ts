@@ -6,6 +6,7 @@ import { describeInvalid, type InvalidItem, withoutInvalid } from "#net/model/va
 import type { View } from "#node-agent/cluster/session/view.ts";
 import { desiredNetworks } from "#node-agent/network/desired/desired-networks.ts";
 import type { NetworkingInputs } from "#node-agent/network/desired/inputs.ts";
+import { metadataServices } from "#node-agent/network/desired/metadata.ts";
 import { proxyTaskOf, withProxyPorts } from "#node-agent/network/desired/proxy-attachment.ts";
 import { restrictedPorts } from "#node-agent/network/desired/restricted-ports.ts";
 import { desiredShortcuts } from "#node-agent/network/desired/shortcuts.ts";
@@ -101,6 +102,7 @@ export const createDesiredState = ({
         networks: idleBridge.addTo(networks.networks, view.networks),
         published: withProxyPorts(networks.published, view, self.nodeId, inputs.proxy),
         restricted,
+        metadata: metadataServices(present),
         shortcuts: desiredShortcuts(present, self.nodeId),
         encrypted: encryption.keysFor(encryptionPeers(view, self)),
       };
