@@ -65,9 +65,20 @@ const TASKS = [
   [6, 7],
 ] as const;
 
+const GROUPS = {
+  proxies: onIngress(5),
+  groups: { blog: [2, 3, 7].flatMap(onIngress), shop: [4, 6].flatMap(onIngress) },
+};
+
 const desired = (side: Side): HostNetworks => ({
   node: { vtep: NODES[side][0], dataPathPort: 4789, managers: [] },
-  networks: [{ ...ingress, mesh: { self: member(side), others: [member(1 - side)] } }, app, bridge, routed, lan],
+  networks: [
+    { ...ingress, mesh: { self: member(side), others: [member(1 - side)] }, ...GROUPS },
+    app,
+    bridge,
+    routed,
+    lan,
+  ],
   containers: [
     ...TASKS[side].map((n) => container(`i${n}`, attach(ingress, n))),
     ...[2, 3].flatMap((n) => [container(`a${n}`, attach(app, n)), container(`b${n}`, attach(bridge, n))]),
@@ -223,6 +234,44 @@ describe("without a policy", () => {
     it("is closed again when the exception ends", async () => {
       apply(0, { metadata: { addresses: STAND_IN, openTo: {} } });
       for (const task of ["a3", "b3", "l3"]) await expectAll("ECONNREFUSED", pathOf(task), STAND_IN, 80);
+      apply(0);
+    });
+  });
+
+  describe("a task on the ingress network", () => {
+    it("reaches its stack, the proxy and published ports, and the proxy reaches all", async () => {
+      await expectAll("open", pathOf("i2"), [3, 5, 7].flatMap(onIngress));
+      await expectAll("open", pathOf("i2"), NODES.flat(), 8000);
+      await expectAll("open", pathOf("i5"), [2, 4, 6, 7].flatMap(onIngress));
+    });
+
+    it("reaches no other stack", () => expectAll("silent", pathOf("i2"), [4, 6].flatMap(onIngress)));
+
+    it("gets no datagram from another stack, neither by the gateway nor by broadcast", async () => {
+      using server = closing(createSocket("udp4").bind({ fd: udpSocketIn(pathOf("i4"), "0.0.0.0", 7000) }));
+      const first = once(server, "message");
+      const send = async (task: string, address: string): Promise<void> => {
+        using client = closing(createSocket("udp4").bind({ fd: udpSocketIn(pathOf(task), "0.0.0.0", 0) }));
+        client.setBroadcast(true);
+        await new Promise((resolve) => client.send(`${task} to ${address}`, 7000, address, resolve));
+      };
+      for (const address of ["10.1.0.4", "10.1.0.255", "255.255.255.255", "224.0.0.1"]) await send("i2", address);
+      hosts[0]!.inside("c-i3", "ip", "route", "add", "10.1.0.4", "via", "10.1.0.1");
+      await send("i3", "10.1.0.4");
+      await expectAll("silent", pathOf("i3"), ["10.1.0.4"]);
+      await send("i5", "10.1.0.4");
+      expect(String((await first)[0])).to.equal("i5 to 10.1.0.4");
+    });
+
+    it("joins a group without a new rule", async () => {
+      const handles = (): string[] =>
+        hosts[0]!.inside("o-4097", "nft", "-a", "list", "ruleset").match(/# handle \d+/g)!;
+      const before = handles();
+      const [mesh, ...others] = desired(0).networks;
+      apply(0, { networks: [{ ...mesh!, groups: { blog: [2, 4].flatMap(onIngress) } }, ...others] });
+      await expectAll("open", pathOf("i2"), onIngress(4));
+      await expectAll("silent", pathOf("i2"), onIngress(3));
+      expect(handles()).to.deep.equal(before);
       apply(0);
     });
   });

@@ -72,11 +72,7 @@ export interface Workload {
   /** the names of those networks */
   denyingNetworks: string[];
   /** in node views: servers recognise it at published ports by its workload address */
-  hasAddress?:
-    | boolean
-    | undefined;
-  /** in node views: on the ingress network, it may connect only to tasks of its stack */
-  isConfined?: boolean | undefined;
+  hasAddress?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -480,9 +476,6 @@ export const Workload: MessageFns<Workload> = {
     if (message.hasAddress !== undefined) {
       writer.uint32(64).bool(message.hasAddress);
     }
-    if (message.isConfined !== undefined) {
-      writer.uint32(72).bool(message.isConfined);
-    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -574,14 +567,6 @@ export const Workload: MessageFns<Workload> = {
             message.hasAddress = reader.bool();
             continue;
           }
-          case 9: {
-            if (tag !== 72) {
-              break;
-            }
-
-            message.isConfined = reader.bool();
-            continue;
-          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -629,7 +614,6 @@ export const Workload: MessageFns<Workload> = {
       : undefined;
     message.denyingNetworks = object.denyingNetworks?.map((e) => e) || [];
     message.hasAddress = object.hasAddress ?? undefined;
-    message.isConfined = object.isConfined ?? undefined;
     return message;
   },
 };

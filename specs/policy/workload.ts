@@ -9,6 +9,9 @@ export type NetworkOf = (target: string) => Pick<Network, "spec"> | undefined;
 export const workloadIdOf = ({ id, serviceId, runsAs }: Pick<Task, "id" | "serviceId" | "runsAs">): string =>
   serviceId || runsAs || id;
 
+/** On the ingress network, a task reaches only the tasks of its stack. Without a stack, it reaches those of its service. */
+export const ingressGroupOf = (task: Task): string => stackOfContainer(task) || workloadIdOf(task);
+
 export const deniesByDefault = (network: Pick<Network, "spec"> | undefined): boolean =>
   network?.spec?.policyDefault === "deny";
 

@@ -1,8 +1,7 @@
-// Knows which networks are guarded, and which workloads the nodes need for that. While a cluster has no policy and no deployer, it only
-// watches for the first one.
+// Knows which networks are guarded, and which workloads the nodes need for that. While a cluster has no policy and publishes no port of
+// a database, it only watches for the first one.
 
 import { sameData } from "#base/same-data.ts";
-import { deployerStacks, isConfined, isPublishedByDeployer } from "#control-plane/operations/policy/confinement.ts";
 import { meshPorts } from "#control-plane/state/keys.ts";
 import type { ReadTx, StateEvent } from "#control-plane/state/types.ts";
 import type { Workload } from "#proto/gen/policy.ts";
@@ -32,8 +31,6 @@ type Entry = {
   /** Ids, also that of the ingress network. */
   readonly networks: readonly string[];
   readonly publishes: boolean;
-  /** The id of the ingress network, if the workload is confined there. */
-  readonly confinedOn?: string;
 };
 
 export type PolicyChanges = {
@@ -49,14 +46,11 @@ const isRestrictedContainer = (task: Task): boolean =>
   isStandalone(task) && (restricts(task.spec?.policy) || task.ports.some(isDatabasePort)) && isAttached(task);
 
 const isRestrictedService = (service: Service): boolean =>
-  restricts(service.spec?.task?.policy) ||
-  isPublishedByDeployer(service) ||
-  (service.spec?.ports ?? []).some(isDatabasePort);
+  restricts(service.spec?.task?.policy) || (service.spec?.ports ?? []).some(isDatabasePort);
 
 const isSource = ({ table, action, object }: StateEvent): boolean => {
   if (action === "remove") return false;
   if (table === "service") return isRestrictedService(object);
-  if (table === "user") return object.spec?.role === "deployer";
   if (table === "network") return deniesByDefault(object);
   return table === "task" && isRestrictedContainer(object);
 };
@@ -68,7 +62,7 @@ const labelsNamedBy = ({ policy }: Workload): string[] =>
 
 export class PolicyIndex {
   readonly #state: ReadTx;
-  /** The ids of services and containers with a policy, of networks that deny by default, and of deployers and what they have published. */
+  /** The ids of services and containers with a policy or the published port of a database, and of networks that deny by default. */
   readonly #sources = new Set<string>();
   readonly #useOfTask = new Map<string, Use>();
   readonly #usesOfWorkload = new Map<string, Uses>();
@@ -78,19 +72,16 @@ export class PolicyIndex {
   readonly #namedLabels = new References();
   /** The number of workloads with `allow_from` and published ports. */
   #restrictedServers = 0;
-  #deployerStacks: readonly string[];
 
   constructor(state: ReadTx) {
     this.#state = state;
-    this.#deployerStacks = deployerStacks(state);
-    for (const { id, spec } of state.all("user")) if (spec?.role === "deployer") this.#sources.add(id);
     for (const service of state.all("service")) if (isRestrictedService(service)) this.#sources.add(service.id);
     for (const network of state.all("network")) if (deniesByDefault(network)) this.#sources.add(network.id);
     for (const task of state.tasksOfService("")) if (isRestrictedContainer(task)) this.#sources.add(task.id);
     if (this.isActive) this.#activate();
   }
 
-  /** Whether the cluster has a policy, or may confine tasks. */
+  /** Whether the cluster has a policy, or publishes the port of a database. */
   get isActive(): boolean {
     return this.#sources.size > 0;
   }
@@ -135,15 +126,13 @@ export class PolicyIndex {
 
   #follow(events: readonly StateEvent[]): PolicyChanges {
     const wasActive = this.isActive;
-    const formerStacks = this.#deployerStacks;
-    if (events.some(({ table }) => table === "user")) this.#deployerStacks = deployerStacks(this.#state);
     for (const event of events) {
       if (isSource(event)) this.#sources.add(event.object.id);
       else if (wasActive) this.#sources.delete(event.object.id);
     }
     if (!this.isActive) return wasActive ? this.#deactivate() : NO_CHANGES;
     if (!wasActive) return this.#activate();
-    const touched = new Set<string>(sameData(formerStacks, this.#deployerStacks) ? [] : this.#entries.keys());
+    const touched = new Set<string>();
     for (const { table, object } of events) {
       if (table === "service") touched.add(object.id);
       else if (table === "network") for (const id of this.#workloadsOn(object.id)) touched.add(id);
@@ -201,18 +190,14 @@ export class PolicyIndex {
     }
     const wanted = (service.spec?.task?.networks ?? []).map(({ target }) => target);
     const workload = workloadOfService(service, networkOf, attached);
-    const entry = {
+    return {
       workload,
       networks: [...new Set([...wanted, ...attached])],
       publishes: hasPorts || meshPorts(service).length > 0,
     };
-    const ingress = attached.find((network) => networkOf(network)?.spec?.ingress);
-    if (ingress === undefined || !isConfined(this.#deployerStacks, service)) return entry;
-    return { ...entry, workload: { ...workload, isConfined: true }, confinedOn: ingress };
   }
 
   #count(entry: Entry | undefined, change: "add" | "remove"): void {
-    if (entry?.confinedOn !== undefined) this.#guarded[change](entry.confinedOn);
     if (entry?.workload.policy === undefined) return;
     if (entry.publishes && entry.workload.policy.allowFrom) this.#restrictedServers += change === "add" ? 1 : -1;
     for (const id of entry.networks) this.#guarded[change](id);

@@ -8,10 +8,9 @@ import type { Workload } from "#proto/gen/policy.ts";
 import { flowProtocol } from "#proto/model/flow-sums.ts";
 import { PROXY_PEER } from "#proto/model/route.ts";
 import { withWorkloadAddresses } from "#specs/policy/addresses.ts";
-import { type DenialText, denialText } from "#specs/policy/denial.ts";
+import { denialText } from "#specs/policy/denial.ts";
 import { type Party, PROXY_PARTY, verdictOf } from "#specs/policy/verdict.ts";
 import { workloadIdOf, workloadOfContainer, workloadOfService } from "#specs/policy/workload.ts";
-import { deployerStacks, isConfined } from "./confinement.ts";
 
 /** Programs choose the names that they look up, and users paste the remedy into a shell. */
 const PLAIN_NAME = /^\w[\w.-]{0,252}$/;
@@ -37,16 +36,6 @@ const partyOf = (state: ReadTx, end: FlowEnd | undefined, address: string): Part
   return workload && { kind: "workload", workload, ...at };
 };
 
-const confinementText = (state: ReadTx, from: Party, to: Party): DenialText | undefined => {
-  if (from.kind !== "workload" || to.kind !== "workload" || from.workload.stack === to.workload.stack) return undefined;
-  const service = state.get("service", from.workload.id);
-  if (service === undefined || !isConfined(deployerStacks(state), service)) return undefined;
-  return {
-    reason: `${from.workload.name} to ${to.workload.name} is denied on the ingress network, where a deployer's tasks reach only their own stack`,
-    remedy: `Use a route or published port of ${to.workload.name}, or a common network`,
-  };
-};
-
 /** Whose policy does not allow a flow, and the line to add. */
 export const explainDenial = (state: ReadTx, flow: Flow): FlowPolicy => {
   const valid = (address = ""): string => (isAddress(address) ? address : "");
@@ -54,9 +43,6 @@ export const explainDenial = (state: ReadTx, flow: Flow): FlowPolicy => {
   const outdated = { client, server, reason: "the present policies allow it", remedy: "" };
   const [from, to] = [partyOf(state, flow.from, client), partyOf(state, flow.to, server)];
   if (from === undefined || to === undefined) return outdated;
-  const isOnIngress = server !== "" && flow.networkId === state.ingressNetwork()?.id;
-  const confinement = isOnIngress && confinementText(state, from, to);
-  if (confinement) return { client, server, ...confinement };
   const isLookup = flow.to?.kind === "name";
   const connection = {
     from,

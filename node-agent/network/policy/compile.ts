@@ -36,11 +36,11 @@ export type Compiled = {
 const reuse = <T>(before: T | undefined, now: T): T => (sameData(before, now) ? before! : now);
 
 const fixedOf = (
-  { subnets, gateways, proxies = [], hasGroups = false, nodes, subjects }: NetworkInput,
+  { subnets, gateways, proxies = [], nodes, subjects }: NetworkInput,
   last: Fixed | undefined,
 ): Fixed => {
   const cidrs = [...new Set(subjects.values().flatMap(({ workload }) => prefixesOf(workload)))];
-  const from = { subnets, gateways, proxies, hasGroups, nodes, cidrs };
+  const from = { subnets, gateways, proxies, nodes, cidrs };
   if (last !== undefined && sameData(last.from, from)) return last;
   const cidrsAround = prefixFinder(cidrs);
   return { from, cidrsAround, classes: fixedClasses(from, cidrsAround) };

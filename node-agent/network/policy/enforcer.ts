@@ -8,7 +8,6 @@ import { netnsExists } from "#net/kernel/netns.ts";
 import { Rtnl } from "#net/kernel/rtnl.ts";
 import { emptyHostNetworks, type HostNetworks } from "#net/model/host-networks.ts";
 import { containerNs } from "#net/model/ifname.ts";
-import type { Difference } from "#net/plan/differences.ts";
 import { openPolicyKernel } from "#net/policy/kernel.ts";
 import type { GuardedLink, PolicyKernel } from "#net/policy/types.ts";
 import type { NetworkingInputs } from "#node-agent/network/desired/inputs.ts";
@@ -22,7 +21,6 @@ import {
   containerLinks,
   furtherSourcesOf,
   identityOfLink,
-  isConfinedOn,
   isEnding,
   linkKey,
   needsGuard,
@@ -105,17 +103,7 @@ export class Enforcer implements Host {
     const differences = [...this.#latest.guarded]
       .filter(([key]) => this.#failure !== undefined || damaged.has(key))
       .map(([, link]) => missingGuard(link, this.#failure));
-    return { ...report, differences: [...report.differences, ...differences, ...this.#unconfined(desired)] };
-  }
-
-  /** The tasks of deployers also run on a kernel that can't confine them. */
-  #unconfined(desired: HostNetworks): Difference[] {
-    const { obstacle, inputs } = this.#options;
-    if (!obstacle) return [];
-    const cause = new TswarmError("unsupported", `a deployer's task can reach other stacks, because ${obstacle}`);
-    return containerLinks(desired)
-      .filter(({ container, network }) => isConfinedOn(inputs.view, this.#workloads.get(container.taskId), network.id))
-      .map((link) => missingGuard(link, cause));
+    return { ...report, differences: [...report.differences, ...differences] };
   }
 
   teardown(): Promise<ApplyReport> {

@@ -1,5 +1,5 @@
 // Divides all addresses, as the containers of one network see them, into classes that no policy tells apart. Pure.
-import { type Family, familyOf, GROUP_PREFIXES, hostPrefix } from "#net/model/cidr.ts";
+import { type Family, familyOf, hostPrefix } from "#net/model/cidr.ts";
 import { WORKLOAD_RANGES } from "#net/model/workload-address.ts";
 import type { Identity } from "#net/policy/types.ts";
 import type { Workload } from "#proto/gen/policy.ts";
@@ -28,8 +28,6 @@ export type PeerClass = {
   readonly published?: readonly PublishedServer[];
   /** Only for nodes: their ports 80 and 443 lead to the proxy. */
   readonly hasProxy?: boolean;
-  /** Multicast and broadcast, which reach the tasks of all stacks. */
-  readonly isGroup?: boolean;
 };
 
 /** Pairs of a prefix and its class. */
@@ -42,8 +40,6 @@ export type Surroundings = {
   readonly gateways: readonly string[];
   /** The addresses of proxies, which only the ingress network has. */
   readonly proxies?: readonly string[];
-  /** Whether multicast and broadcast addresses need a class of their own. */
-  readonly hasGroups?: boolean;
   /** Also the workload addresses, from which nodes send for their containers. */
   readonly nodes: Classes;
   /** Those in the policies of this node's workloads on the network. */
@@ -53,7 +49,6 @@ export type Surroundings = {
 export const NODE: PeerClass = { identity: "node", party: { kind: "node" } };
 const PROXY: PeerClass = { identity: "proxy", party: PROXY_PARTY };
 const OUTSIDE: PeerClass = { identity: "outside", party: { kind: "outside" } };
-const GROUP: PeerClass = { ...OUTSIDE, identity: "group", isGroup: true };
 const UNKNOWN: PeerClass = { identity: "unknown" };
 
 const within = (peer: PeerClass, [prefix]: readonly string[]): PeerClass =>
@@ -61,7 +56,7 @@ const within = (peer: PeerClass, [prefix]: readonly string[]): PeerClass =>
 
 /** The classes of everything but tasks. */
 export const fixedClasses = (
-  { subnets, gateways, proxies = [], hasGroups, nodes, cidrs }: Surroundings,
+  { subnets, gateways, proxies = [], nodes, cidrs }: Surroundings,
   cidrsAround: PrefixFinder,
 ): Classes => {
   const subnetsAround = prefixFinder(subnets);
@@ -69,7 +64,6 @@ export const fixedClasses = (
   const owners = new Map<string, PeerClass>([
     ["0.0.0.0/0", OUTSIDE],
     ["::/0", OUTSIDE],
-    ...(hasGroups ? GROUP_PREFIXES : []).map((prefix) => [prefix, GROUP] as const),
     ...nodes.filter(([prefix]) => subnetsAround(prefix).length === 0),
     ...subnets.map((subnet) => [subnet, UNKNOWN] as const),
     ...gateways.map((gateway) => [gateway, ofNodes.get(gateway) ?? NODE] as const),

@@ -12,7 +12,7 @@ import { endpointKey, fullKey } from "#proto/node-view/keys.ts";
 import { workloadsByAddress } from "#specs/policy/addresses.ts";
 import type { NetworkInput } from "./compile.ts";
 import { type Classes, clientClasses, NODE, type PeerClass } from "./identities.ts";
-import { identityOfLink, isConfinedOn, type WorkloadLink } from "./links.ts";
+import { identityOfLink, type WorkloadLink } from "./links.ts";
 import { ownersOn, prefixesOf } from "./owners.ts";
 import type { Subject } from "./rules.ts";
 
@@ -69,10 +69,9 @@ const proxiesOn = ({ nodes, endpoints }: View, { id, mesh }: HostNetwork): strin
   return [...proxies.filter((proxy) => proxy !== undefined).flatMap(prefixesOf)];
 };
 
-const subjectOf = (view: View, replicas: readonly WorkloadLink[]): Subject => ({
+const subjectOf = (replicas: readonly WorkloadLink[]): Subject => ({
   workload: replicas[0]!.workload,
   addresses: replicas.flatMap(({ addresses }) => addresses.map(hostPrefix)),
-  ...(isConfinedOn(view, replicas[0]!.workload, replicas[0]!.network.id) && { isConfined: true }),
 });
 
 /** By network id. */
@@ -83,16 +82,12 @@ export const networkInputs = (view: View, self: OwnNode, links: readonly Workloa
   const ofNodes = nodeClasses(view, self, hasAllowTo);
   const withClients = [...ofNodes, ...clientClasses(workloadsByAddress(view.workloads))];
   for (const [network, local] of Map.groupBy(links, (link) => link.network)) {
-    const subjects = new Map(
-      [...Map.groupBy(local, identityOfLink)].map(([own, list]) => [own, subjectOf(view, list)]),
-    );
+    const subjects = new Map([...Map.groupBy(local, identityOfLink)].map(([own, list]) => [own, subjectOf(list)]));
     const owners = ownersOn(view, network, self.nodeId, [...subjects.values()]);
     const nodes = network.mesh !== undefined || DRIVERS[network.driver].takesHostPorts ? withClients : ofNodes;
-    const hasGroups = subjects.values().some(({ isConfined }) => isConfined);
     inputs.set(network.id, {
       ...subnetsOf(network),
       proxies: proxiesOn(view, network),
-      hasGroups,
       nodes,
       subjects,
       owners,

@@ -54,14 +54,8 @@ export const isEnding = ({ tasks }: View, taskId: string): boolean => {
 const guardsAll = ({ guarded, networks }: View, networkId: string): boolean =>
   guarded.has(networkId) && !networks.get(networkId)?.spec?.ingress;
 
-export const isConfinedOn = (
-  { networks }: Pick<View, "networks">,
-  workload: Workload | undefined,
-  networkId: string,
-): boolean => workload?.isConfined === true && networks.get(networkId)?.spec?.ingress === true;
-
 export const needsGuard = (view: View, workload: Workload, networkId: string): boolean =>
-  workload.policy !== undefined || guardsAll(view, networkId) || isConfinedOn(view, workload, networkId);
+  workload.policy !== undefined || guardsAll(view, networkId);
 
 /**
  * A removed workload leaves the view before its processes have ended. They keep the `last` policy, or get one that allows nothing.

@@ -14,8 +14,6 @@ import { hasPort, type PortSet, piecesOf, portSet } from "./port-ranges.ts";
 export type Subject = {
   readonly workload: Workload;
   readonly addresses: readonly string[];
-  /** On this network, they may connect to no task of another stack. */
-  readonly isConfined?: boolean;
 };
 
 type Outcome = Pick<Rule, "action" | "isGrantable">;
@@ -70,17 +68,8 @@ const defaultRule = (own: Workload, direction: Direction): Rule => ({
   action: actionOf(ownObjections(own, direction), "refuse"),
 });
 
-/** An unknown address may be that of any stack. */
-const confinementOf = ({ workload, isConfined }: Subject, { party, isGroup }: PeerClass): Action | undefined => {
-  if (!isConfined) return undefined;
-  if (party === undefined || isGroup) return "hold";
-  return party.kind === "workload" && party.workload.stack !== workload.stack ? "refuse" : undefined;
-};
-
 const rulesInDirection = (subject: Subject, direction: Direction, peer: PeerClass): Rule[] => {
   if (peer.isClientOnly && direction === "out") return [];
-  const confinement = direction === "out" && confinementOf(subject, peer);
-  if (confinement) return [{ direction, peer: peer.identity, action: confinement }];
   const own = subject.workload;
   const objections = [
     ...ownObjections(own, direction, peer.party, peer.prefix),

@@ -1,4 +1,4 @@
-// Tasks of deployers and of root on the ingress network, and flows that are quiet for minutes.
+// Two stacks on the ingress network, and flows that are quiet for minutes.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { createSocket } from "node:dgram";
@@ -72,31 +72,27 @@ describe("the shared ingress network", function () {
   });
   after(() => cluster?.down());
 
-  it("closes other stacks to a stack as soon as a deployer has it", async () => {
+  it("closes other stacks to a stack", async () => {
     const targets = ["shop_near", "shop_far"].flatMap((name) =>
       [8000, 9000].map((port) => `${addressOf(name)}:${port}`),
     );
     const reached = () => targets.filter((target) => reaches("preview-1_web", target));
-    await eventually("all answer", 20_000, () => reached().length === 4);
-    at("user create ci --role deployer --stack preview-*");
-    await eventually("none answers", 20_000, () => reached().length === 0);
+    await eventually("its own stack reaches all", 20_000, () => targets.every((target) => reaches("shop_near", target)));
+    assert.deepEqual(reached(), []);
     at("service update --force preview-1_web");
     assert.deepEqual(reached(), []);
     assert.match(outputOf(`net why --timeout 30s preview-1_web ${targets[0]}`).stdout, /reach only their own stack/);
-    await eventually("an event explains it", 20_000, () =>
-      at("events --filter type=policy --no-trunc").includes("a deployer's tasks reach only their own stack"),
-    );
   });
 
-  it("keeps routes, published ports, the own stack and root's tasks open", () => {
+  it("keeps routes, published ports and the own stack open", () => {
     const nodes = cluster.layout.nodes.map(({ ipv4 }) => ipv4);
     for (const target of [...nodes, ...nodes.map((node) => `${node}:8080`), `${addressOf("preview-1_api")}:9000`])
       assert.ok(reaches("preview-1_web", target), target);
-    for (const target of [...nodes, `${addressOf("preview-1_web")}:9000`])
+    for (const target of nodes)
       assert.ok(reaches("shop_far", target, "preview.test"), target);
   });
 
-  it("passes no broadcast of a deployer's task, and no frame for another address of a neighbour", async () => {
+  it("passes no broadcast of a task, and no frame for another address of a neighbour", async () => {
     const received = next(udpIn(netnsOf("shop_near"), 7000));
     const [other, own] = [addressOf("shop_near", 0), addressOf("shop_near")];
     const send = (text, address) => `echo ${text} | socat -u - udp-datagram:${address}:7000,broadcast`;

@@ -1,18 +1,20 @@
 // Names the network policies that a path meets.
 
 import { causesIn } from "#diagnosis/paths/causes/cause.ts";
+import { commonNetwork } from "#diagnosis/paths/causes/cluster/networks.ts";
 import { withBackends } from "#diagnosis/paths/causes/connection.ts";
-import { subnetWith } from "#diagnosis/paths/model/cluster-view.ts";
+import { addressesOn } from "#diagnosis/paths/model/cluster-view.ts";
 import { type Evidence, seenAt } from "#diagnosis/paths/model/evidence.ts";
 import type { Path } from "#diagnosis/paths/model/path.ts";
 import { isDenied, type Ruling, rulingsOf, rulingText } from "#diagnosis/paths/model/policy.ts";
 import type { Problem } from "#diagnosis/paths/model/problem.ts";
 import { named } from "#diagnosis/paths/model/words.ts";
 import { POLICY_DENIED } from "#diagnosis/records/denied-flows.ts";
-import { contains, isAddress } from "#net/model/cidr.ts";
+import { contains } from "#net/model/cidr.ts";
 import { joinTexts } from "#specs/policy/denial.ts";
 import { peerOf } from "#specs/policy/peer.ts";
 import { DIRECTION_NAMES, ruleText } from "#specs/policy/rule-text.ts";
+import { ingressGroupOf } from "#specs/policy/workload.ts";
 
 const declareCause = causesIn("Policies and injected faults");
 
@@ -55,12 +57,22 @@ export const lookupDenied = ({ client, to: { host } }: Path): Problem => {
   return policyDenied.report({ subject: host, reason, remedy: `Add \`- { to: "${host}" }\` to it` });
 };
 
-/** The client's node has denied a connection to an address of the ingress network. */
-export const ingressDenied = ({ path: { cluster, client, to }, connect }: Evidence): Problem | undefined => {
-  if (!connect?.denied || !client.task?.stack || !isAddress(to.host)) return undefined;
-  if (!cluster.networks.some((network) => network.spec?.ingress && subnetWith(network, to.host))) return undefined;
-  const reason = `${client.name} may not connect to ${to.host} on the ingress network, where policies apply, and a deployer's tasks reach only their own stack`;
-  return policyDenied.report({ subject: to.host, reason, remedy: "Use a route or published port of the target" });
+/** The target is the address of another stack's task on the ingress network. */
+export const ingressDenied = (evidence: Evidence): Problem | undefined => {
+  const { cluster, client, to, tasks } = evidence.path;
+  const ingress = cluster.networks.find(({ spec }) => spec?.ingress);
+  if (ingress === undefined || !client.task?.attachments.some(({ networkId }) => networkId === ingress.id))
+    return undefined;
+  const server = tasks.find((task) => addressesOn(task, [ingress]).includes(to.host));
+  if (server === undefined || ingressGroupOf(server) === ingressGroupOf(client.task)) return undefined;
+  const reason = `${client.name} may not connect to ${to.host} on the ingress network, where tasks reach only their own stack`;
+  const apart = commonNetwork(evidence);
+  const other = typeof apart === "object" ? apart.remedy : "Connect to it by name";
+  return policyDenied.report({
+    subject: to.host,
+    reason,
+    remedy: `${other}. Or use a route or published port of ${server.serviceName || server.name}`,
+  });
 };
 
 const policyDiffers = declareCause({

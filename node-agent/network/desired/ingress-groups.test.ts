@@ -1,0 +1,22 @@
+import { expect } from "chai";
+import { Endpoint } from "#proto/gen/dispatcher.ts";
+import { Task } from "#proto/gen/types.ts";
+import { proxyIdOf } from "#proto/model/route.ts";
+import { ingressGroups } from "./ingress-groups.ts";
+
+const networkId = "ingress";
+const task = (n: number, stack: string): Task =>
+  Task.fromPartial({ id: `t${n}`, serviceId: `s${n}`, stack, attachments: [{ networkId, ipv4: `10.0.0.${n}/16` }] });
+const endpoint = (n: number, group?: string, taskId = `t${n}`): Endpoint =>
+  Endpoint.fromPartial({ networkId, taskId, ipv4: `10.0.0.${n}`, group });
+
+describe("ingressGroups", () => {
+  it("has the stacks of this node's tasks, and a group for each service without a stack", () => {
+    const endpoints = [endpoint(2, "shop"), endpoint(5, "shop"), endpoint(6, "blog"), endpoint(7, "s3"), endpoint(8)];
+    const proxy = endpoint(9, undefined, proxyIdOf("n1"));
+    expect(ingressGroups(networkId, [task(2, "shop"), task(3, ""), task(4, "")], [...endpoints, proxy])).to.deep.equal({
+      proxies: ["10.0.0.9"],
+      groups: { shop: ["10.0.0.2", "10.0.0.5"], s3: ["10.0.0.3", "10.0.0.7"], s4: ["10.0.0.4"] },
+    });
+  });
+});

@@ -1,0 +1,33 @@
+// Says which addresses of the ingress network may reach each other. Pure.
+import type { HostNetwork } from "#net/model/host-networks.ts";
+import type { Endpoint } from "#proto/gen/dispatcher.ts";
+import type { Task } from "#proto/gen/types.ts";
+import { isProxyId } from "#proto/model/route.ts";
+import { ingressGroupOf } from "#specs/policy/workload.ts";
+
+const addressesOf = ({ ipv4, ipv6 }: Pick<Endpoint, "ipv4" | "ipv6">): string[] =>
+  [ipv4, ipv6].filter(Boolean).map((address) => address.split("/", 1)[0]!);
+
+/** Has only the groups of `tasks`, which are those of this node. */
+export const ingressGroups = (
+  networkId: string,
+  tasks: readonly Task[],
+  endpoints: Iterable<Endpoint>,
+): Pick<HostNetwork, "proxies" | "groups"> => {
+  const groups = new Map<string, string[]>();
+  const local = new Set<string>();
+  for (const task of tasks) {
+    const attachment = task.attachments.find((each) => each.networkId === networkId);
+    if (attachment === undefined || isProxyId(task.id)) continue;
+    const own = addressesOf(attachment);
+    groups.getOrInsert(ingressGroupOf(task), []).push(...own);
+    for (const address of own) local.add(address);
+  }
+  const proxies: string[] = [];
+  for (const endpoint of endpoints) {
+    if (endpoint.networkId !== networkId) continue;
+    if (isProxyId(endpoint.taskId)) proxies.push(...addressesOf(endpoint));
+    else groups.get(endpoint.group ?? "")?.push(...addressesOf(endpoint).filter((address) => !local.has(address)));
+  }
+  return { proxies, groups: Object.fromEntries(groups) };
+};
