@@ -24,6 +24,7 @@ const CODECS: Readonly<Record<NodeField, Codec>> = {
 const encode = (element: string): NftElement => {
   const [name, key, value] = splitNodeElement(element);
   const type = nodeSetType(name)!;
+  if (type.hasPairs) return { key: Buffer.concat([CODECS[type.key].encode(key), CODECS[type.value!].encode(value!)]) };
   return { key: CODECS[type.key].encode(key), ...(type.value && { data: CODECS[type.value].encode(value!) }) };
 };
 
@@ -31,8 +32,12 @@ const encode = (element: string): NftElement => {
 export const nodeElementText = (name: string, element: NftElement): string | undefined => {
   const decode = (field: NodeField, bytes: Uint8Array | undefined): string =>
     bytes?.length === CODECS[field].length ? CODECS[field].decode(bytes) : "";
-  const { key, value } = nodeSetType(name)!;
-  const entry = [decode(key, element.key), ...(value ? [decode(value, element.data)] : [])];
+  const { key, value, hasPairs } = nodeSetType(name)!;
+  const { length } = CODECS[key];
+  const [first, second] = hasPairs
+    ? [element.key.subarray(0, length), element.key.subarray(length)]
+    : [element.key, element.data];
+  const entry = [decode(key, first), ...(value ? [decode(value, second)] : [])];
   return entry.includes("") ? undefined : nodeElement(name, entry);
 };
 

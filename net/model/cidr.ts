@@ -99,6 +99,3 @@ export const networkOf = (prefix: string): string => {
   const hostBits = BigInt(bits - length);
   return `${format((parseAddress(address) >> hostBits) << hostBits)}/${length}`;
 };
-
-/** The addresses of multicast groups, and the broadcast address. */
-export const GROUP_PREFIXES: readonly string[] = ["224.0.0.0/4", "255.255.255.255/32", "ff00::/8"];

@@ -155,6 +155,10 @@ export type HostNetwork = {
   readonly services: readonly VirtualService[];
   /** For the ingress network only, over which hosts forward connections to published ports. */
   readonly mesh?: Mesh;
+  /** With `mesh`: the addresses of the proxies, which reach all containers there. Absent: none. */
+  readonly proxies?: readonly string[];
+  /** With `mesh`: the addresses of containers that reach each other, by the name of their group. Absent: none. */
+  readonly groups?: Readonly<Record<string, readonly string[]>>;
 };
 
 /** The addresses of a host on the ingress network. Other hosts route packets for its containers there. */

@@ -281,7 +281,7 @@ export const withoutInvalid = (
 
   const networks = new Map<string, HostNetwork>();
   for (const network of desired.networks) {
-    const { mesh, subnets, name } = network;
+    const { mesh, subnets, name, proxies, groups } = network;
     const named = () => ({ kind: "network", object: name, network: name }) as const;
     if (!isValid(network, NETWORK, named) || !isValid(network, optionsOf(network.driver), named)) continue;
     const member = memberRules(subnets);
@@ -310,6 +310,11 @@ export const withoutInvalid = (
       ...network,
       services: services.map((service) => serviceOn(network, service)),
       ...(mesh && others && { mesh: { self: mesh.self, others } }),
+      // The endpoints with these addresses are reported.
+      ...(proxies && { proxies: proxies.filter(isUnicast) }),
+      ...(groups && {
+        groups: Object.fromEntries(Object.entries(groups).map(([id, all]) => [id, all.filter(isUnicast)])),
+      }),
     });
   }
 

@@ -456,7 +456,11 @@ export interface Endpoint {
     | number
     | undefined;
   /** of its node */
-  site?: string | undefined;
+  site?:
+    | string
+    | undefined;
+  /** of a task on the ingress network, where it reaches only the tasks of that group */
+  group?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -4038,6 +4042,9 @@ export const Endpoint: MessageFns<Endpoint> = {
     if (message.site !== undefined) {
       writer.uint32(114).string(message.site);
     }
+    if (message.group !== undefined) {
+      writer.uint32(962).string(message.group);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -4174,6 +4181,14 @@ export const Endpoint: MessageFns<Endpoint> = {
             message.site = reader.string();
             continue;
           }
+          case 120: {
+            if (tag !== 962) {
+              break;
+            }
+
+            message.group = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4217,6 +4232,7 @@ export const Endpoint: MessageFns<Endpoint> = {
     message.unreadyFor = object.unreadyFor ?? undefined;
     message.canaryShare = object.canaryShare ?? undefined;
     message.site = object.site ?? undefined;
+    message.group = object.group ?? undefined;
     return message;
   },
 };

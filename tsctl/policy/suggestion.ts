@@ -82,7 +82,7 @@ const routeConnections = (service: Service, workload: Workload): Connection[] =>
 const presumedConnections = (cluster: PolicyCluster, client: Service, seen: readonly Connection[]): Connection[] =>
   [...cluster.workloads.values()]
     .filter(({ name }) => client.spec!.dependsOn.some(({ service, completed }) => service === name && !completed))
-    .flatMap((workload) => {
+    .flatMap((workload): Connection[] => {
       const from = { kind: "workload", workload: cluster.workloads.get(client.id)! } as const;
       const others = seen.filter(({ to }) => to.kind === "workload" && to.workload === workload);
       if (others.length === 0) return [{ from, to: { kind: "workload", workload }, protocol: "", port: 0 }];

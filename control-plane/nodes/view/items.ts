@@ -40,6 +40,7 @@ import {
 import { usualMac } from "#proto/node-view/network-items.ts";
 import { encryptionObstacle, isEncrypted } from "#specs/network/encrypted-network.ts";
 import { tunnelPeerOf, tunnelSettingsOf } from "#specs/network/tunnels.ts";
+import { ingressGroupOf } from "#specs/policy/workload.ts";
 
 export const networksOfTask = (task: Task): string[] =>
   isAttached(task) ? task.attachments.map((attachment) => attachment.networkId) : [];
@@ -126,7 +127,8 @@ export const endpointItem = (state: ReadTx, networkId: string, taskId: string): 
   const [ipv4, ipv6] = [withoutLength(attachment.ipv4), withoutLength(attachment.ipv6)];
   const endpoint = { networkId: "", taskId, nodeId: "", vtep, ipv4, ipv6, ...(served ?? NONE_SERVED) };
   const mac = vtep === "" || attachment.mac === usualMac(networkId, { ...endpoint, mac: "" }) ? "" : attachment.mac;
-  return shared({ $case: "endpoint", value: { ...endpoint, mac, ...siteOf(node) } });
+  const group = network?.ingress && { group: ingressGroupOf(task) };
+  return shared({ $case: "endpoint", value: { ...endpoint, mac, ...siteOf(node), ...group } });
 };
 
 const siteOf = (node: Node | undefined): Pick<Endpoint, "site"> => (node?.spec?.site ? { site: node.spec.site } : {});

@@ -30,7 +30,8 @@ import { overlayRuleset } from "#net/plan/nat/masquerade.ts";
 import { metadataChains } from "#net/plan/nat/metadata.ts";
 import { restrictedOverlayChains } from "#net/plan/nat/restricted-ports.ts";
 import { placePorts } from "#net/plan/overlay/bridges.ts";
-import { meshChains, neighbourRules, wantMesh, wayBackChains } from "#net/plan/overlay/mesh.ts";
+import { confinementChains, confinementRules } from "#net/plan/overlay/confinement.ts";
+import { meshChains, wantMesh, wayBackChains } from "#net/plan/overlay/mesh.ts";
 import { espPayloadMtu, overlayMtu } from "#net/plan/overlay/mtu.ts";
 import type { Transit } from "#net/plan/overlay/transit.ts";
 import {
@@ -99,8 +100,8 @@ export const planOverlay: PlanNetwork = (on, target) => {
     !network.internal,
     ns,
     overlayMtu(packetBytes, node.vtep, asked, false),
-    wayBackChains(network),
-    neighbourRules(network),
+    [...wayBackChains(network), ...confinementChains(network)],
+    confinementRules(network),
   );
   return on.transit === undefined ? undefined : wantTransit(target, ns, on, on.transit, mtuBytes);
 };

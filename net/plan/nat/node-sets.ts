@@ -8,6 +8,8 @@ export type NodeSetType = {
   readonly table: "inet" | "bridge" | "netdev";
   readonly key: NodeField;
   readonly value?: NodeField;
+  /** It is a set, whose keys are pairs of `key` and `value`. */
+  readonly hasPairs?: boolean;
 };
 
 const TYPES = {
@@ -17,6 +19,12 @@ const TYPES = {
   relays6: { table: "inet", key: "ip6 daddr", value: "ip6 daddr" },
   zones: { table: "inet", key: "ether saddr", value: "ct zone" },
   marks: { table: "inet", key: "ether saddr", value: "meta mark" },
+  open4: { table: "bridge", key: "ip daddr" },
+  open6: { table: "bridge", key: "ip6 daddr" },
+  groups4: { table: "bridge", key: "ip daddr", value: "meta mark" },
+  groups6: { table: "bridge", key: "ip6 daddr", value: "meta mark" },
+  pairs4: { table: "bridge", key: "ip daddr", value: "meta mark", hasPairs: true },
+  pairs6: { table: "bridge", key: "ip6 daddr", value: "meta mark", hasPairs: true },
   macs: { table: "bridge", key: "meta mark", value: "ether saddr" },
   sources4: { table: "netdev", key: "ip daddr" },
 } as const satisfies Record<string, NodeSetType>;
@@ -32,8 +40,11 @@ export type NodeSet = { readonly name: Name; readonly elements: readonly string[
 export const nodeSetType = (name: string): NodeSetType | undefined => TYPE_BY_SUFFIX.get(name.split("_").at(-1)!);
 
 export const nodeElement = (name: string, entry: readonly string[]): string => {
-  const isIpv6 = nodeSetType(name)!.key === "ip6 daddr";
-  return [name, ...entry.map((text) => (isIpv6 ? formatIpv6(parseAddress(text)) : text))].join(" ");
+  const { key, value } = nodeSetType(name)!;
+  return [
+    name,
+    ...entry.map((text, i) => ([key, value][i] === "ip6 daddr" ? formatIpv6(parseAddress(text)) : text)),
+  ].join(" ");
 };
 
 export const splitNodeElement = (element: string): [name: string, key: string, value?: string] =>
@@ -71,9 +82,13 @@ export const addressSetsOf = <Port extends { readonly addresses: readonly string
 
 /** In nft's syntax, without elements. */
 export const renderNodeSet = ({ name }: NodeSet): string => {
-  const { key, value } = nodeSetType(name)!;
-  return `  ${value ? "map" : "set"} ${name} {\n    typeof ${key}${value ? ` : ${value}` : ""}\n  }\n`;
+  const { key, value, hasPairs } = nodeSetType(name)!;
+  return `  ${value && !hasPairs ? "map" : "set"} ${name} {\n    typeof ${renderEntry(name, value ? [key, value] : [key])}\n  }\n`;
 };
+
+/** A key with its value, or their types, in nft's syntax. */
+export const renderEntry = (name: string, entry: readonly string[]): string =>
+  entry.join(nodeSetType(name)!.hasPairs ? " . " : " : ");
 
 export const byNodeSet = (elements: Iterable<string>): [name: string, elements: string[]][] => [
   ...Map.groupBy(elements, (element) => splitNodeElement(element)[0]),

@@ -12,7 +12,7 @@ import { digestHex } from "#net/model/digest.ts";
 import type { BackendsBySet, NodeElements, Senders } from "#net/model/host-state.ts";
 import { isNameForRules } from "#net/model/ifname.ts";
 import { backendSetRule, interimBackends, isBucketMap, renderMap } from "#net/plan/nat/backend-sets.ts";
-import { byNodeSet, type NodeSet, nodeSetType, renderNodeSet, splitNodeElement } from "#net/plan/nat/node-sets.ts";
+import { byNodeSet, type NodeSet, nodeSetType, renderEntry, renderNodeSet } from "#net/plan/nat/node-sets.ts";
 import { interimSenders, renderSenderSets, SENDER_SETS, senderRules } from "#net/plan/nat/senders.ts";
 import { isVipSet, renderVipIndex } from "#net/plan/nat/vip-index.ts";
 import type { BackendSet, Ruleset } from "#net/plan/target.ts";
@@ -118,7 +118,10 @@ export const renderInterimElements = (
   senders: Senders,
   nodes: NodeElements = NOBODY,
 ): string => {
-  const entry = (element: string): string => splitNodeElement(element).slice(1).join(" : ");
+  const entry = (element: string): string => {
+    const [name, ...fields] = element.split(" ");
+    return renderEntry(name!, fields);
+  };
   const add = (table: string, name: string, elements: readonly string[]): string =>
     elements.length === 0 ? "" : `add element ${table} ${name} ${anyOf(elements)}\n`;
   return [

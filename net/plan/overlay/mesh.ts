@@ -12,12 +12,12 @@
 // apart, the connections from each host have a conntrack zone of their own. The zone applies to the original direction
 // only. If the answers of two connections would be identical, conntrack gives one of them another port.
 
-import { contains, familyOf, GROUP_PREFIXES, parseAddress, splitPrefix } from "#net/model/cidr.ts";
+import { contains, familyOf, parseAddress, splitPrefix } from "#net/model/cidr.ts";
 import type { HostNetwork, Mesh, MeshMember, RemoteEndpoint } from "#net/model/host-networks.ts";
 import { DEFAULT_ROUTE, MAIN_TABLE, RETURN_ROUTES } from "#net/model/host-state.ts";
 import { OVERLAY_BRIDGE, OVERLAY_UPLINK, OVERLAY_VXLAN } from "#net/model/ifname.ts";
 import { type NodeSet, nodeMap } from "#net/plan/nat/node-sets.ts";
-import { type Chain, ipOf } from "#net/plan/nat/ruleset.ts";
+import type { Chain } from "#net/plan/nat/ruleset.ts";
 import { type TargetNamespace, wantAddress, wantFdb, wantNeighbour, wantRoute, wantRule } from "#net/plan/target.ts";
 
 const MOST_ZONES = 0xffff;
@@ -116,19 +116,6 @@ export const meshChains = (network: HostNetwork, mesh: Mesh): readonly Chain[] =
     },
     { name: "prerouting", hook: "filter hook prerouting priority -150", rules, sets: [marks] },
   ];
-};
-
-/**
- * For the frames of containers. Linux accepts packets for each of its addresses on every interface. So a task could reach a neighbour at its
- * address on another network, which the sender's filters would take for one outside.
- */
-export const neighbourRules = ({ mesh, subnets }: HostNetwork): string[] => {
-  if (mesh === undefined) return [];
-  const onLink = [...subnets.map(({ subnet }) => subnet), ...GROUP_PREFIXES, "fe80::/10"];
-  return [...Map.groupBy(onLink, ipOf)].map(
-    ([ip, prefixes]) =>
-      `ether daddr != ${mesh.self.mac} ${prefixes.map((each) => `${ip} daddr != ${each}`).join(" ")} drop`,
-  );
 };
 
 /** For the table of the bridge: gives each answer the MAC of the member that has accepted its connection. */

@@ -20,6 +20,7 @@ import { containerNs } from "#net/model/ifname.ts";
 import { meshMac } from "#net/model/mac.ts";
 import { ingressOf, type View } from "#node-agent/cluster/session/view.ts";
 import { balancingOf, type Here } from "#node-agent/network/desired/balancing.ts";
+import { ingressGroups } from "#node-agent/network/desired/ingress-groups.ts";
 import { policyOfTask } from "#node-agent/network/desired/policy-of-task.ts";
 import type { LanPlan } from "#node-agent/network/lan/lan-attachment.ts";
 import type { Endpoint, PublishedService, ServiceEndpoint } from "#proto/gen/dispatcher.ts";
@@ -71,7 +72,9 @@ export const desiredNetworks = (view: NetworkView, self: Self, taskIds: Readonly
   const services = Map.groupBy(view.services.values(), (service: ServiceEndpoint) => service.networkId);
   const withServices = (id: string): HostNetwork => {
     const network = networkOf(view.networks.get(id)!, services.get(id) ?? [], self, view);
-    return mesh !== undefined && id === ingress!.id ? { ...network, mesh } : network;
+    return mesh !== undefined && id === ingress!.id
+      ? { ...network, mesh, ...ingressGroups(id, tasks, view.endpoints.values()) }
+      : network;
   };
   const hostPorts = tasks.flatMap((task) => hostPortsOf(task, view));
   const ownPorts = Map.groupBy(hostPorts, ({ port }) => port);

@@ -1,6 +1,6 @@
-// Says from where this node pings the containers of other nodes (path-probes.ts). Usually only its containers do that. But a
-// node also forwards connections to published ports without having a container. While no manager tells it which backends
-// are gone, it therefore pings them from its own address on the ingress network.
+// Says from where this node pings the containers of other nodes (path-probes.ts). Usually only its containers do that. On the
+// ingress network they reach only their own stack, so the node joins them with its own address there. It also forwards connections
+// to published ports without having a container. Such a node pings only while no manager tells it which backends are gone.
 
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -14,7 +14,6 @@ import type { PathProbesOptions } from "#node-agent/network/reconciler/path-prob
 import { Task } from "#proto/gen/types.ts";
 import { CLOSED_PORT, isSignOfLife } from "#proto/model/silent-path.ts";
 import { endpointKey, fullKey } from "#proto/node-view/keys.ts";
-import { workloadIdOf } from "#specs/policy/workload.ts";
 
 /** A container may ignore pings. Its refusal of a connection proves the path as well. */
 const pingOrConnect = async (netnsPath: string, address: string, timeoutMs: number): Promise<Measured> => {
@@ -37,12 +36,12 @@ export const pingSources = (
     tasks() {
       const tasks = [...inputs.tasks.values()];
       const networkId = ingressOf(inputs.view)?.id;
-      if (networkId === undefined || hasManager()) return tasks;
+      if (networkId === undefined) return tasks;
+      const hasContainer = tasks.some(({ attachments }) => attachments.some((a) => a.networkId === networkId));
+      if (!hasContainer && hasManager()) return tasks;
       if (node.attachments[0]?.networkId !== networkId)
         node = Task.fromPartial({ name: node.name, attachments: [{ networkId }] });
-      const free = tasks.filter((task) => !inputs.view.workloads.get(workloadIdOf(task))?.isConfined);
-      const hasContainer = free.some(({ attachments }) => attachments.some((a) => a.networkId === networkId));
-      return hasContainer ? tasks : [...tasks, node];
+      return [...tasks, node];
     },
     async ping(taskId, address, timeoutMs) {
       if (taskId !== node.id) return pingOrConnect(pathOf(containerNs(taskId)), address, timeoutMs);

@@ -2,14 +2,13 @@
 // Pure: path-probes.ts sends the pings.
 
 import type { View } from "#node-agent/cluster/session/view.ts";
-import { isConfinedOn } from "#node-agent/network/policy/links.ts";
 import { Workload } from "#proto/gen/policy.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import type { PathScope } from "#proto/model/silent-path.ts";
 import { fullKey, serviceKey } from "#proto/node-view/keys.ts";
 import { type Party, verdictOf } from "#specs/policy/verdict.ts";
-import { workloadIdOf } from "#specs/policy/workload.ts";
+import { ingressGroupOf, workloadIdOf } from "#specs/policy/workload.ts";
 
 /** A running container of another node, on a network that a container of this node is on too. */
 export type PathTarget = {
@@ -19,6 +18,8 @@ export type PathTarget = {
   readonly name: string;
   readonly address: string;
   readonly workloadId: string;
+  /** Only on the ingress network. */
+  readonly group?: string;
 };
 
 export type PathState = {
@@ -69,15 +70,15 @@ export const targetsOf = (
   networkIds: { has(networkId: string): boolean },
   nodeAddress: string,
 ): PathTarget[] =>
-  [...endpoints.values()].flatMap(({ networkId, taskId, serviceId, taskName, vtep, ipv4, ipv6 }) => {
+  [...endpoints.values()].flatMap(({ networkId, taskId, serviceId, taskName, vtep, ipv4, ipv6, group }) => {
     // Only running containers have a service id, and only networks that span nodes have a VTEP.
     const isTarget = taskId !== "" && serviceId !== "" && vtep !== "" && vtep !== nodeAddress;
     if (!isTarget || !networkIds.has(networkId)) return [];
     const name = taskName || services.get(fullKey(networkId, serviceKey(serviceId)))?.name || taskId;
-    return [{ networkId, node: vtep, name, address: ipv4 || ipv6, workloadId: serviceId }];
+    return [{ networkId, node: vtep, name, address: ipv4 || ipv6, workloadId: serviceId, ...(group && { group }) }];
   });
 
-/** Returns a function that finds the sources whose pings to a target no network policy denies or audits. */
+/** Returns a function that finds the sources whose pings to a target the ingress network passes, and no policy denies or audits. */
 export const sendersIn = (
   { workloads, networks }: Pick<View, "workloads" | "networks">,
   sources: ReadonlyMap<string, readonly Task[]>,
@@ -86,16 +87,16 @@ export const sendersIn = (
   // The routing mesh has no id. A workload that the view lacks has no policy.
   const partyOf = (id: string): Party =>
     id === "" ? { kind: "node" } : { kind: "workload", workload: workloads.get(id) ?? Workload.fromPartial({}) };
-  return ({ networkId, workloadId }) => {
+  return ({ networkId, workloadId, group }) => {
     const all = sources.get(networkId)!;
-    if (workloads.size === 0) return all;
-    const isCutOff = (own: Workload | undefined): boolean =>
-      isConfinedOn({ networks }, own, networkId) && own?.stack !== workloads.get(workloadId)?.stack;
+    const isIngress = networks.get(networkId)?.spec?.ingress;
+    if (workloads.size === 0 && !isIngress) return all;
+    const isCutOff = (task: Task): boolean => isIngress === true && task.id !== "" && ingressGroupOf(task) !== group;
     const mayPing = (task: Task): boolean =>
-      !isCutOff(workloads.get(workloadIdOf(task))) &&
+      !isCutOff(task) &&
       verdictOf({ from: partyOf(workloadIdOf(task)), to: partyOf(workloadId), protocol: "icmp", port: 0 }).outcome ===
         "allowed";
-    const key = `${networkId} ${workloadId}`;
+    const key = `${networkId} ${workloadId} ${group}`;
     return known.get(key) ?? known.set(key, all.filter(mayPing)).get(key)!;
   };
 };

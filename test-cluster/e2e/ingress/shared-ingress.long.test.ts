@@ -77,7 +77,9 @@ describe("the shared ingress network", function () {
       [8000, 9000].map((port) => `${addressOf(name)}:${port}`),
     );
     const reached = () => targets.filter((target) => reaches("preview-1_web", target));
-    await eventually("its own stack reaches all", 20_000, () => targets.every((target) => reaches("shop_near", target)));
+    await eventually("its own stack reaches all", 20_000, () =>
+      targets.every((target) => reaches("shop_near", target)),
+    );
     assert.deepEqual(reached(), []);
     at("service update --force preview-1_web");
     assert.deepEqual(reached(), []);
@@ -88,8 +90,7 @@ describe("the shared ingress network", function () {
     const nodes = cluster.layout.nodes.map(({ ipv4 }) => ipv4);
     for (const target of [...nodes, ...nodes.map((node) => `${node}:8080`), `${addressOf("preview-1_api")}:9000`])
       assert.ok(reaches("preview-1_web", target), target);
-    for (const target of nodes)
-      assert.ok(reaches("shop_far", target, "preview.test"), target);
+    for (const target of nodes) assert.ok(reaches("shop_far", target, "preview.test"), target);
   });
 
   it("passes no broadcast of a task, and no frame for another address of a neighbour", async () => {

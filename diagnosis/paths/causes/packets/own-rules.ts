@@ -176,6 +176,14 @@ const CHAINS: Readonly<Record<string, (dropped: Dropped) => Promise<Problem | un
     const sender = wrongSender(dropped);
     return sender && ((await foreignSource(dropped.flow, dropped.trace)) ?? sender);
   },
+  "bridge confined": (dropped) =>
+    firewallRule.report(
+      because(
+        dropped,
+        "on the ingress network, tasks reach only their own stack",
+        "Use a route, a published port or a common network",
+      ),
+    ),
   "bridge forward": ({ at, packet }) => iccDisabled(at.endpointWith(packet.destination)?.network),
   "inet unanswered": (dropped) => untracked(dropped.flow, dropped.trace.hops().at(-1)!) ?? noBackend(dropped),
   "inet between": (dropped) => isolatedNetworks(dropped) ?? linkLocal(dropped),

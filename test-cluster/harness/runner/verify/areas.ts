@@ -259,8 +259,9 @@ const FEATURES = [
   ),
   area(
     `node-agent/network/policy/** node-agent/network/reconciler/unfiltered-notices.ts
-     control-plane/operations/policy/** control-plane/nodes/view/policy-*.ts net/plan/nat/{udp-timeouts,vip}.ts`,
-    "e2e/ingress/shared-ingress.long",
+     control-plane/operations/policy/** control-plane/nodes/view/policy-*.ts net/plan/nat/{udp-timeouts,vip}.ts
+     net/plan/nat/{database-ports,metadata}.ts net/plan/overlay/confinement.ts`,
+    "e2e/ingress/shared-ingress.long e2e/security/closed-by-default.long",
   ),
   area(
     "net/bpf/** net/kernel/bpf*",
