@@ -7,6 +7,7 @@ import {
   Service,
   ServiceMode,
   type ServiceSpec,
+  Task,
   UpdateOrder,
 } from "#proto/gen/types.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
@@ -27,7 +28,7 @@ const serviceOf = (mounts: DeepPartial<Mount>[], { task, ...spec }: DeepPartial<
       serviceMode: ServiceMode.REPLICATED,
       replicas: 1,
       ...spec,
-      task: { ...task, container: { mounts } },
+      task: { policy: { allowTo: {} }, ...task, container: { mounts } },
     },
   });
 
@@ -38,6 +39,36 @@ const listed = (service: Service, cluster?: ClusterSpec): string =>
     .join("\n");
 
 describe("changed defaults", () => {
+  it("list the published ports of databases, also those of containers", () => {
+    const ports = [{ target: 3306, published: 13306 }];
+    expect(listed(serviceOf([], { ports }))).to.match(/^3306\/tcp: .*allow_from/);
+    expect(listed(serviceOf([], { ports, task: { policy: { allowFrom: {}, allowTo: {} } } }))).to.equal("");
+    const containers = [Task.fromPartial({ name: "box", ports })];
+    expect(changedDefaults({ cluster: undefined, services: [], containers })[0]!.affected).to.eql([
+      ["box", "3306/tcp"],
+    ]);
+  });
+
+  it("list what may use a metadata service", () => {
+    const allowing = (peer: string) => listed(serviceOf([], { task: { policy: { allowTo: { rules: [{ peer }] } } } }));
+    expect(listed(serviceOf([], { task: { policy: undefined } }))).to.contain("169.254.169.254");
+    const peers = ["outside", "0.0.0.0/0", "metadata.google.internal", "169.254.169.254", "db"];
+    expect(peers.filter(allowing)).to.eql(peers.slice(0, 3));
+  });
+
+  it("list published services only if they are of several stacks", () => {
+    const inStack = (stack: string) =>
+      serviceOf([], {
+        annotations: { name: `${stack}_web`, labels: { [STACK_LABEL]: stack } },
+        ports: [{ target: 80 }],
+      });
+    const confined = (...stacks: string[]) =>
+      changedDefaults({ cluster: undefined, services: stacks.map(inStack) }).filter(({ change }) =>
+        change.includes("ingress network"),
+      );
+    expect([confined("a", "a").length, confined("a", "b").length]).to.eql([0, 1]);
+  });
+
   const unaffected: Record<string, Service> = {
     "no mount": serviceOf([], { replicas: 3, update: START_FIRST }),
     "one replica with a named volume": serviceOf([NAMED]),
@@ -94,7 +125,11 @@ describe("changed defaults", () => {
   it("list the secrets of a job, but not those of a server", () => {
     const withSecret = (serviceMode) =>
       Service.fromPartial({
-        spec: { annotations: { name: "m" }, serviceMode, task: { container: { secrets: [{ name: "key" }] } } },
+        spec: {
+          annotations: { name: "m" },
+          serviceMode,
+          task: { policy: { allowTo: {} }, container: { secrets: [{ name: "key" }] } },
+        },
       });
     expect(listed(withSecret(ServiceMode.REPLICATED_JOB))).to.match(/^key: .*--force/);
     expect(listed(withSecret(ServiceMode.REPLICATED))).to.equal("");

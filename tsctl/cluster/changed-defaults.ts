@@ -1,18 +1,37 @@
 // What behaves differently in this release than in the previous one, although nobody changes a setting. No I/O.
 
 import { naturalOrder } from "#base/text/natural-order.ts";
-import { type ClusterSpec, FailureAction, type Service, UpdateConfig, UpdateOrder } from "#proto/gen/types.ts";
+import { contains } from "#net/model/cidr.ts";
+import { type Policy, PolicyMode } from "#proto/gen/policy.ts";
+import {
+  type ClusterSpec,
+  FailureAction,
+  type PortConfig,
+  type Service,
+  type Task,
+  UpdateConfig,
+  UpdateOrder,
+} from "#proto/gen/types.ts";
 import { type DataMount, dataOfService, isDataBind, isUnnamed } from "#proto/model/data.ts";
 import { bindsOf, bindVolumesOf, overlaps } from "#proto/model/nested-paths.ts";
-import { objectName, STACK_LABEL } from "#proto/model/object-names.ts";
+import { objectName, STACK_LABEL, stackOf } from "#proto/model/object-names.ts";
+import { isRouted } from "#proto/model/route.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";
+import { narrowedPorts } from "#specs/policy/database-ports.ts";
+import { METADATA_ADDRESSES, namedAddresses } from "#specs/policy/metadata.ts";
+import { peerOf } from "#specs/policy/peer.ts";
 import { needsOneWriter, undecidedData } from "#specs/replica-data.ts";
 import { SAME_NODE_LABEL } from "#specs/same-node.ts";
 import { withEffectivePolicies } from "#specs/update-policy.ts";
 import { layoutTable } from "#tsctl/output/table.ts";
 
 /** A cluster of the previous release. Its services have the `data` that their images will give them. */
-export type Inventory = { readonly cluster: ClusterSpec | undefined; readonly services: readonly Service[] };
+export type Inventory = {
+  readonly cluster: ClusterSpec | undefined;
+  readonly services: readonly Service[];
+  /** The standalone containers that run. */
+  readonly containers?: readonly Task[];
+};
 
 /** Such as a service, and its mounts to which the change applies. */
 export type Affected = readonly [name: string, detail: string];
@@ -105,6 +124,34 @@ const secretsOfMigrations: Rule["find"] = (facts) => {
   return servicesWith((service) => (isMigration(service) ? secretsOf(service) : []))(facts);
 };
 
+/** Like `servicesWith`, and for standalone containers too. */
+const workloadsWith =
+  (detailsOf: (policy: Policy | undefined, ports: readonly PortConfig[]) => readonly string[]): Rule["find"] =>
+  (inventory) => [
+    ...servicesWith(({ spec }) => detailsOf(spec!.task!.policy, spec!.ports))(inventory),
+    ...(inventory.containers ?? []).flatMap(({ name, spec, ports }): Affected[] => {
+      const details = [...new Set(detailsOf(spec?.policy, ports))];
+      return details.length === 0 ? [] : [[name, details.join(", ")]];
+    }),
+  ];
+
+const reachingMetadata = (policy: Policy | undefined): string[] => {
+  if (namedAddresses(policy, METADATA_ADDRESSES).length > 0) return [];
+  if (policy?.allowTo === undefined || policy.mode === PolicyMode.POLICY_AUDIT) return ["no enforced allow_to"];
+  return policy.allowTo.rules.flatMap((rule) => {
+    const peer = peerOf(rule.peer);
+    const covers = peer.kind === "prefix" && METADATA_ADDRESSES.some((address) => contains(peer.prefix, address));
+    return covers || peer.kind === "outside" || /^(metadata|instance-data)\./.test(rule.peer) ? rule.peer : [];
+  });
+};
+
+const newlyConfined: Rule["find"] = (inventory) => {
+  const isPublished = (service: Service): boolean => isRouted(service) || service.spec!.ports.length > 0;
+  const groups = new Set(inventory.services.filter(isPublished).map((service) => stackOf(service) || service.id));
+  const detailOf = (service: Service): string => (stackOf(service) ? `stack ${stackOf(service)}` : "no stack");
+  return servicesWith((service) => (groups.size > 1 && isPublished(service) ? [detailOf(service)] : []))(inventory);
+};
+
 const RULES: readonly Rule[] = [
   {
     change: "A replica stays on the node with these files, and waits while that is down or drained",
@@ -163,6 +210,24 @@ const RULES: readonly Rule[] = [
     change: "A rotation of these secrets no longer runs the job again",
     keep: "run tsctl service update --force after the rotation",
     find: secretsOfMigrations,
+  },
+  {
+    change: "These published ports of databases admit only private addresses, nodes and VPN clients",
+    keep: "list all clients in allow_from, those on the internet by their CIDR or as outside",
+    find: workloadsWith((policy, ports) =>
+      narrowedPorts(policy, ports).map(({ port, protocol }) => `${port}/${protocol}`),
+    ),
+  },
+  {
+    change:
+      "On a cloud, these can no longer get the node's credentials from its metadata service, unless they are on the network host",
+    keep: `list all destinations in allow_to, with the service's address, such as ${METADATA_ADDRESSES[0]}`,
+    find: workloadsWith(reachingMetadata),
+  },
+  {
+    change: "These no longer reach the tasks of other stacks at their addresses on the ingress network",
+    keep: "attach both services to a common network",
+    find: newlyConfined,
   },
 ];
 

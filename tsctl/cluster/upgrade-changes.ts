@@ -7,7 +7,7 @@ import { compareVersions, RELEASE } from "#base/version.ts";
 import { retried } from "#client/retry.ts";
 import type { Node, Service, Task } from "#proto/gen/types.ts";
 import { imageVolumesFor } from "#proto/model/data.ts";
-import { isRunning } from "#proto/model/task.ts";
+import { isRunning, isStandalone } from "#proto/model/task.ts";
 import type { Cli, NodeLocal, RemoteHost } from "#tsctl/cli.ts";
 import { type ChangedDefault, changedDefaults } from "#tsctl/cluster/changed-defaults.ts";
 import { limited } from "#tsctl/cluster/upgrade-health.ts";
@@ -65,7 +65,8 @@ export const readChanges = async (
     return { ...service, data: { name: "", imageVolumes: [...new Set(paths)] } };
   };
   const cluster = quorum.cluster?.spec;
-  return changedDefaults({ cluster, services: services.map(({ service }) => withImageVolumes(service!)) });
+  const containers = tasks.filter((task) => isStandalone(task) && isRunning(task));
+  return changedDefaults({ cluster, containers, services: services.map(({ service }) => withImageVolumes(service!)) });
 };
 
 /**
