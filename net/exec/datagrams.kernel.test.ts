@@ -21,6 +21,7 @@ const services = [
 ];
 const network = { ...overlayNetwork(1), services };
 const OVERLAY = overlayNs(network.vni);
+const groups = { shop: [2, 3].flatMap((n) => Object.values(addressesOf(n))) };
 
 /** The port 8002 leads to t2, and 8003 to t3. */
 const desired = (side, vteps, morePorts) => {
@@ -28,7 +29,7 @@ const desired = (side, vteps, morePorts) => {
   const port = (n) => ({ protocol: "udp", port: 8000 + n, hostIp: "", target: 7000 + n, backends: [addressesOf(n)] });
   return {
     node: { vtep: vteps[side], dataPathPort: 4789, managers: [] },
-    networks: [{ ...network, mesh: { self: member(side), others: [member(1 - side)] } }],
+    networks: [{ ...network, mesh: { self: member(side), others: [member(1 - side)] }, groups }],
     containers: [container(`t${2 + side}`, attach(network, 2 + side))],
     remotes: [remote(network, 3 - side, vteps[1 - side])],
     published: [2, 3, ...morePorts].map(port),

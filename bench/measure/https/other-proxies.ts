@@ -9,7 +9,7 @@ import { splitPrefix } from "#net/model/cidr.ts";
 import { tsctl } from "#test-cluster/harness/namespaces/cluster.ts";
 import { joinCgroup, run } from "#test-cluster/harness/namespaces/system.ts";
 import { COMMAND } from "../tasks.ts";
-import { bindMount, HOST, type HttpsProxy, PASSED_HOST, type Site, tasksOf, writeOnNode } from "./site.ts";
+import { bindMount, HOST, type HttpsProxy, IN_STACK, PASSED_HOST, type Site, tasksOf, writeOnNode } from "./site.ts";
 
 type Extras = { readonly logs?: boolean; readonly passesTls?: boolean };
 
@@ -75,6 +75,7 @@ export const startOtherProxies = async (site: Site): Promise<HttpsProxy[]> => {
       "create",
       `--name=proxy${port}`,
       `--publish=${port}:443`,
+      IN_STACK,
       ...flags,
       "localhost/tools:1",
       ...command,

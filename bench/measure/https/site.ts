@@ -87,6 +87,9 @@ export const untilAnswering = (site: Site, proxy: HttpsProxy, expected: string):
   );
 };
 
+/** On the ingress network, only a proxy of the same stack reaches the tasks. */
+export const IN_STACK = "--label=com.docker.stack.namespace=bench";
+
 export const createSite = async (cluster: TestCluster, control: Control): Promise<Site> => {
   const node = cluster.node("node1");
   const { switchNetns } = cluster.layout;
@@ -95,7 +98,7 @@ export const createSite = async (cluster: TestCluster, control: Control): Promis
   loadImages(cluster, [testImages.find(({ name }) => name === WEB_IMAGE)!.archive]);
   const config = bindMount(writeOnNode(node, "nginx.conf", NGINX), "/etc/nginx/nginx.conf");
   const routes = [HOST, `${HOST_WITH_PATH}/api`].map((route) => `--publish=${route}:80/https`);
-  tsctl(node, "service", "create", "--name=web", "--replicas=2", ...routes, config, WEB_IMAGE);
+  tsctl(node, "service", "create", "--name=web", IN_STACK, "--replicas=2", ...routes, config, WEB_IMAGE);
   const pem = await eventually(
     "the local CA exists",
     5_000,
