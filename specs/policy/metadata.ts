@@ -1,6 +1,6 @@
 // A cloud's metadata service has the credentials of the node. It is closed to containers unless `allow_to` names its address.
 import { blockOf, formatBlock } from "#net/ipam/prefix.ts";
-import { canonicalAddress, hostPrefix, isAddress } from "#net/model/cidr.ts";
+import { canonicalAddress, contains, hostPrefix, isAddress } from "#net/model/cidr.ts";
 import type { Policy, PolicyRule } from "#proto/gen/policy.ts";
 import { peerOf } from "./peer.ts";
 import type { ServerPort } from "./server-port.ts";
@@ -40,3 +40,10 @@ export const namesAddress = (rule: Pick<PolicyRule, "peer">, address: string): b
 /** Those of the addresses that `allow_to` names, in any mode and for any port. */
 export const namedAddresses = (policy: Policy | undefined, addresses: readonly string[]): string[] =>
   addresses.filter((address) => policy?.allowTo?.rules.some((rule) => namesAddress(rule, address)));
+
+/** Whether a rule would open such a service if that were an ordinary server. */
+export const coversMetadata = (rule: PolicyRule): boolean => {
+  const peer = peerOf(rule.peer);
+  if (peer.kind === "prefix") return METADATA_ADDRESSES.some((address) => contains(peer.prefix, address));
+  return peer.kind === "outside" || /^(metadata|instance-data)\./.test(rule.peer);
+};

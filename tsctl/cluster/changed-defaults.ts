@@ -1,7 +1,6 @@
 // What behaves differently in this release than in the previous one, although nobody changes a setting. No I/O.
 
 import { naturalOrder } from "#base/text/natural-order.ts";
-import { contains } from "#net/model/cidr.ts";
 import { type Policy, PolicyMode } from "#proto/gen/policy.ts";
 import {
   type ClusterSpec,
@@ -18,8 +17,7 @@ import { objectName, STACK_LABEL, stackOf } from "#proto/model/object-names.ts";
 import { isRouted } from "#proto/model/route.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";
 import { narrowedPorts } from "#specs/policy/database-ports.ts";
-import { METADATA_ADDRESSES, namedAddresses } from "#specs/policy/metadata.ts";
-import { peerOf } from "#specs/policy/peer.ts";
+import { coversMetadata, METADATA_ADDRESSES, namedAddresses } from "#specs/policy/metadata.ts";
 import { needsOneWriter, undecidedData } from "#specs/replica-data.ts";
 import { SAME_NODE_LABEL } from "#specs/same-node.ts";
 import { withEffectivePolicies } from "#specs/update-policy.ts";
@@ -138,11 +136,7 @@ const workloadsWith =
 const reachingMetadata = (policy: Policy | undefined): string[] => {
   if (namedAddresses(policy, METADATA_ADDRESSES).length > 0) return [];
   if (policy?.allowTo === undefined || policy.mode === PolicyMode.POLICY_AUDIT) return ["no enforced allow_to"];
-  return policy.allowTo.rules.flatMap((rule) => {
-    const peer = peerOf(rule.peer);
-    const covers = peer.kind === "prefix" && METADATA_ADDRESSES.some((address) => contains(peer.prefix, address));
-    return covers || peer.kind === "outside" || /^(metadata|instance-data)\./.test(rule.peer) ? rule.peer : [];
-  });
+  return policy.allowTo.rules.filter(coversMetadata).map(({ peer }) => peer);
 };
 
 const newlyConfined: Rule["find"] = (inventory) => {
