@@ -72,7 +72,11 @@ export interface Workload {
   /** the names of those networks */
   denyingNetworks: string[];
   /** in node views: servers recognise it at published ports by its workload address */
-  hasAddress?: boolean | undefined;
+  hasAddress?:
+    | boolean
+    | undefined;
+  /** unused; saved views may have it */
+  isConfined?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -476,6 +480,9 @@ export const Workload: MessageFns<Workload> = {
     if (message.hasAddress !== undefined) {
       writer.uint32(64).bool(message.hasAddress);
     }
+    if (message.isConfined !== undefined) {
+      writer.uint32(72).bool(message.isConfined);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -567,6 +574,14 @@ export const Workload: MessageFns<Workload> = {
             message.hasAddress = reader.bool();
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.isConfined = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -614,6 +629,7 @@ export const Workload: MessageFns<Workload> = {
       : undefined;
     message.denyingNetworks = object.denyingNetworks?.map((e) => e) || [];
     message.hasAddress = object.hasAddress ?? undefined;
+    message.isConfined = object.isConfined ?? undefined;
     return message;
   },
 };

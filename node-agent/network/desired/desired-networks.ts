@@ -72,9 +72,7 @@ export const desiredNetworks = (view: NetworkView, self: Self, taskIds: Readonly
   const services = Map.groupBy(view.services.values(), (service: ServiceEndpoint) => service.networkId);
   const withServices = (id: string): HostNetwork => {
     const network = networkOf(view.networks.get(id)!, services.get(id) ?? [], self, view);
-    return mesh !== undefined && id === ingress!.id
-      ? { ...network, mesh, ...ingressGroups(id, tasks, view.endpoints.values()) }
-      : network;
+    return mesh !== undefined && id === ingress!.id ? { ...network, mesh, ...ingressGroups(id, tasks, view) } : network;
   };
   const hostPorts = tasks.flatMap((task) => hostPortsOf(task, view));
   const ownPorts = Map.groupBy(hostPorts, ({ port }) => port);
@@ -97,12 +95,15 @@ export const desiredNetworks = (view: NetworkView, self: Self, taskIds: Readonly
       .filter((e) => used.has(e.networkId) && e.vtep !== "" && e.vtep !== self.vtep && !isMember(e))
       .map(remoteOf),
     published,
-    ...(published.some(({ publicClients }) => publicClients) && { nodeAddresses: addressesOfNodes(view) }),
+    ...(published.some(({ publicClients }) => publicClients) && { nodeAddresses: addressesOfNodes(view, mesh) }),
   };
 };
 
-const addressesOfNodes = ({ nodes }: NetworkView): string[] =>
-  [...(nodes?.values() ?? [])].flatMap(({ addresses }) => addresses);
+/** A leader that is not upgraded yet may send only the members of the mesh. */
+const addressesOfNodes = ({ nodes }: NetworkView, mesh: Mesh | undefined): string[] => [
+  ...[...(nodes?.values() ?? [])].flatMap(({ addresses }) => addresses),
+  ...(mesh?.others ?? []).map(({ vtep }) => vtep),
+];
 
 const overlaps = (a: HostPort, b: HostPort): boolean => a.protocol === b.protocol && sameHostIp(a.hostIp, b.hostIp);
 
