@@ -58,7 +58,7 @@ import {
   RequestLogsResponse,
   RouteStatsRequest,
 } from "./traffic.ts";
-import { TunnelPeer, TunnelSettings } from "./tunnel.ts";
+import { TunnelPeer, TunnelSettings, VxlanSender } from "./tunnel.ts";
 import {
   BackupSnapshot,
   EncryptionKey,
@@ -376,6 +376,9 @@ export interface Assignment {
     | //
     /** sent like the items of a network with the id "tunnels" */
     { $case: "tunnel"; value: TunnelPeer }
+    | //
+    /** in the same table as `tunnel` */
+    { $case: "sender"; value: VxlanSender }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -3089,6 +3092,9 @@ export const Assignment: MessageFns<Assignment> = {
       case "tunnel":
         TunnelPeer.encode(message.item.value, writer.uint32(186).fork()).join();
         break;
+      case "sender":
+        VxlanSender.encode(message.item.value, writer.uint32(1202).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3290,6 +3296,14 @@ export const Assignment: MessageFns<Assignment> = {
             message.item = { $case: "tunnel", value: TunnelPeer.decode(reader, reader.uint32()) };
             continue;
           }
+          case 150: {
+            if (tag !== 1202) {
+              break;
+            }
+
+            message.item = { $case: "sender", value: VxlanSender.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3444,6 +3458,12 @@ export const Assignment: MessageFns<Assignment> = {
       case "tunnel": {
         if (object.item?.value !== undefined && object.item?.value !== null) {
           message.item = { $case: "tunnel", value: TunnelPeer.fromPartial(object.item.value) };
+        }
+        break;
+      }
+      case "sender": {
+        if (object.item?.value !== undefined && object.item?.value !== null) {
+          message.item = { $case: "sender", value: VxlanSender.fromPartial(object.item.value) };
         }
         break;
       }

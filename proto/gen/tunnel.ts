@@ -75,6 +75,13 @@ export interface TunnelPeer {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** A node without a tunnel, and the addresses from which its VXLAN packets may arrive. In the views of all nodes. */
+export interface VxlanSender {
+  nodeId: string;
+  addresses: string[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 /** The way from one node to another, as the former sees it. */
 export interface TunnelPath {
   nodeId: string;
@@ -746,6 +753,93 @@ export const TunnelPeer: MessageFns<TunnelPeer> = {
     message.isRelay = object.isRelay ?? false;
     message.port = object.port ?? 0;
     message.isPrivate = object.isPrivate ?? false;
+    return message;
+  },
+};
+
+function createBaseVxlanSender(): VxlanSender {
+  return { nodeId: "", addresses: [] };
+}
+
+export const VxlanSender: MessageFns<VxlanSender> = {
+  encode(message: VxlanSender, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.nodeId !== "") {
+      writer.uint32(10).string(message.nodeId);
+    }
+    for (const v of message.addresses) {
+      writer.uint32(18).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): VxlanSender {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseVxlanSender();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.addresses.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<VxlanSender>): VxlanSender {
+    return VxlanSender.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<VxlanSender>): VxlanSender {
+    const message = createBaseVxlanSender();
+    message.nodeId = object.nodeId ?? "";
+    message.addresses = object.addresses?.map((e) => e) || [];
     return message;
   },
 };

@@ -49,6 +49,8 @@ export const workloadKey = shortKey("workload");
 export const portsKey = shortKey("ports");
 /** @param id of the node */
 export const tunnelKey = shortKey("tunnel");
+/** @param id of the node */
+export const senderKey = shortKey("sender");
 export const nodeKey = shortKey("node");
 /** @param id of the service */
 export const routesKey = shortKey("routes");

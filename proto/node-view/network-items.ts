@@ -17,6 +17,7 @@ import {
   publishKey,
   routesKey,
   type ShortKey,
+  senderKey,
   serviceKey,
   tunnelKey,
   type ViewItem,
@@ -47,6 +48,8 @@ export const keyOf = ({ item }: Assignment): ShortKey => {
       return nodeKey(item.value.nodeId);
     case "tunnel":
       return tunnelKey(item.value.nodeId);
+    case "sender":
+      return senderKey(item.value.nodeId);
     case "routes":
       return routesKey(item.value.serviceId);
     case "certificate":

@@ -3,6 +3,7 @@
 import { encryptionOf } from "#control-plane/operations/networks/encryption.ts";
 import { isOnMesh, meshPorts, withoutLength } from "#control-plane/state/keys.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
+import { familyOf, hostPrefix } from "#net/model/cidr.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { Assignment, Endpoint } from "#proto/gen/dispatcher.ts";
 import {
@@ -194,12 +195,24 @@ const tunnelsItem = (state: ReadTx): ViewItem | undefined => {
   return value && { key: TUNNELS_KEY, item: { $case: "tunnels", value } };
 };
 
-/** The WireGuard links of all nodes are sent like the items of a network with this id. */
+/** The WireGuard links and the VXLAN senders of all nodes are sent like the items of a network with this id. */
 export const TUNNEL_TABLE = "tunnels";
 
 export const tunnelItem = (state: ReadTx, nodeId: string): Assignment | undefined => {
   const value = tunnelPeerOf(state.get("node", nodeId));
   return value && shared({ $case: "tunnel", value });
+};
+
+/** NAT may give a node's packets another source than its VTEP: a further address of its host, or the one from which it connects. */
+export const senderItem = (state: ReadTx, nodeId: string): Assignment | undefined => {
+  const node = state.get("node", nodeId);
+  if (!node?.status?.addr || node.status.left || node.tunnel?.carriesOverlays) return undefined;
+  const { addr, sourceAddr } = node.status;
+  const reported = node.description?.addresses ?? [];
+  const held = reported.filter((prefix) => prefix === hostPrefix(withoutLength(prefix))).map(withoutLength);
+  const all = new Set([addr, sourceAddr || addr, ...held]);
+  const addresses = [...all].filter((address) => familyOf(address) === familyOf(addr)).sort();
+  return shared({ $case: "sender", value: { nodeId, addresses } });
 };
 
 /** The items that all nodes get from the cluster object. */

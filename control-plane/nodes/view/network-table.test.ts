@@ -31,7 +31,9 @@ describe("the items of a large network", () => {
     const expectComplete = (nodeId: string, networks: NetworkItems[]): void => {
       const view = new Map<string, Assignment>();
       applyChanges(view, { put: [], remove: [], networks });
-      const wanted = [...nodeView(cluster.state, nodeId)].filter(([key]) => key.split("/")[1] === "wide");
+      const wanted = [...nodeView(cluster.state, nodeId)].filter(([key]) =>
+        ["wide", "tunnels"].includes(key.split("/")[1]!),
+      );
       expect(Object.fromEntries(view)).to.deep.equal(Object.fromEntries(wanted));
     };
     return { views, expectComplete };
@@ -71,7 +73,8 @@ describe("the items of a large network", () => {
     removeTasks();
     expect(views.newItems("n2")).to.be.within(1, 4);
     const second = views.readNetworks("n2");
-    expect(second.slice(0, -1)).to.have.ordered.members(first);
+    const ofNetwork = (parts: NetworkItems[]) => parts.filter(({ networkId }) => networkId === "wide");
+    expect(ofNetwork(second).slice(0, -1)).to.have.ordered.members(ofNetwork(first));
     expectComplete("n2", second);
   });
 });

@@ -19,6 +19,7 @@ import {
   publishKey,
   routesKey,
   type ShortKey,
+  senderKey,
   serviceKey,
   tunnelKey,
   workloadKey,
@@ -30,6 +31,7 @@ import {
   networkItem,
   peerItem,
   publishItem,
+  senderItem,
   serviceItem,
   TUNNEL_TABLE,
   taskNameItem,
@@ -208,6 +210,7 @@ export class NetworkTable {
     };
     if (this.#id === TUNNEL_TABLE) {
       for (const id of what.nodes) set(tunnelKey(id), tunnelItem(state, id));
+      for (const id of what.nodes) set(senderKey(id), senderItem(state, id));
       return changed;
     }
     if (this.#id === POLICY_TABLE) {

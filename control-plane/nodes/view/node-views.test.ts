@@ -46,10 +46,11 @@ const backendsOf = (view: ReadonlyMap<string, Assignment>, serviceId: string): E
     .flatMap(({ item }) => (item?.$case === "endpoint" && item.value.serviceId === serviceId ? item.value : []))
     .sort((a, b) => a.slot - b.slot);
 
-/** The view without the epochs of encryption, which every node has. */
+/** The view without the epochs of encryption and the senders of VXLAN, which every node has. */
 const viewOf = (state: ReadTx, nodeId: string): Map<string, Assignment> => {
   const view = nodeView(state, nodeId);
   expect(view.delete("encryption")).to.equal(true);
+  for (const key of view.keys()) if (key.startsWith("sender/")) view.delete(key);
   return view;
 };
 

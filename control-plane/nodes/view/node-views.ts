@@ -14,7 +14,7 @@ import { isGone, isReady } from "#proto/model/node.ts";
 import { isRouted } from "#proto/model/route.ts";
 import { isForAgent } from "#proto/model/task.ts";
 import { dataPathAddress } from "#proto/model/tunnel.ts";
-import { fileKey, type ShortKey, TUNNELS_KEY, taskKey, type ViewItem, type ViewKey } from "#proto/node-view/keys.ts";
+import { fileKey, type ShortKey, taskKey, type ViewItem, type ViewKey } from "#proto/node-view/keys.ts";
 import { createFaultItems, type RemainingMs } from "./fault-items.ts";
 import {
   bandwidthOf,
@@ -135,10 +135,7 @@ export const createNodeViews = (state: ReadTx, faultRemainingMs: RemainingMs = (
   };
 
   /** The tables that all nodes get. */
-  const commonTables = (): string[] => [
-    ...(policies.isActive ? [POLICY_TABLE] : []),
-    ...(common.some(({ key }) => key === TUNNELS_KEY) ? [TUNNEL_TABLE] : []),
-  ];
+  const commonTables = (): string[] => [...(policies.isActive ? [POLICY_TABLE] : []), TUNNEL_TABLE];
 
   const enter = (seen: Seen, nodeId: string, networkId: string): void => {
     const network = seenNetworks.get(networkId) ?? {
@@ -441,7 +438,7 @@ const touchedBy = (state: ReadTx, events: readonly StateEvent[]): Touched => {
       const node = event.action === "remove" ? undefined : event.object;
       for (const address of [event.previous?.ingress, node?.ingress, event.previous?.proxy, node?.proxy])
         if (address !== undefined) network(address.networkId).nodes.add(event.object.id);
-      if (event.object.tunnel) network(TUNNEL_TABLE).nodes.add(event.object.id);
+      network(TUNNEL_TABLE).nodes.add(event.object.id);
       if (changesKeys(node, event.previous))
         for (const task of state.tasksOfNode(event.object.id))
           for (const { networkId } of task.attachments) network(networkId).nodes.add(event.object.id);

@@ -63,7 +63,7 @@ describe("routes in node views", () => {
     cluster.commit((tx) => setRoutes(tx, "b", route("shop.test", { scheme: "http" })));
     expect(certificates()).to.deep.equal([]);
     cluster.commit((tx) => tx.put("service", { ...tx.get("service", "b")!, pendingDelete: true }));
-    expect([...view.keys()]).to.deep.equal(["encryption"]);
+    expect([...view.keys()].filter((key) => !key.startsWith("sender/"))).to.deep.equal(["encryption"]);
   });
 
   it("bring a secret only if a route names it as its certificate", () => {

@@ -23,7 +23,7 @@ import type { Workload } from "#proto/gen/policy.ts";
 import type { AddressOwner, GuardedNetwork, NodeAddresses, PortOwner } from "#proto/gen/policy_view.ts";
 import type { TrustedProxies } from "#proto/gen/route.ts";
 import type { RoutedService, ServedCertificate } from "#proto/gen/route_view.ts";
-import type { TunnelPeer, TunnelSettings } from "#proto/gen/tunnel.ts";
+import type { TunnelPeer, TunnelSettings, VxlanSender } from "#proto/gen/tunnel.ts";
 import type { Network, Task } from "#proto/gen/types.ts";
 import type { ViewKey } from "#proto/node-view/keys.ts";
 import { backendsKey } from "#proto/node-view/keys.ts";
@@ -76,6 +76,8 @@ export type View = {
   readonly tunnels: ReadonlyMap<ViewKey<"tunnels">, TunnelSettings>;
   /** While the cluster has tunnels: all nodes, by id. */
   readonly tunnelPeers: ReadonlyMap<string, TunnelPeer>;
+  /** The nodes without a tunnel, by id. */
+  readonly senders: ReadonlyMap<string, VxlanSender>;
   /** Sequence number of the last message. */
   readonly sequence: number;
   /** The view is from the agent's previous process, and no manager has confirmed it. */
@@ -109,6 +111,7 @@ export const emptyView: View = {
   trusted: new Map(),
   tunnels: new Map(),
   tunnelPeers: new Map(),
+  senders: new Map(),
   sequence: 0,
 };
 
@@ -224,6 +227,7 @@ const PARTS = {
   trusted: "trusted",
   tunnels: "tunnels",
   tunnel: "tunnelPeers",
+  sender: "senders",
 } as const;
 
 const keyIn = (key: string, item: Item): string => {
@@ -238,6 +242,7 @@ const keyIn = (key: string, item: Item): string => {
       return item.value.networkId;
     case "node":
     case "tunnel":
+    case "sender":
       return item.value.nodeId;
     case "drained":
       return item.value.taskId;

@@ -15,9 +15,12 @@ import {
   networksOfTask,
   peerItem,
   publishItem,
+  senderItem,
   serviceItem,
+  TUNNEL_TABLE,
   taskItem,
   taskNameItem,
+  tunnelItem,
 } from "../items.ts";
 import { PolicyIndex } from "../policy-index.ts";
 import { guardedItem, nodeItem, ownerItem, POLICY_TABLE, portsItem, workloadItem } from "../policy-items.ts";
@@ -28,6 +31,8 @@ export const nodeView = (state: ReadTx, nodeId: string): Map<ViewKey, Assignment
   const view = new Map<ViewKey, Assignment>();
   const add = (item: ViewItem | undefined): void => void (item !== undefined && view.set(item.key, item));
   clusterItems(state).forEach(add);
+  for (const { id } of state.all("node"))
+    for (const item of [tunnelItem(state, id), senderItem(state, id)]) add(item && completeItem(TUNNEL_TABLE, item));
   const tasks = state.tasksOfNode(nodeId).filter(isForAgent);
   for (const task of tasks) add(taskItem(state, task));
   for (const id of tasks.flatMap(filesOfTask)) add(fileItem(state, id));
