@@ -2,9 +2,10 @@
 
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import type { AddressInfo, Socket } from "node:net";
+import type { AddressInfo, Server, Socket } from "node:net";
 import type { Writable } from "node:stream";
 import { connect, createServer, type TLSSocket } from "node:tls";
+import { MOVE_PORTS } from "#net/model/move-ports.ts";
 import type { Link } from "#node-agent/storage/volumes/rsync.ts";
 import type { MoveOffer } from "#proto/gen/dispatcher.ts";
 
@@ -38,18 +39,30 @@ export type Listener = Disposable & {
   accept(): Promise<Link>;
 };
 
+/** A tunnel admits only these ports. If all are taken, any other serves, and the leader may have to relay. */
+const listenOnMovePort = async (server: Server): Promise<void> => {
+  for (let port = MOVE_PORTS.first; port <= MOVE_PORTS.last; port++) {
+    try {
+      return void (await once(server.listen(port), "listening"));
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== "EADDRINUSE") throw error;
+    }
+  }
+  await once(server.listen(0), "listening");
+};
+
 export const listenForNode = async (signal: AbortSignal): Promise<Listener> => {
   const key = randomBytes(32);
   const server = createServer({ ...WITH_KEY, pskCallback: () => key, handshakeTimeout: CONNECT_MS });
   server.maxConnections = MOST_CONNECTIONS;
   server.on("tlsClientError", (_, socket: Socket) => socket.destroy());
+  await listenOnMovePort(server);
   const accepted = once(server, "secureConnection", { signal }).then(([socket]) => {
     server.close();
     return linkOf(socket, signal);
   });
   // The other node may use the leader instead.
   accepted.catch(() => {});
-  await once(server.listen(0), "listening");
   const { port } = server.address() as AddressInfo;
   return { offer: { port, key }, accept: () => accepted, [Symbol.dispose]: () => void server.close() };
 };
