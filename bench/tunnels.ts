@@ -26,11 +26,11 @@ const enter = ({ pid }: Pick<End, "pid">) => ({ enter: inNamespace(`/proc/${pid}
 const tunnelAddress = async (host: Host): Promise<string> =>
   JSON.parse(await host.sh("ip -4 -j addr show tswg0"))[0].addr_info[0].local;
 
-/** A bridge with a VXLAN device and a container's veth. */
+/** A bridge with a VXLAN device and a container's veth. The tunnel admits the port, and no encrypted network uses it here. */
 const byHand = async (host: Host, peer: Host, address: string): Promise<End> => {
   const [bridge, pid] = [await createNamespace(host.cluster), await createNamespace(host.cluster)];
   await host.sh(
-    `ip link add vx netns ${bridge} mtu 1370 type vxlan id 1 dstport 8472 remote ${await tunnelAddress(peer)}`,
+    `ip link add vx netns ${bridge} mtu 1370 type vxlan id 1 dstport 4790 remote ${await tunnelAddress(peer)}`,
   );
   const script = `sysctl -qe net.bridge.bridge-nf-call-iptables=0; ip link add br0 up type bridge; ip link set vx master br0 up
     ip link add port master br0 mtu 1370 up type veth peer name eth0 netns ${pid}`;
