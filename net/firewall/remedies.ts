@@ -101,6 +101,7 @@ const forEachLink = (commands: readonly string[], { customLinks }: RemedyContext
 const scriptCommand = (probe: Probe, { script, dataPathPort, customLinks }: RemedyContext): string => {
   const flags = customLinks.map((link) => ` --link ${shellWord(link)}`);
   if (isOfTunnel(probe)) flags.push(probe.traffic === "vpn" ? " --vpn" : " --tunnels");
+  else if (probe.traffic === "overlay" && probe.port === dataPathPort) flags.push(" --trusted-network");
   if (probe.traffic === "overlay" || isOfTunnel(probe)) flags.push(` --data-path-port ${dataPathPort}`);
   if (probe.traffic === "manager" && probe.port !== MANAGER_PORT) flags.push(` --manager-port ${probe.port}`);
   return `${shellWord(script)} add${flags.join("")}`;

@@ -87,6 +87,15 @@ describe("tswarm-firewall", function () {
     await addAndRemove(host, "ufw", "ufw show added", async () => {
       await host.sh("ufw reload");
       expect(await openPaths(host)).to.deep.equal(NEEDED);
+      const opened = async (...flags: string[]): Promise<string> => {
+        await firewall(host, "update", ...flags);
+        return (await host.sh("ufw show added")).match(/allow (\S+):4792\/udp/)![1]!;
+      };
+      expect(await opened()).to.equal("4790");
+      expect(await opened("--trusted-network")).to.equal("4789");
+      expect(await opened("--no-trusted-network")).to.equal("4790");
+      await host.sh("sed -i /TRUSTED_NETWORK/d /etc/default/tswarm-firewall");
+      expect(await opened(), "with the settings of 0.4.0").to.equal("4789");
       await firewall(host, "update", "--vpn");
       await firewall(host, "add", "--data-path-port", "4800", "--from", "198.18.9.0/24");
       expect(await host.sh("ufw show added"))
