@@ -123,7 +123,7 @@ const addHost = async (
     return changeOver(membership.nodeId);
   }
   const advertiseAddr = options.advertiseAddr ?? (await ownAddress(remote));
-  if (options.firewall) await openFirewalls(remote, (cluster?.spec ?? spec).dataPathPort, advertiseAddr, progress);
+  if (options.firewall) await openFirewalls(remote, cluster?.spec ?? spec, advertiseAddr, progress);
   if (context) return remember(await joinCluster(cli, context, remote, options, advertiseAddr, progress));
   const { nodeId } = await local.init({ advertiseAddr, listenAddr: "", name: "", spec });
   progress.step(`Created a cluster with the manager ${nodeId}.`);

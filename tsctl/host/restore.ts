@@ -106,7 +106,7 @@ const enter = async (first: Host, host: Host, options: Options): Promise<string>
   const { spec, tunnels } = (await (await cli.control()).getCluster({})).view!.cluster!;
   if (tunnels || spec!.tunnel) await prepareForTunnels(host.remote, progress, options);
   const address = options.advertiseAddr ?? (await ownAddress(host.remote));
-  if (options.firewall) await openFirewalls(host.remote, spec!.dataPathPort, address, progress);
+  if (options.firewall) await openFirewalls(host.remote, spec!, address, progress);
   const member = await membershipOf(await host.cli.local());
   const nodeId =
     member?.nodeId ?? (await joinCluster(cli, { host: first.url }, host.remote, { role: "worker" }, address, progress));

@@ -48,7 +48,7 @@ export type Topology = { readonly locations?: readonly Location[]; readonly init
 type Prepared = Omit<Site, "containers" | "originalRules">;
 
 export const tswarmFirewall = (host: Host, verb: "add" | "remove", ...flags: string[]): Promise<string> =>
-  host.sh('"$@"', join(ROOT, "bin/tswarm-firewall"), verb, ...flags);
+  host.sh('"$@"', join(ROOT, "bin/tswarm-firewall"), verb, "--trusted-network", ...flags);
 
 // Without what has no effect: counters, comments, and built-in chains that accept.
 const FIREWALL_RULES = `
