@@ -1,5 +1,6 @@
 // Traffic control: queueing disciplines (qdiscs), the queues and filters of bandwidth limits, and closed links.
 // References: linux/rtnetlink.h, linux/pkt_sched.h, linux/pkt_cls.h, linux/tc_act/tc_mirred.h.
+import type { TunnelFilters } from "#net/model/wireguard.ts";
 import { type MessageWriter, message, NLM_F, nested, readString, u32At } from "./nlmsg.ts";
 
 export const RTM_QDISC = { NEW: 36, DEL: 37, GET: 38 } as const;
@@ -282,8 +283,27 @@ export const isDnsFilter = (payload: Uint8Array): boolean =>
 /** The filters of a tunnel (net/kernel/tunnel-programs.ts). */
 const TUNNEL_FILTER = { priority: DNS_FILTER.priority - 1, name: "tswarm-tunnel" } as const;
 
-export const encodeTunnelFilterSet = (linkIndex: number, hook: Hook, programFd: number): Uint8Array =>
-  encodeProgramSet({ linkIndex, ...HOOKS[hook] }, TUNNEL_FILTER.priority, programFd, TUNNEL_FILTER.name);
+export const encodeTunnelFilterSet = (
+  linkIndex: number,
+  hook: Hook,
+  programFd: number,
+  settings: TunnelFilters,
+): Uint8Array =>
+  encodeProgramSet(
+    { linkIndex, ...HOOKS[hook] },
+    TUNNEL_FILTER.priority,
+    programFd,
+    `${TUNNEL_FILTER.name} ${settings}`.trim(),
+  );
+
+/** Undefined for a message without such a program. */
+export const tunnelFilterSettings = (payload: Uint8Array): TunnelFilters | undefined => {
+  const isBpf = readString(attributeAt(payload, TCA.KIND)) === "bpf";
+  const name = isBpf ? readString(attributeAt(payload, TCA.OPTIONS, TCA_BPF.NAME)) : undefined;
+  return name?.startsWith(TUNNEL_FILTER.name)
+    ? (name.slice(TUNNEL_FILTER.name.length + 1) as TunnelFilters)
+    : undefined;
+};
 
 export const encodeTunnelFilterDump = (linkIndex: number, hook: Hook): Uint8Array =>
   encodeFiltersDump({ linkIndex, ...HOOKS[hook] }, TUNNEL_FILTER.priority);

@@ -155,7 +155,7 @@ const EXECUTORS: Executors = {
     kernel.rtnl(ns).stampDel(link);
   },
   "dns-filter-set": ({ ns }, kernel) => kernel.rtnl(ns).dnsFilterSet(),
-  "tunnel-filters-set": ({ ns, link }, kernel) => kernel.rtnl(ns).tunnelFiltersSet(link),
+  "tunnel-filters-set": ({ ns, link, filters }, kernel) => kernel.rtnl(ns).tunnelFiltersSet(link, filters),
   "addr-add": ({ ns, link, address }, kernel) => kernel.rtnl(ns).addrAdd({ link, cidr: address }),
   "addr-del": ({ ns, link, address }, kernel) => kernel.rtnl(ns).addrDel({ link, cidr: address }),
   "route-restore": (op, kernel) => kernel.rtnl(op.ns).routeAppend(kernelRouteOf(op)),

@@ -87,7 +87,7 @@ export class KernelModel {
         this.#ns(op).links.set(op.link, { ...this.#link(op, op.link), hasDnsFilter: true });
         return;
       case "tunnel-filters-set":
-        this.#ns(op).links.set(op.link, { ...this.#link(op, op.link), hasTunnelFilters: true });
+        this.#ns(op).links.set(op.link, { ...this.#link(op, op.link), tunnelFilters: op.filters });
         return;
       case "policer-set":
       case "policer-del": {

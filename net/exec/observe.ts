@@ -175,7 +175,7 @@ export const linkStateOf = (link: Link, names: Names, lowerName: (link: Link) =>
   };
 };
 
-/** Sets `queue`, `policedBits`, `redirect`, `stamp` and `hasTunnelFilters` of our links. */
+/** Sets `queue`, `policedBits`, `redirect`, `stamp` and `tunnelFilters` of our links. */
 const observeLimits = (rtnl: Rtnl, ns: string, links: NamespaceState["links"], names: Names): void => {
   for (const { linkIndex, queue, holdsFilters } of rtnl.qdiscDump()) {
     const link = links.get(names.get(linkIndex) ?? "");
@@ -184,11 +184,12 @@ const observeLimits = (rtnl: Rtnl, ns: string, links: NamespaceState["links"], n
     if (!holdsFilters) continue;
     const policedBits = rtnl.policedBits(linkIndex);
     const toIndex = rtnl.redirectOf(linkIndex);
+    const tunnelFilters = link.kind === "veth" ? undefined : rtnl.tunnelFilters(linkIndex, link.name);
     links.set(link.name, {
       ...link,
       ...(policedBits !== undefined && { policedBits }),
       ...(toIndex !== undefined && { redirect: names.get(toIndex) ?? "" }),
-      ...(link.kind !== "veth" && rtnl.hasTunnelFilters(linkIndex, link.name) && { hasTunnelFilters: true }),
+      ...(tunnelFilters !== undefined && { tunnelFilters }),
       ...(rtnl.hasStamp(linkIndex) && { stamp: link.stamp ? "whole" : "partial" }),
     });
   }

@@ -6,10 +6,15 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { findProgram } from "#base/linux/spawn.ts";
 import { newWireGuardKey, wireGuardPublicKey } from "#base/node/wireguard-key.ts";
+import { encodeTunnelFilterSet } from "#net/codec/tc.ts";
 import { createEncryptedHosts, expectApplied, VTEPS } from "#net/exec/testing/encrypted-hosts.ts";
 import { PatientReconciler } from "#net/exec/testing/patient-reconciler.ts";
+import { NETLINK_ROUTE, NetlinkSocket } from "#net/kernel/netlink-socket.ts";
+import { Rtnl } from "#net/kernel/rtnl.ts";
+import { withTunnelProgram } from "#net/kernel/tunnel-programs.ts";
 import { addWireGuardLink, changeWireGuard, readWireGuardSync } from "#net/kernel/wireguard.ts";
 import { hostPrefix } from "#net/model/cidr.ts";
+import { MOVE_PORTS } from "#net/model/move-ports.ts";
 import { attach, overlayNetwork, remote } from "#net/plan/testing/testdata.ts";
 
 const network = overlayNetwork(1);
@@ -112,18 +117,67 @@ for (const [own, other, subnet, bits] of [
       ]);
     });
 
-    if (bits !== 64)
-      it("delivers a node's datagram that exceeds the overlay's MTU", () => {
-        const mesh = { self: remote(network, 200, own), others: [] };
-        const backends = [{ ipv4: "10.1.0.2", ipv6: "" }];
-        const published = [{ protocol: "udp", port: 8009, hostIp: "", target: 9, backends }];
-        expectApplied(host.reconciler.apply({ ...desired(), networks: [{ ...network, mesh }], published }));
-        const count = () => host.inside("c-t2", "grep", "^Udp:", "/proc/net/snmp");
-        const before = count();
-        sh(peer, `head -c 1390 /dev/zero | socat -u - udp:${own}:8009`);
-        ping(peer, own);
-        expect(count()).not.to.equal(before);
-      });
+    /** Whether a packet of the other node gets as far as TCP or UDP in a namespace. No program listens, so its counters tell. */
+    const reaches = (exec, protocol, to, port, bytes = 1) => {
+      const counters = protocol === "tcp" ? ["TcpInSegs"] : ["UdpNoPorts", "Udp6NoPorts"];
+      const count = () => exec("nstat", "-asz", ...counters);
+      const before = count();
+      const target = `${protocol}:${bits === 64 ? `[${to}]` : to}:${port},connect-timeout=0.2`;
+      sh(peer, `head -c${bytes} /dev/zero | socat -u - '${target}' 2>/dev/null || true`);
+      ping(peer, own);
+      return count() !== before;
+    };
+    const onHost = (...command) => host.netns.exec(...command);
+
+    it("leads to no port of the host but those of moves, and lets the host's own connections be answered", () => {
+      const tries = [
+        ["tcp", 22],
+        ["udp", 53],
+        ["tcp", MOVE_PORTS.first],
+      ];
+      expect(tries.map(([protocol, port]) => reaches(onHost, protocol, own, port))).to.eql([false, false, true]);
+      const target = `tcp:${bits === 64 ? `[${other}]` : other}:9,connect-timeout=20`;
+      expect(sh(host.netns, `socat -u /dev/null '${target}' 2>&1 || true`)).to.contain("refused");
+    });
+
+    it("leads to published TCP ports", () => {
+      const mesh = { self: remote(network, 200, own), others: [] };
+      const { ipv4, ipv6 } = remote(network, 2);
+      const published = [{ protocol: "tcp", port: 8009, hostIp: "", target: 9, backends: [{ ipv4, ipv6 }] }];
+      expectApplied(host.reconciler.apply({ ...desired(), networks: [{ ...network, mesh }], published }));
+      expect(reaches((...command) => host.inside("c-t2", ...command), "tcp", own, 8009)).to.equal(true);
+    });
+
+    it("leads neither to the host nor to its LAN after a flush", () => {
+      const lan = hostPrefix(router);
+      sh(peer, `wg set ${PEER_LINK} peer ${keys[0].publicKey} allowed-ips ${hostPrefix(own)},${lan}`);
+      sh(peer, `ip route add ${lan} dev ${PEER_LINK} src ${other}`);
+      sh(host.netns, "nft flush ruleset");
+      const inLan = (...command) => pair.segment.exec(...command);
+      const results = [
+        reaches(onHost, "tcp", own, 22),
+        reaches(onHost, "udp", own, 53),
+        reaches(inLan, "tcp", router, 22),
+        reaches(inLan, "udp", router, 4789),
+      ];
+      sh(peer, `ip route del ${lan}; wg set ${PEER_LINK} peer ${keys[0].publicKey} allowed-ips ${hostPrefix(own)}`);
+      expect(results).to.eql([false, false, false, false]);
+    });
+
+    it("carries fragments only for the ports of overlays", () => {
+      expect([4790, 53].map((port) => reaches(onHost, "udp", own, port, 3_000))).to.eql([true, false]);
+    });
+
+    it("replaces the filter of the previous release", () => {
+      using rtnl = Rtnl.open(host.netns.path);
+      const index = rtnl.linkIndex("tswg0");
+      using socket = NetlinkSocket.open(host.netns.path, NETLINK_ROUTE);
+      for (const hook of ["ingress", "egress"])
+        withTunnelProgram([], (fd) => socket.request(encodeTunnelFilterSet(index, hook, fd, ""), "filter add"));
+      expect(reaches(onHost, "udp", own, 53)).to.equal(true);
+      expect(repair()).to.have.length(1);
+      expect(reaches(onHost, "udp", own, 53)).to.equal(false);
+    });
 
     it("lets containers find their neighbours on other nodes", () => {
       const { ipv4, ipv6, mac } = remote(network, 3);

@@ -184,7 +184,7 @@ const fromNodes = ({ node, networks, remotes, encrypted = [] }: HostNetworks, ro
 };
 
 /** Nodes behind NAT dial from any address, and a relay forwards between them. */
-const toTunnel = ({ tunnel }: NodeDataPath, routes: HostRoutes): Probe[] => {
+const toTunnel = ({ tunnel, dataPathPort }: NodeDataPath, routes: HostRoutes): Probe[] => {
   if (!tunnel?.mayRelay) return [];
   const { outerAddress: destination, port, peers } = tunnel;
   const source = FAR_AWAY[familyOf(destination) === 4 ? 0 : 1];
@@ -195,7 +195,7 @@ const toTunnel = ({ tunnel }: NodeDataPath, routes: HostRoutes): Probe[] => {
   const udp = { traffic: "tunnel", protocol: "udp", port } as const;
   return [
     ...(one && link ? [{ ...udp, link, source, destination }] : []),
-    ...(one && other ? [{ ...udp, link: TUNNEL_LINK, source: one, destination: other }] : []),
+    ...(one && other ? [{ ...udp, link: TUNNEL_LINK, source: one, destination: other, port: dataPathPort }] : []),
   ];
 };
 

@@ -11,7 +11,7 @@
 //   queueSet(name, Bucket) queueDel(name) qdiscDump() redirectAdd(name, to) redirectDel(name) redirectOf(index)
 //   guardClose(name) guardDel(name) stampAdd(name) stampDel(name) hasStamp(index)
 //   policerSet(name, Policer) policerDel(name) policedBits(index)
-//   dnsFilterSet() hasDnsFilter() tunnelFiltersSet(name) hasTunnelFilters(index, name)
+//   dnsFilterSet() hasDnsFilter() tunnelFiltersSet(name, filters) tunnelFilters(index, name)
 //   neighDump() fdbDump()
 //   neighBatch(ops)                                            many neighbour and fdb changes in one send
 
@@ -25,11 +25,12 @@ import * as route from "#net/codec/route.ts";
 import * as rule from "#net/codec/rule.ts";
 import * as tc from "#net/codec/tc.ts";
 import type { Policer } from "#net/model/token-bucket.ts";
+import type { TunnelFilters } from "#net/model/wireguard.ts";
 import { withDnsProgram } from "./dns-program.ts";
 import { NETLINK_ROUTE, NetlinkSocket } from "./netlink-socket.ts";
 import { withPolicerProgram } from "./policer-program.ts";
 import { withStampProgram } from "./stamp-program.ts";
-import { tunnelFiltersOf, withTunnelProgram } from "./tunnel-programs.ts";
+import { tunnelFiltersOf, tunnelHooksOf, withTunnelProgram } from "./tunnel-programs.ts";
 import { unlessErrno } from "./unless-errno.ts";
 
 type WithParent<K> = K extends { readonly parentIndex: number }
@@ -319,18 +320,23 @@ export class Rtnl {
     return this.#socket.dump(tc.encodeStampDump(linkIndex), "filter dump").length > 0;
   }
 
-  tunnelFiltersSet(name: string): void {
+  tunnelFiltersSet(name: string, filters: TunnelFilters): void {
     const index = this.linkIndex(name);
     this.#socket.request(tc.encodeClsactAdd(index), `qdisc add dev ${name} clsact`);
-    for (const { hook, lines } of tunnelFiltersOf(name))
+    for (const { hook, lines } of tunnelFiltersOf(name, filters))
       withTunnelProgram(lines, (fd) =>
-        this.#socket.request(tc.encodeTunnelFilterSet(index, hook, fd), `filter add dev ${name} bpf`),
+        this.#socket.request(tc.encodeTunnelFilterSet(index, hook, fd, filters), `filter add dev ${name} bpf`),
       );
   }
-  hasTunnelFilters(index: number, name: string): boolean {
-    return tunnelFiltersOf(name).every(
-      ({ hook }) => this.#socket.dump(tc.encodeTunnelFilterDump(index, hook), "filter dump").length > 0,
+  /** Undefined if a filter is missing, or they differ. */
+  tunnelFilters(index: number, name: string): TunnelFilters | undefined {
+    const [first, ...others] = tunnelHooksOf(name).map((hook) =>
+      this.#socket
+        .dump(tc.encodeTunnelFilterDump(index, hook), "filter dump")
+        .map(({ payload }) => tc.tunnelFilterSettings(payload))
+        .find((settings) => settings !== undefined),
     );
+    return others.every((other) => other === first) ? first : undefined;
   }
 
   dnsFilterSet(): void {

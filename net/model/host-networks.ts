@@ -110,6 +110,8 @@ export type NodeDataPath = {
   readonly transitRange?: string;
   /** Absent: none. */
   readonly pathLimits?: PathLimits;
+  /** The addresses from which other nodes may send plain VXLAN, besides their VTEPs. Absent: none. */
+  readonly vxlanSenders?: readonly string[];
   /** Absent in a cluster without tunnels. */
   readonly tunnel?: HostTunnel;
   /** Of the link that VPN clients dial. */

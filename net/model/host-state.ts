@@ -1,7 +1,7 @@
 // The state of a host's kernel, as far as it matters to tswarm. The namespace "" is the host's own, the others are
 // ours. Each map has a key by which the planner finds an object in one look-up.
 
-import type { WireGuardState } from "#net/model/wireguard.ts";
+import type { TunnelFilters, WireGuardState } from "#net/model/wireguard.ts";
 
 export type HostState = {
   readonly namespaces: Map<string, NamespaceState>;
@@ -143,7 +143,7 @@ export type LinkState = {
   /** Only on the loopback link of a container. See net/kernel/dns-program.ts. */
   readonly hasDnsFilter?: true;
   /** See net/kernel/tunnel-programs.ts. */
-  readonly hasTunnelFilters?: true;
+  readonly tunnelFilters?: TunnelFilters;
 } & PortFlags;
 
 export type QueueState = { readonly bytesPerSecond: number; readonly limitBytes: number };

@@ -380,7 +380,7 @@ export const withoutInvalid = (
   const managers = validOf(node.managers, MANAGER, (manager) => ({ kind: "manager", object: manager.address }));
   return {
     valid: {
-      node: { ...node, managers },
+      node: { ...node, managers, ...(node.vxlanSenders && { vxlanSenders: node.vxlanSenders.filter(isAddress) }) },
       networks: [...networks.values()],
       containers,
       remotes,

@@ -44,6 +44,17 @@ export const SESSION_MS = 180_000;
  */
 export const TUNNEL_PRIORITY = 0x7473_7700;
 
+/**
+ * The settings of a link's filters (net/kernel/tunnel-programs.ts). The kernel keeps them in the filters' name, so that
+ * filters with other settings are replaced. Those of a VXLAN device have none.
+ */
+export type TunnelFilters = "" | `${number} ${string}`;
+
+export const parseTunnelFilters = (filters: TunnelFilters): { dataPathPort: number; subnet: string } => {
+  const [port, subnet = ""] = filters.split(" ");
+  return { dataPathPort: Number(port), subnet };
+};
+
 /** 32 bytes. The last character has two unused bits. */
 export const WIREGUARD_KEY = /^[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=$/;
 

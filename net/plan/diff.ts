@@ -357,9 +357,10 @@ const diffPolicers = ({ ns, want, have, ops }: Pass, stays: Stays): void => {
 };
 
 const diffWireGuard = ({ ns, want, have, ops }: Pass, stays: Stays): void => {
-  for (const { name: link, wireguard, hasTunnelFilters } of want.links.values()) {
+  for (const { name: link, wireguard, tunnelFilters: filters } of want.links.values()) {
     const existing = stays(link) ? have.links.get(link) : undefined;
-    if (hasTunnelFilters && !existing?.hasTunnelFilters) ops.push({ op: "tunnel-filters-set", ns, link });
+    if (filters !== undefined && filters !== existing?.tunnelFilters)
+      ops.push({ op: "tunnel-filters-set", ns, link, filters });
     const change = wireguard && wireGuardChange(wireguard, existing?.wireguard);
     if (change) ops.push({ op: "wireguard-set", ns, link, ...change });
   }

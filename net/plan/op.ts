@@ -17,7 +17,7 @@ import type {
   VxlanState,
 } from "#net/model/host-state.ts";
 import type { Policer, TokenBucket } from "#net/model/token-bucket.ts";
-import type { WireGuardChange } from "#net/model/wireguard.ts";
+import type { TunnelFilters, WireGuardChange } from "#net/model/wireguard.ts";
 import type { BackendSetChange } from "#net/plan/nat/backend-sets.ts";
 import type { SenderChange } from "#net/plan/nat/senders.ts";
 import type { TargetEspState } from "#net/plan/target.ts";
@@ -76,7 +76,7 @@ export type NetOp =
   | { readonly op: "stamp-set"; readonly ns: string; readonly link: string }
   | { readonly op: "stamp-del"; readonly ns: string; readonly link: string }
   | { readonly op: "dns-filter-set"; readonly ns: string; readonly link: "lo" }
-  | { readonly op: "tunnel-filters-set"; readonly ns: string; readonly link: string }
+  | { readonly op: "tunnel-filters-set"; readonly ns: string; readonly link: string; readonly filters: TunnelFilters }
   | { readonly op: "addr-add"; readonly ns: string; readonly link: string; readonly address: string }
   | { readonly op: "addr-del"; readonly ns: string; readonly link: string; readonly address: string }
   /** Adds a route of an address as the kernel did, behind other routes to the same destination. */

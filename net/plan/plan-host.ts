@@ -34,6 +34,7 @@ import { wantEncryption } from "#net/plan/overlay/encryption.ts";
 import { underlayMtu } from "#net/plan/overlay/mtu.ts";
 import { transitsOf } from "#net/plan/overlay/transit.ts";
 import { tunnelChains, wantTunnel } from "#net/plan/overlay/tunnel.ts";
+import { vxlanSenderChains } from "#net/plan/overlay/vxlan-senders.ts";
 import { wantPublishedRouting } from "#net/plan/routing/published.ts";
 import { type Ruleset, type Target, targetNamespace } from "#net/plan/target.ts";
 import { wantVpn } from "#net/plan/vpn.ts";
@@ -108,6 +109,7 @@ export const targetOf = (desired: HostNetworks, observed: HostState, limits: Lim
   host.ruleset = hostRuleset(
     [
       ...encryptedPortChains(desired),
+      ...vxlanSenderChains(desired),
       ...tunnelChains(desired.node, links),
       ...routing,
       ...restricted,

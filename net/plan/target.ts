@@ -28,7 +28,7 @@ import {
   type VxlanState,
 } from "#net/model/host-state.ts";
 import type { Policer, TokenBucket } from "#net/model/token-bucket.ts";
-import type { WireGuardSettings } from "#net/model/wireguard.ts";
+import type { TunnelFilters, WireGuardSettings } from "#net/model/wireguard.ts";
 
 /** Everything about a backend set except its backends. */
 export type BackendSetSpec = {
@@ -65,7 +65,7 @@ export type TargetLink = {
   readonly policer?: Policer;
   readonly redirect?: string;
   readonly isStamped?: true;
-  readonly hasTunnelFilters?: true;
+  readonly tunnelFilters?: TunnelFilters;
   /** See `Attachment`. */
   readonly isGuarded?: true;
 } & Partial<PortFlags>;

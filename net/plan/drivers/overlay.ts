@@ -75,7 +75,7 @@ export const planOverlay: PlanNetwork = (on, target) => {
     alias,
     ...(replicate === "multicast" && { noBroadcast: true }),
     // A new VTEP replaces the device, so its filter never has to be removed.
-    ...(node.vtep === node.tunnel?.address && { hasTunnelFilters: true }),
+    ...(node.vtep === node.tunnel?.address && { tunnelFilters: "" as const }),
     vxlan: {
       vni: network.vni,
       port: overlayPort(node.dataPathPort, cipher),

@@ -13,8 +13,8 @@ import { STRAY_RESETS } from "#net/plan/nat/invalid-packets.ts";
 import { isolateBackends } from "#net/plan/nat/isolated-backends.ts";
 import { addressSet, type NodeSet } from "#net/plan/nat/node-sets.ts";
 import { type ArrivingPort, publishRules } from "#net/plan/nat/publish.ts";
-import { AFTER_FIREWALLS, anyOf, type Chain, ipOf, makeRuleset, quoted, quotedLink } from "#net/plan/nat/ruleset.ts";
-import { earlyOutput, joinChains } from "#net/plan/nat/shared-chains.ts";
+import { anyOf, type Chain, ipOf, makeRuleset, quoted, quotedLink } from "#net/plan/nat/ruleset.ts";
+import { earlyOutput, joinChains, lateInput } from "#net/plan/nat/shared-chains.ts";
 import { stampChains, stampRules } from "#net/plan/nat/stamps.ts";
 import type { Ruleset, TargetNamespace } from "#net/plan/target.ts";
 
@@ -135,16 +135,13 @@ export const hostRuleset = (
     { name: "forward", hook: FORWARD, rules: forward, sets: closed.sets },
     earlyOutput(STRAY_RESETS.rules),
     { name: "unanswered", rules: publish.input },
-    {
-      name: "input",
-      hook: AFTER_FIREWALLS,
-      rules: [
-        `iifname != ${all} goto unanswered`,
-        `${fromLinkLocal} drop`,
-        ...closedHere(all, node),
-        "goto unanswered",
-      ],
-    },
+    // These rules end the chain, so they follow those of `more`.
+    lateInput([
+      `iifname != ${all} goto unanswered`,
+      `${fromLinkLocal} drop`,
+      ...closedHere(all, node),
+      "goto unanswered",
+    ]),
     ...source.chains,
     sourceNat([...publish.masqueraded, ...masqueraded].map((match) => `${match} ${source.statement}`)),
   ];

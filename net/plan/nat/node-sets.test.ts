@@ -17,14 +17,14 @@ const changes = (from: number, to: number): string[] => opsBetween(meshHost(from
 describe("a node that joins or leaves", () => {
   for (const count of [2, 200])
     it(`changes only its own elements among ${count} others`, () => {
-      expect(changes(count, count + 1)).to.eql(["fdb-set", "neigh-set", "+3 -0", "+5 -0", "+2 -0"]);
-      expect(changes(count + 1, count)).to.eql(["neigh-del", "fdb-del", "+0 -3", "+0 -5", "+0 -2"]);
+      expect(changes(count, count + 1)).to.eql(["fdb-set", "neigh-set", "+4 -0", "+5 -0", "+2 -0"]);
+      expect(changes(count + 1, count)).to.eql(["neigh-del", "fdb-del", "+0 -4", "+0 -5", "+0 -2"]);
     });
 
   it("changes no rule of nftables as the first or last other node", () => {
     const ofTables = (ops: string[]): string[] => ops.filter((op) => /^(nft|\+)/.test(op));
-    expect(ofTables(changes(0, 1))).to.eql(["+3 -0", "+5 -0", "+2 -0"]);
-    expect(ofTables(changes(1, 0))).to.eql(["+0 -3", "+0 -5", "+0 -2"]);
+    expect(ofTables(changes(0, 1))).to.eql(["+4 -0", "+5 -0", "+2 -0"]);
+    expect(ofTables(changes(1, 0))).to.eql(["+0 -4", "+0 -5", "+0 -2"]);
   });
 
   it("changes one more element as a manager", () => {

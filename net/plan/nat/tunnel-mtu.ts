@@ -6,7 +6,7 @@ import { DRIVERS } from "#net/model/drivers.ts";
 import type { HostNetworks, NodeDataPath } from "#net/model/host-networks.ts";
 import { isTunnelled } from "#net/model/host-networks.ts";
 import type { HostState } from "#net/model/host-state.ts";
-import { isNameForRules, TUNNEL_LINK } from "#net/model/ifname.ts";
+import { isNameForRules } from "#net/model/ifname.ts";
 import { addressSet, sourceSet } from "#net/plan/nat/node-sets.ts";
 import { anyOf, type Chain, quotedLink } from "#net/plan/nat/ruleset.ts";
 import { earlyOutput, earlyPrerouting } from "#net/plan/nat/shared-chains.ts";
@@ -48,32 +48,25 @@ const dropErrors = (own: string, peers: string): Chain[] => [
 
 /** For kernels that let only the family netdev clear the flag. Others are spared the further base chain. */
 const linkChains = ({ vtep, tunnel }: NodeDataPath, plain: readonly string[], observed: HostState): Chain[] => {
-  const chainAt = (name: string, link: string, peers: string): Chain => ({
-    name,
-    hook: `filter hook ingress device ${quotedLink(link)} priority 0`,
-    isAtLink: true,
-    rules: [clearFlag(vtep, peers)],
-  });
-  const chains = tunnel && familyOf(tunnel.subnet) === 4 ? [chainAt("from_tunnel", TUNNEL_LINK, tunnel.subnet)] : [];
   const uplink = vtep === tunnel?.address ? undefined : linkWithVtep(vtep, observed)?.name;
-  if (uplink === undefined || !isNameForRules(uplink)) return chains;
+  if (uplink === undefined || !isNameForRules(uplink)) return [];
   const set = sourceSet("vxlan", plain);
-  return [...chains, { ...chainAt("from_nodes", uplink, `@${set.name}`), sets: [set] }];
+  const hook = `filter hook ingress device ${quotedLink(uplink)} priority 0`;
+  return [{ name: "from_nodes", hook, isAtLink: true, rules: [clearFlag(vtep, `@${set.name}`)], sets: [set] }];
 };
 
 /** For the host's namespace. */
 export const tunnelMtuChains = (desired: HostNetworks, observed: HostState): Chain[] => {
-  const { vtep, tunnel } = desired.node;
+  const { vtep } = desired.node;
   const family = familyOf(vtep);
   const plain = peersOf(desired).filter((peer) => familyOf(peer) === family && !isTunnelled(desired.node, peer));
   const set = addressSet("vxlan", family, plain);
   const chainsFor = family === 4 ? allowFragments : dropErrors;
   // Also without peers, so that the first one only adds an element.
   const hasOverlays = desired.networks.some(({ driver }) => DRIVERS[driver].spansNodes);
-  if (!hasOverlays && !tunnel) return [];
+  if (!hasOverlays) return [];
   return [
     ...chainsFor(vtep, `@${set.name}`).map((chain) => ({ ...chain, sets: [set] })),
     ...(family === 4 && observed.needsLinkChains ? linkChains(desired.node, plain, observed) : []),
-    ...(tunnel && familyOf(tunnel.subnet) === family ? chainsFor(vtep, tunnel.subnet) : []),
   ];
 };

@@ -5,22 +5,28 @@ import { overlayPorts } from "#net/model/encryption.ts";
 import type { NodeDataPath } from "#net/model/host-networks.ts";
 import { type HostState, NO_FOREIGN_RULES } from "#net/model/host-state.ts";
 import { mark, TUNNEL_LINK } from "#net/model/ifname.ts";
+import { MOVE_PORTS } from "#net/model/move-ports.ts";
 import { TUNNEL_PRIORITY } from "#net/model/wireguard.ts";
 import { wantForwarding } from "#net/plan/forwarding.ts";
-import { AFTER_FIREWALLS, anyOf, type Chain, ipOf, quoted } from "#net/plan/nat/ruleset.ts";
+import { anyOf, type Chain, ipOf, quoted } from "#net/plan/nat/ruleset.ts";
 import { earlyPrerouting } from "#net/plan/nat/shared-chains.ts";
+import { UNKNOWN_SENDER } from "#net/plan/overlay/vxlan-senders.ts";
 import { LOOSE_RP_FILTER, ownRulePriority } from "#net/plan/routing/common.ts";
 import { type TargetNamespace, wantAddress, wantLink, wantRoute, wantRule } from "#net/plan/target.ts";
 
 const TUNNEL_TABLE = 29_815;
 /** Above the default metrics of both families. */
 const FALLBACK_METRIC = 2_048;
+/** After `lateInput`, which refuses connections to published ports without backends. */
+const AFTER_REFUSALS = "filter hook input priority 201";
+/** ICMP, TCP, ESP and ICMPv6. */
+const OTHER_PROTOCOLS = "{ 1, 6, 50, 58 }";
 /** In nft's syntax. */
 const PRIORITY = `${(TUNNEL_PRIORITY >>> 16).toString(16)}:${(TUNNEL_PRIORITY & 0xffff).toString(16)}`;
 
 export const wantTunnel = (
   host: TargetNamespace,
-  { tunnel }: NodeDataPath,
+  { tunnel, dataPathPort }: NodeDataPath,
   { foreignRules = NO_FOREIGN_RULES }: HostState,
 ): void => {
   if (tunnel === undefined) return;
@@ -35,7 +41,7 @@ export const wantTunnel = (
     mtuBytes,
     alias,
     wireguard: tunnel,
-    hasTunnelFilters: true,
+    tunnelFilters: `${dataPathPort} ${subnet}`,
   });
   wantAddress(host, link, `${address}/${splitPrefix(subnet).length}`);
   for (const destination of [subnet, ...plainVteps.map(hostPrefix)]) {
@@ -54,7 +60,7 @@ export const wantTunnel = (
 };
 
 /**
- * Keeps the tunnel's packets inside of it, also while its link is missing, and keeps the networks of different nodes apart.
+ * Keeps the tunnel's packets inside of it, also while its link is missing, and keeps the networks and the programs of different hosts apart.
  * No rule names a peer, so none changes when a node joins.
  */
 export const tunnelChains = (
@@ -68,14 +74,31 @@ export const tunnelChains = (
   const confine = (way: string): string[] =>
     ["saddr", "daddr"].map((end) => `${ip} ${end} ${subnet} ${way} != ${inside} drop`);
   const ports = anyOf(overlayPorts(dataPathPort).map(String));
-  const closed = { name: "tunnel_input", hook: AFTER_FIREWALLS, rules: [`udp dport ${ports} iifname != ${link} drop`] };
+  const closed = vtep === address ? [`udp dport ${ports} iifname != ${link} goto unknown_sender`] : [];
+  const icmp = ip === "ip" ? "icmp" : "icmpv6";
   // The tunnel bypasses the NAT gateway, so the host does that translation itself.
   const translateIn = publicVtep ? [`iifname ${link} ${ip} daddr ${publicVtep} ${ip} daddr set ${vtep}`] : [];
   const translateOut = publicVtep ? [`oifname ${link} ${ip} saddr ${vtep} ${ip} saddr set ${publicVtep}`] : [];
-  const redirects = `oifname ${link} ${ip === "ip" ? "icmp type redirect" : "icmpv6 type nd-redirect"} drop`;
+  const redirects = `oifname ${link} ${icmp} type ${ip === "ip" ? "redirect" : "nd-redirect"} drop`;
   return [
-    earlyPrerouting([...confine("iifname"), ...translateIn]),
-    ...(vtep === address ? [closed] : []),
+    // The link's filter has changed the type of packets that must not pass without these rules.
+    earlyPrerouting([...confine("iifname"), ...translateIn, `iifname ${link} meta pkttype set host`]),
+    ...(closed.length > 0 ? [UNKNOWN_SENDER] : []),
+    // Published ports are translated before, so these are the ports of the host's own programs.
+    {
+      name: "tunnel_ports",
+      rules: ["ct direction reply return", `tcp dport ${MOVE_PORTS.first}-${MOVE_PORTS.last} return`, "drop"],
+    },
+    {
+      name: "tunnel_input",
+      hook: AFTER_REFUSALS,
+      rules: [...closed, `meta l4proto tcp iifname ${link} jump tunnel_ports`],
+    },
+    // The receiver's filter would drop these packets too, but a trace can't tell why.
+    {
+      name: "tunnel_protocols",
+      rules: [`udp dport ${ports} return`, `meta l4proto ${OTHER_PROTOCOLS} return`, "drop"],
+    },
     {
       name: "tunnel_forward",
       hook: "filter hook forward priority 0",
@@ -91,7 +114,12 @@ export const tunnelChains = (
     {
       name: "tunnel_postrouting",
       hook: "filter hook postrouting priority 200",
-      rules: [...confine("oifname"), redirects, ...translateOut, `oifname ${link} meta priority set ${PRIORITY}`],
+      rules: [
+        ...confine("oifname"),
+        redirects,
+        ...translateOut,
+        `oifname ${link} meta priority set ${PRIORITY} jump tunnel_protocols`,
+      ],
     },
   ];
 };

@@ -92,10 +92,13 @@ export const createDesiredState = ({
       const attached = proxy ? new Map(newest).set(proxy.id, proxy) : newest;
       const withProxy = { ...present, tasks: attached, hasRestrictedPorts: restricted !== undefined };
       const networks = desiredNetworks(withProxy, self, new Set(attached.keys()));
+      const others = view.senders.values().filter(({ nodeId }) => nodeId !== self.nodeId);
+      const vxlanSenders = [...others.flatMap(({ addresses }) => addresses)];
       const wanted = {
         ...networks,
         node: {
           ...networks.node,
+          ...(vxlanSenders.length > 0 && { vxlanSenders }),
           ...(inputs.pathLimits && { pathLimits: inputs.pathLimits }),
           ...(inputs.vpnKey && { vpnKey: inputs.vpnKey }),
         },

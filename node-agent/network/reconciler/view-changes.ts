@@ -39,6 +39,7 @@ const PARTS = [
   "workloads",
   "portOwners",
   "nodes",
+  "senders",
   "floating",
 ] as const;
 

@@ -118,6 +118,13 @@ const inTunnel = (name: string, answer: string, reachesRelay: boolean): Simulate
 export const SIMULATED: readonly Simulated[] = [
   inTunnel("a tunnel that carries nothing", "tunnel_down between node1 and node3", false),
   inTunnel("a relay that forwards nothing", "relay_fails on node3", true),
+  ownChain("tunnel_ports", "closed_tunnel"),
+  simulated(
+    "VXLAN from an address of no node",
+    "the port of the managers",
+    "unknown_sender on node1",
+    wherever("isOwn", ({ action }) => action !== "dnat" && { chain: "unknown_sender", inLink: "eth0" }),
+  ),
   simulated(
     "a node that is down",
     NO_VXLAN,

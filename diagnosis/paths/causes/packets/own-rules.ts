@@ -139,6 +139,31 @@ const encryptionRequired = declareCause({
   },
 });
 
+const unknownSender = declareCause({
+  code: "unknown_sender",
+  meaning: "An overlay packet comes from an address that belongs to no node, or from outside of the node's tunnel.",
+  find(dropped: Dropped) {
+    const { at, flow, header, trace } = dropped;
+    if (flow.cluster.nodes.find(({ id }) => id === at.nodeId)?.tunnel?.carriesOverlays)
+      return because(dropped, "the node accepts overlay packets only from its tunnel", REPAIR);
+    const why = `it comes from ${header.source}, and overlay packets are accepted only from the addresses of nodes`;
+    const sender = trace.findLast((event) => event.at.nodeId !== at.nodeId)?.at.place.node ?? "NODE";
+    const remedy = `Stop the NAT that changes the source, or give the sender a tunnel: \`tsctl node update --tunnel ${sender}\``;
+    return because(dropped, why, remedy);
+  },
+});
+
+const closedTunnel = declareCause({
+  code: "closed_tunnel",
+  meaning: "The tunnel between nodes carries only overlays, pings, moves of volumes, and TCP for published ports.",
+  find: (dropped: Dropped) =>
+    because(
+      dropped,
+      "the tunnel between nodes carries only tswarm's own traffic",
+      "Connect to an address of the host outside of the tunnel, or put client and server on an overlay network",
+    ),
+});
+
 const fromContainer = (dropped: Dropped): Problem | undefined =>
   contains("169.254.0.0/16", dropped.packet.source) ? linkLocal(dropped) : closedPort(dropped);
 
@@ -201,6 +226,11 @@ const CHAINS: Readonly<Record<string, (dropped: Dropped) => Promise<Problem | un
         `Add ${dropped.packet.source} to the server's allow_from`,
       ),
     ),
+  "inet unknown_sender": (dropped) =>
+    dropped.at.networkBehind(dropped.rule.inLink) ? closedPort(dropped) : unknownSender(dropped),
+  "inet tunnel_ports": closedTunnel,
+  "inet tunnel_protocols": closedTunnel,
+  "inet tunnel_forward": closedTunnel,
   "inet no_router": noRouter,
   "inet encrypted_input": encryptionRequired,
   "inet encrypted_output": encryptionRequired,
