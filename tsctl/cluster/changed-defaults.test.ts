@@ -69,6 +69,13 @@ describe("changed defaults", () => {
     expect([confined("a", "a").length, confined("a", "b").length]).to.eql([0, 1]);
   });
 
+  it("list services on the network host if the cluster has tunnels", () => {
+    const services = [serviceOf([], { task: { networks: [{ target: "net0" }] } })];
+    const affected = (tunnelledHostNetwork?: string) =>
+      changedDefaults({ cluster: undefined, services, tunnelledHostNetwork }).flatMap((change) => change.affected);
+    expect([affected(), affected("net0")]).to.eql([[], [["db", "network host"]]]);
+  });
+
   const unaffected: Record<string, Service> = {
     "no mount": serviceOf([], { replicas: 3, update: START_FIRST }),
     "one replica with a named volume": serviceOf([NAMED]),

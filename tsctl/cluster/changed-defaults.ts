@@ -29,6 +29,8 @@ export type Inventory = {
   readonly services: readonly Service[];
   /** The standalone containers that run. */
   readonly containers?: readonly Task[];
+  /** The id of the network host. Set only if the cluster has tunnels. */
+  readonly tunnelledHostNetwork?: string | undefined;
 };
 
 /** Such as a service, and its mounts to which the change applies. */
@@ -222,6 +224,12 @@ const RULES: readonly Rule[] = [
     change: "These no longer reach the tasks of other stacks at their addresses on the ingress network",
     keep: "attach both services to a common network",
     find: newlyConfined,
+  },
+    change: "At a node's address in the tunnel, other nodes reach only its published TCP ports",
+    keep: "connect to another address of the node, or use an overlay network",
+    find: servicesWith(({ spec }, { tunnelledHostNetwork }) =>
+      spec!.task!.networks.some(({ target }) => target === tunnelledHostNetwork) ? ["network host"] : [],
+    ),
   },
 ];
 

@@ -65,8 +65,15 @@ export const readChanges = async (
     return { ...service, data: { name: "", imageVolumes: [...new Set(paths)] } };
   };
   const cluster = quorum.cluster?.spec;
-  const containers = tasks.filter((task) => isStandalone(task) && isRunning(task));
-  return changedDefaults({ cluster, containers, services: services.map(({ service }) => withImageVolumes(service!)) });
+  const listNetworks = async () => (await cli.control()).listNetworks({ filters: [] }, limited());
+  const networks = quorum.cluster?.tunnels ? (await retried(cli, listNetworks)).networks : [];
+  const tunnelledHostNetwork = networks.find(({ spec }) => spec?.driver === "host")?.id;
+  return changedDefaults({
+    cluster,
+    containers: tasks.filter((task) => isStandalone(task) && isRunning(task)),
+    tunnelledHostNetwork,
+    services: services.map(({ service }) => withImageVolumes(service!)),
+  });
 };
 
 /**
