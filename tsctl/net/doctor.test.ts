@@ -1,7 +1,9 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import type { Control } from "#client/connection.ts";
-import { type DoctorRequest, DoctorResponse, Finding } from "#proto/gen/control.ts";
+import { type DoctorRequest, DoctorResponse, Finding, ListNodesResponse } from "#proto/gen/control.ts";
+import { Node } from "#proto/gen/types.ts";
+import { withNodeNames } from "#tsctl/net/doctor.ts";
 import { FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 const SINCE = Date.UTC(2026, 10, 21, 11, 59);
@@ -12,6 +14,14 @@ const lost = Finding.fromPartial({
 const repaired = { ...lost, outcome: "repaired", action: "repaired; changed again 3 times by others", at: SINCE + 200 };
 
 describe("tsctl net doctor", () => {
+  it("names a silent node instead of its address in the tunnel", async () => {
+    const node = Node.fromPartial({ description: { hostname: "node2" }, tunnel: { address: "198.18.192.2" } });
+    const control = { listNodes: async () => ListNodesResponse.fromPartial({ nodes: [{ node }] }) };
+    const findings = [{ object: "network back on node 198.18.192.2", path: { node: "198.18.192.2" } }];
+    const answer = await withNodeNames(control, DoctorResponse.fromPartial({ findings }));
+    expect(answer.findings[0]!.object).to.equal("network back on node2");
+  });
+
   const doctor = async (answers: readonly Partial<DoctorResponse>[], ...argv: string[]) => {
     const requests: DoctorRequest[] = [];
     const control: Partial<Control> = {

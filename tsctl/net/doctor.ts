@@ -8,6 +8,7 @@ import { pingFilter, pingWarning } from "#diagnosis/sources/ignored-pings.ts";
 import type { DoctorResponse } from "#proto/gen/control.ts";
 import type { Drift } from "#proto/model/drift.ts";
 import { driftSentence } from "#proto/model/drift-sentence.ts";
+import { nodeName } from "#proto/model/object-names.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { escapeLine, warn, writeLine } from "#tsctl/output/control-characters.ts";
 import { layoutTable } from "#tsctl/output/table.ts";
@@ -67,6 +68,22 @@ const line = ({ nodeId, hostname, error }: DoctorResponse, drift: Drift | undefi
   return `${start}: ${driftSentence(drift) ?? `${drift.kind} ${drift.object} ${drift.problem}${values}: ${drift.action}`}`;
 };
 
+/** Agents know other nodes only by their VTEPs. One in the tunnel tells a user nothing, so the node's name replaces it. */
+export const withNodeNames = async (
+  control: Pick<Control, "listNodes">,
+  answer: DoctorResponse,
+): Promise<DoctorResponse> => {
+  if (!answer.findings.some(({ path }) => path?.node)) return answer;
+  // Without managers, the finding is still worth printing.
+  const { nodes } = await control.listNodes({ filters: [] }).catch(() => ({ nodes: [] }));
+  const names = new Map(nodes.map(({ node }) => [node?.tunnel?.address, nodeName(node!)]));
+  const named = (drift: Drift): Drift => {
+    const name = drift.path && names.get(drift.path.node);
+    return name ? { ...drift, object: drift.object.replace(`node ${drift.path!.node}`, name) } : drift;
+  };
+  return { ...answer, findings: answer.findings.map(named) };
+};
+
 const warnOfPings =
   (cli: Cli) =>
   (error: unknown): void =>
@@ -83,7 +100,7 @@ const examine = async (cli: Cli, { node = "", repair = false, format }: Options)
   const printed: Promise<void>[] = [];
   // Print each answer immediately, so that slow nodes don't delay the others.
   for await (const answer of examineNodes(control, { node, repair, watch: false, notices: true })) {
-    printed.push(withoutIgnoredPings(answer).then(print));
+    printed.push(withNodeNames(control, answer).then(withoutIgnoredPings).then(print));
     await cli.out.drained();
   }
   await Promise.all(printed);
@@ -95,7 +112,8 @@ const watch = async (cli: Cli, { node = "", repair = false, format }: Options): 
   const signal = cli.interrupt();
   const ask = (control: Control) => control.doctor({ node, repair, watch: true }, { signal });
   for await (const reported of acrossLeaders(cli, signal, ask)) {
-    const answer = await pingFilter(await cli.control(), warnOfPings(cli))(reported);
+    const control = await cli.control();
+    const answer = await pingFilter(control, warnOfPings(cli))(await withNodeNames(control, reported));
     if (format === "json") cli.out.write(`${JSON.stringify(answer)}\n`);
     else
       for (const drift of answer.error === "" ? answer.findings : [undefined]) writeLine(cli.out, line(answer, drift));

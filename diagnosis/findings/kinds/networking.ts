@@ -22,12 +22,12 @@ const whyCommand = ({ nodeRef, from, to }: Record<"nodeRef" | "from" | "to", str
 
 type Ends = Pick<WrongPing, "nodes" | "from" | "to" | "since"> & { readonly needsCause?: boolean };
 
+const vtepOf = ({ tunnel, address }: Node): string => tunnel?.vtep ?? address;
+
 /** The nodes on which no container answers. Empty if the drift is about something else. */
 const silentNodes = (node: Node, { path }: Difference, nodes: readonly Node[]): Node[] =>
   nodes.filter(
-    (other) =>
-      other !== node &&
-      (path?.scope === "all" || (path?.scope === "node" && path.node === (other.tunnel?.vtep ?? other.address))),
+    (other) => other !== node && (path?.scope === "all" || (path?.scope === "node" && path.node === vtepOf(other))),
   );
 
 const reportedPaths = ({ nodes }: Cluster): Ends[] =>
@@ -137,8 +137,8 @@ export const containersSilent = declareKind({
         if (path === undefined || !node.isReady) return [];
         const { scope, from, to } = path;
         // Nodes know each other only by their addresses. A report about all other nodes has none.
-        const other = cluster.nodes.find(({ address, tasks }) =>
-          path.node ? address === path.node : tasks.some(({ task }) => task.name === to),
+        const other = cluster.nodes.find((each) =>
+          path.node ? vtepOf(each) === path.node : each.tasks.some(({ task }) => task.name === to),
         );
         const fault = onNode(node, since, {
           scope,

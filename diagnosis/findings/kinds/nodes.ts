@@ -31,7 +31,7 @@ export const NODE = { node: "node2", nodeRef: "node2", address: "192.0.2.2", ssh
 
 /** Where the user is, the address of a node behind NAT may lead to another machine. */
 const sshOf = ({ ssh, ref, address, tunnel, translation }: Node): string => {
-  const isBehindNat = Boolean(tunnel?.lanAddr) || translation?.isForwarded === false;
+  const isBehindNat = address === tunnel?.address || translation?.isForwarded === false;
   return ssh ?? `root@${isBehindNat ? ref : address || ref}`;
 };
 

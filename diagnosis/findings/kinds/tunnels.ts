@@ -154,7 +154,7 @@ export const overlaysExposed = declareKind({
   example: { nodes: ["node1", "node2"], nodeRef: "node1", networks: ["ingress"], isPrepared: true as boolean },
   title: ({ nodes }) => `Overlays of ${count(nodes.length, "node")} use public addresses without encryption`,
   text: ({ nodes, networks, isPrepared }) =>
-    `Others on the way can read the packets of ${someOf(networks, MAX_NAMES)}, and can send their own unless a firewall stops them. Give ${someOf(nodes, MAX_NAMES)} a tunnel${preparation(isPrepared)}`,
+    `Others on the way can read the packets of ${someOf(networks, MAX_NAMES)}, and can send their own if they forge the address of a node. Give ${someOf(nodes, MAX_NAMES)} a tunnel${preparation(isPrepared)}`,
   remedy: addTunnel,
   find({ nodes, networks }) {
     const exposed = nodes.filter(({ isExposed, isReady }) => isExposed && isReady);
