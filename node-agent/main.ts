@@ -49,7 +49,7 @@ import { createDenials } from "#node-agent/network/flows/denials/denials.ts";
 import { createFlowMeter } from "#node-agent/network/flows/flow-meter.ts";
 import type { ResolvedNames } from "#node-agent/network/flows/resolved-names.ts";
 import type { Networking } from "#node-agent/network/reconciler/networking.ts";
-import { startNetworkParts } from "#node-agent/network/reconciler/parts.ts";
+import { type NetworkParts, startNetworkParts } from "#node-agent/network/reconciler/parts.ts";
 import { withUnfilteredNotices } from "#node-agent/network/reconciler/unfiltered-notices.ts";
 import { connectVolumes } from "#node-agent/reports/description/cluster-volumes.ts";
 import { describeNode } from "#node-agent/reports/description/describe-node.ts";
@@ -406,6 +406,12 @@ const removeTasks = async ({ kept }: Core, { tasks, vpn }: TaskParts, networking
   await networking.removeAll();
 };
 
+/** A copy of a node's disk must not use the original's keys of WireGuard. */
+const forgetKeys = ({ tunnels }: NetworkParts, vpn: VpnClients): void => {
+  tunnels.forgetKey();
+  vpn.forget();
+};
+
 const resumeNode = async (
   node: ClusterNode,
   views: ViewFollower,
@@ -484,9 +490,11 @@ const runAgent = async (config: AgentConfig): Promise<void> => {
       onAssignments: views.apply,
       witness: new Witness(realClock, network.peerWatch),
       onStream: serveStreams(streams, logger),
+      onCopy: () => network.tunnels.yieldKey(),
     },
     onMember: (member) => networking.setSelf(selfOf(config, member)),
     tunnels: network.tunnels,
+    onOtherHost: () => forgetKeys(network, vpn),
     onAccess: floating.setAccess,
     removeTasks: () => removeTasks(core, taskParts, networking),
   });

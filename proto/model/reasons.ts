@@ -42,6 +42,7 @@ export const REASONS = {
   ingress_with_dnsrr: "a port published in mode ingress can't be used with endpoint mode dnsrr",
   port_taken: "service {service} publishes port {port} in mode {mode}",
 
+  copied_identity: "another host has the same identity, at {address}",
   last_manager: "it is the last manager",
   is_manager: "{name} is a manager",
 

@@ -1,6 +1,7 @@
 // Keeps a second host from using the identity of a node, which happens when a disk was copied. The two would end each other's
 // sessions and stop each other's containers. A host that has existed at the same time as the node's own is listed in the node's
 // object, so that users see it and later leaders refuse it too.
+
 import { fieldError, type TswarmError } from "#base/errors.ts";
 import type { Broker } from "#control-plane/nodes/dispatcher/broker.ts";
 import type { ConnectionOptions, Connections } from "#control-plane/nodes/dispatcher/connections.ts";
@@ -11,18 +12,19 @@ import { addSecondHost, forgetSecondHost } from "#control-plane/operations/nodes
 import { acceptDescription, callerAddress } from "#control-plane/state/reports/node-report.ts";
 import type { SessionStart } from "#proto/gen/dispatcher.ts";
 import { isReady } from "#proto/model/node.ts";
+import { coded } from "#proto/model/reasons.ts";
 
 /** A refused agent keeps trying. After this time without an attempt it is gone. */
 const GONE_MS = 30_000;
 const PINGING_NODES = 3;
 
-const refusal = ({ node, present }: Claim): TswarmError =>
-  fieldError(
-    "conflict",
-    "node",
-    `another host has the same identity, at ${present ? callerAddress(present.address) : node.status?.addr}`,
-    "Run `tsctl status` on a manager. If this host's disk is a copy, stop its agent",
-  );
+/** @param isCertain both hosts exist. Otherwise the node may just have moved, and the error gets no code */
+const refusal = ({ node, present }: Claim, isCertain: boolean): TswarmError => {
+  const address = present ? callerAddress(present.address) : (node.status?.addr ?? "");
+  const reason = coded("copied_identity", { address });
+  const remedy = "Run `tsctl status` on a manager. If this host's disk is a copy, stop its agent";
+  return fieldError("conflict", "node", isCertain ? reason : reason.text, remedy);
+};
 
 /** The refused attempts of one host. */
 type Attempts = {
@@ -85,7 +87,7 @@ export class SecondHosts {
     this.#noteAttempt(nodeId, claim.source, claim.present?.id);
     this.#options.refusals.note(nodeId, address, `it has the same identity as the node at ${claim.node.status?.addr}`);
     if (coexists && verdict !== "listed") await this.#list(claim);
-    throw refusal(claim);
+    throw refusal(claim, coexists || verdict === "listed");
   }
 
   #claimOf(nodeId: string, address: string, start: SessionStart): Claim | undefined {

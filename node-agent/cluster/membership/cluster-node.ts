@@ -73,7 +73,7 @@ export type NodeOptions = {
   /** The callbacks of a session into other parts of the agent. */
   readonly session: Pick<
     SessionOptions,
-    "description" | "statuses" | "onAccepted" | "onAssignments" | "onStream" | "witness"
+    "description" | "statuses" | "onAccepted" | "onAssignments" | "onStream" | "onCopy" | "witness"
   >;
   /**
    * Called when the node has joined a cluster, and when any field of `member` changes. Its address is used as the VTEP.
@@ -84,8 +84,9 @@ export type NodeOptions = {
   readonly tunnels?: {
     /** Waits for the first tunnel. Resolves with the reason if none works. */
     connected(): Promise<string | undefined>;
-    forgetKey(): void;
   };
+  /** Called before `onMember` if the disk is on another host than before. */
+  readonly onOtherHost?: () => void;
   /** Stops all tasks and removes their resources. */
   readonly removeTasks: () => Promise<void>;
   /** Replaces these functions in tests, so that they start no processes and don't depend on the host's addresses. */
@@ -232,8 +233,7 @@ export const createClusterNode = (options: NodeOptions): ClusterNode => {
     options.onAccess?.(managerAccess(store.state()));
     const member = memberOf(store.state());
     if (isDeepStrictEqual(member, announced)) return;
-    // With the original's key, a copy would divert its tunnels. A new key counts only after the leader has accepted this host.
-    if (!announced && isOtherHost(store.state().addresses!, parts.linkAddresses())) options.tunnels?.forgetKey();
+    if (!announced && isOtherHost(store.state().addresses!, parts.linkAddresses())) options.onOtherHost?.();
     announced = member;
     if (member) options.onMember(member);
   });

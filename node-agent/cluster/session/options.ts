@@ -38,6 +38,8 @@ export type SessionOptions = {
   readonly onManagers: (list: ManagerList) => void;
   /** The manager asks the agent to open a stream to it on `channel`. */
   readonly onStream: (request: StreamRequest, channel: Client, sessionEnded: AbortSignal) => void;
+  /** The leader has refused a session, because another host with this identity is the node. */
+  readonly onCopy?: () => void;
   /** This node was removed from the cluster. The session is over. */
   readonly onRemoved: (reason: string) => void;
 };

@@ -61,6 +61,7 @@ export const startSession = (options: SessionOptions): Session => {
         if (!leaving) options.onRemoved(error.message);
         return "over";
       }
+      if (error.info?.code === "copied_identity") options.onCopy?.();
       logger.warn("session ended", { manager: address, code: error.code, error: error.message });
       return isLeaderKnown ? 0 : wait();
     }

@@ -91,7 +91,7 @@ export class VpnClients {
     this.#clients.clear();
   }
 
-  /** For a node that leaves its cluster, and removes all its networking. */
+  /** For a node that leaves its cluster and removes all its networking, or whose disk is on another host. */
   forget(): void {
     this.stop();
     this.#options.gateway.forgetKey();

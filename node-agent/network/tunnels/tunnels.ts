@@ -106,7 +106,18 @@ export class Tunnels {
     this.#pinger.close();
   }
 
-  /** For a node that leaves its cluster. */
+  /**
+   * For a copy of a node's disk. With the original's key it would divert its tunnels. A new key gets no peers until the leader
+   * has accepted this host.
+   */
+  yieldKey(): void {
+    if (this.#key === undefined || this.#key.publicKey !== this.#mesh?.self.publicKey) return;
+    this.#options.logger.warn("replacing the key of the tunnels, because another host has it too");
+    this.forgetKey();
+    void this.relayChanges.publish();
+  }
+
+  /** For a node that leaves its cluster, or whose disk is on another host. */
   forgetKey(): void {
     this.#key = undefined;
     rmSync(this.#options.keyFile, { force: true });

@@ -1,8 +1,9 @@
 // A spare host starts with a copy of a worker's data folder, and later with one of a manager's. One story.
 import { execFileSync } from "node:child_process";
-import { readFileSync, rmSync } from "node:fs";
+import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
+import { newWireGuardKey } from "#base/node/wireguard-key.ts";
 import { allOf, eventually, list, refused, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { createCluster, findCluster, type TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
 import { formCluster } from "#test-cluster/harness/namespaces/form.ts";
@@ -70,13 +71,30 @@ describe("a copy of a node's disk", function () {
     await stopAgent(SPARE);
   });
 
+  it("that seems to be on the original's host gives up the key of the tunnels when it is refused", async () => {
+    const keyOf = (node: string): string => cluster.onHost(node, "wg", "show", "tswg0", "public-key");
+    cluster.onHost(SPARE, "sysctl", "-q", "net.ipv4.conf.all.arp_ignore=1", "net.ipv4.conf.all.arp_announce=2");
+    cluster.onHost(SPARE, "ip", "addr", "add", ip(WORKER), "dev", "lo");
+    copyDisk(WORKER);
+    await cluster.startAgent(SPARE, `--hostname=${WORKER}`);
+    await eventually("the copy replaces its key", 30_000, () => logOf(SPARE).includes("replacing the key"));
+    await eventually("its link has the new one", 15_000, () => keyOf(SPARE) !== keyOf(WORKER));
+    await eventually("the original's tunnels answer", 30_000, () => at("node1", "net", "tunnels"));
+    await stopAgent(SPARE);
+    cluster.onHost(SPARE, "ip", "addr", "del", `${ip(WORKER)}/32`, "dev", "lo");
+    await eventually("no finding is left", 60_000, () => !findings().includes("Two hosts"));
+  });
+
   it("of a worker that is stalled and down is refused, and is a finding and an event", async () => {
     const pid = cluster.agentPid(WORKER);
     signal(WORKER, pid, "STOP");
     await eventually("the worker is down", 20_000, () => statusOf(WORKER) === "Down");
     copyDisk(WORKER);
+    const vpnKey = join(cluster.node(SPARE).dir, "data", "vpn-key");
+    writeFileSync(vpnKey, newWireGuardKey());
     await cluster.startAgent(SPARE, `--hostname=${WORKER}`);
     await isFound(WORKER);
+    expect(existsSync(vpnKey)).to.equal(false);
     expect(findings()).to.contain(`The node is at ${ip(WORKER)}. The host at ${ip(SPARE)}`);
     expect(at("node1", "events", "--since", "5m", "--until", "0s")).to.contain(`the other host at ${ip(SPARE)}`);
     signal(WORKER, pid, "CONT");
