@@ -85,9 +85,9 @@ describe("tunnels between nodes", function () {
   });
   after(() => findCluster(NAME)?.down());
 
-  it("advise against plain overlays between public addresses, which any machine can send into", async () => {
+  it("advise against plain overlays between public addresses, and keep other machines out of them", async () => {
     expect(at("status")).to.contain("use public addresses without encryption");
-    expect(await injects()).to.equal(true);
+    expect(await injects()).to.equal(false);
   });
 
   it("are refused with the reason, and leave nothing behind", async () => {

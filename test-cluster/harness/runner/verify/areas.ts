@@ -246,6 +246,10 @@ const FEATURES = [
      control-plane/controllers/follow-tunnels.ts tsctl/cluster/switch-tunnels.ts`,
     "e2e/networks/{tunnels,default-tunnels}.long release/hosts/{homes,tunnel-addresses} vm/release/machines/tunnels",
   ),
+  area(
+    "net/plan/overlay/{tunnel,vxlan-senders}.ts net/kernel/tunnel-programs.ts node-agent/storage/volumes/direct-link.ts",
+    "e2e/networks/stranger.long",
+  ),
   area("docs/guides/tunnels.md", "e2e/networks/tunnels.long"),
   area(
     "node-agent/network/encryption/** control-plane/operations/networks/encryption.ts",
