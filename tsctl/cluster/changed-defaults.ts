@@ -225,6 +225,7 @@ const RULES: readonly Rule[] = [
     keep: "attach both services to a common network",
     find: newlyConfined,
   },
+  {
     change: "At a node's address in the tunnel, other nodes reach only its published TCP ports",
     keep: "connect to another address of the node, or use an overlay network",
     find: servicesWith(({ spec }, { tunnelledHostNetwork }) =>
