@@ -189,7 +189,7 @@ install_wireguard_go() {
 # $1 is the advertised address, or empty.
 create_cluster() {
   if [ "$(info '{{.state}}')" = inactive ]; then
-    [ "$network" = --trusted-network ] || tswarm-firewall update --tunnels || warn "failed to open the firewall for tunnels"
+    tswarm-firewall update "$([ "$network" = --trusted-network ] && echo --trusted-network || echo --tunnels)" || warn "failed to open the firewall for the overlays"
     echo "Creating a cluster"
     local_tsctl cluster init ${1:+--advertise-addr "$1"} ${network:+"$network"}
   elif [ -n "$network" ]; then

@@ -80,10 +80,30 @@ export const turnTunnelsOn = async (cli: Cli): Promise<void> => {
   cli.out.write("All nodes have a tunnel.\n");
 };
 
+/** A node checks its firewall only for the paths that it uses. So if one drops plain VXLAN, the change is undone. */
 export const turnTunnelsOff = async (cli: Cli): Promise<void> => {
-  await setForNewNodes(cli, false);
+  const isNewSetting = await setForNewNodes(cli, false);
   const nodes = await readNodes(cli);
-  await setForNodes(cli, nodes.filter(canLoseTunnel), false);
+  const changed = nodes.filter(canLoseTunnel);
+  await setForNodes(cli, changed, false);
+  const closed = (changed.length > 0 ? await measureTunnels(cli) : []).filter(({ findings }) =>
+    findings.some(({ kind, traffic, outcome }) => kind === "firewall" && traffic === "overlay" && outcome === "open"),
+  );
+  if (closed.length > 0) {
+    await setForNodes(cli, changed, true);
+    if (isNewSetting) await setForNewNodes(cli, true);
+    const names = someOf(
+      closed.map(({ hostname }) => hostname),
+      MAX_NAMES,
+    );
+    const remedy = "Run `tswarm-firewall update --trusted-network` there, and repeat the command";
+    throw fieldError(
+      "conflict",
+      "--trusted-network",
+      `the firewall of ${names} drops plain VXLAN, so the tunnels stay`,
+      remedy,
+    );
+  }
   const kept = nodes.filter(isBehindNat).map(nodeName);
   if (kept.length > 0) cli.out.write(`Nodes behind NAT keep their tunnels: ${someOf(kept, MAX_NAMES)}\n`);
 };

@@ -26,8 +26,8 @@ describe("the tunnels of a new cluster", function () {
     const json = ["-H", "Content-Type: application/json", "-d", JSON.stringify(body)];
     return runAt(routerOf(cluster), ...curl, ...json, `http://docker/v1.43${path}`);
   };
-  const block = (host) =>
-    host.sh(`nft 'table inet test { chain test { type filter hook input priority 0; udp dport 4793 drop; }; }'`);
+  const block = (host, port = 4793) =>
+    host.sh(`nft 'table inet test { chain test { type filter hook input priority 0; udp dport ${port} drop; }; }'`);
   const heal = (host) => host.sh("nft delete table inet test");
   const untilClean = (host) =>
     eventually(`${host.name} has no tunnel`, 10_000, async () => {
@@ -103,6 +103,15 @@ describe("the tunnels of a new cluster", function () {
     await eventually("all nodes accept only the tunnel", 30_000, () =>
       expect(nodes().map(({ tunnel }) => tunnel.carriesOverlays)).to.eql([true, true, true]),
     );
+  });
+
+  it("stay if a host's firewall drops plain VXLAN", async () => {
+    using echoes = startEchoes(cluster, "node1", "node3");
+    await block(third, 4789);
+    const refusal = refused(cluster, "node1", "cluster", "update", "--trusted-network");
+    expect(refusal).to.match(/firewall of node3 drops plain VXLAN.*tswarm-firewall update --trusted-network/);
+    await echoes.continues();
+    await heal(third);
   });
 
   it("end with --trusted-network, and stay off if a port is blocked, without ending a connection", async () => {
