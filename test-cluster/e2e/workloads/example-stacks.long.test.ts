@@ -40,7 +40,7 @@ describe("example stacks", () => {
     void at("service", "wait", "-q", ...list(cluster, "node1", "service", "ls").map(({ Name }) => Name!));
 
   before(async () => {
-    cluster = await startCluster("examples", NUMBER, 2, 1, ["--dispatcher-heartbeat", "2s"]);
+    cluster = await startCluster("examples", NUMBER, 2, 1, ["--dispatcher-heartbeat", "2s"], { hasDefaults: true });
     loadImages(cluster, [testImages.find(({ name }) => name === "localhost/prometheus:1")!.archive]);
     run("ip", ["-n", cluster.layout.switchNetns, "addr", "add", `${LAN}.254/24`, "dev", "br0"]);
     // Prometheus stays on node1, because the tests stop the agent of node2.

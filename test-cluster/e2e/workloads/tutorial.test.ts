@@ -14,7 +14,7 @@ describe("the tutorial", () => {
 
   before(async () => {
     folder = mkdtempSync(join(tmpdir(), "tswarm-tutorial-"));
-    cluster = await startCluster("tutorial", 201, 2, 1);
+    cluster = await startCluster("tutorial", 201, 2, 1, [], { hasDefaults: true });
   });
   after(async () => {
     rmSync(folder, { recursive: true, force: true });

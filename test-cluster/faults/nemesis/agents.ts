@@ -50,7 +50,7 @@ export const agentNemesisCluster = async (name: string, number: number, nodes: n
   const cluster = await createCluster({ name, number, nodes });
   try {
     for (const node of cluster.layout.nodes) if (node.name !== MANAGER) smallDisk(cluster, node.name);
-    await formCluster(cluster, 1);
+    await formCluster(cluster, 1, [], { hasDefaults: true });
     loadImages(cluster, archives);
     const ask = (...args: string[]) => tsctl(cluster.node(MANAGER), ...args);
     ask("network", "create", "--driver", "overlay", "net");

@@ -49,7 +49,7 @@ export const nemesisCluster = async (name: string, number: number, nodes: number
   const cluster = await createCluster({ name, number, nodes });
   try {
     for (const node of cluster.layout.nodes) smallDisk(cluster, node.name);
-    await formCluster(cluster, nodes);
+    await formCluster(cluster, nodes, [], { hasDefaults: true });
   } catch (error) {
     await cluster.down();
     throw error;

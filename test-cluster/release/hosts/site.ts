@@ -147,13 +147,12 @@ export const startSites = async (
     hosts.map(async (host, i) => {
       const site = await prepare(host, profiles[i]!);
       const originalRules = has(site.profiles, "blocksContainers") ? await firewallRules(site) : [];
-      if (has(site.profiles, "blocksContainers"))
-        await tswarmFirewall(site, "add", ...(locations ? ["--tunnels"] : []));
+      if (has(site.profiles, "blocksContainers")) await tswarmFirewall(site, "add", "--tunnels");
       return { ...site, originalRules };
     }),
   );
   startRouter(cluster);
-  await formCluster(cluster, 1, initFlags, formOptionsOf(hosts));
+  await formCluster(cluster, 1, initFlags, { ...formOptionsOf(hosts), ...(!locations && { hasDefaults: true }) });
   await deploy(cluster, prepared);
   const tasks = list(cluster, "node1", "stack", "ps", STACK).filter((task) => task.CurrentState!.startsWith("Running"));
   return Promise.all(

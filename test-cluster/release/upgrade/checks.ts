@@ -6,7 +6,14 @@ import { CLUSTER_VERSION } from "#proto/versions.ts";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
 import { liveContainers } from "#test-cluster/harness/namespaces/containers.ts";
 import { run } from "#test-cluster/harness/namespaces/system.ts";
-import { type Build, descendsFrom, FORMAT_2, FORMAT_3, WORKING_TREE } from "#test-cluster/release/upgrade/builds.ts";
+import {
+  type Build,
+  descendsFrom,
+  FORMAT_2,
+  FORMAT_3,
+  RELEASE_0_4,
+  WORKING_TREE,
+} from "#test-cluster/release/upgrade/builds.ts";
 import { type Client, lines, type MixedCluster } from "#test-cluster/release/upgrade/mixed-cluster.ts";
 import { counted, failureOn, type Route, startTraffic } from "#test-cluster/release/upgrade/traffic.ts";
 import {
@@ -202,6 +209,8 @@ export const testUpgrade = async (cluster: MixedCluster, from: Build, way: Way, 
   const format3 = descendsFrom(from.name, FORMAT_3) ? await addFormat3(cluster, old) : undefined;
   routes.push(...(format3?.routes ?? []));
   const restore = await prepareRestore(context);
+  // As `cluster upgrade --tunnel` begins.
+  if (descendsFrom(from.name, RELEASE_0_4)) await tsctl("cluster update --tunnel");
   const objects = await storedObjects(context);
   const processes = liveContainers(cluster.hosts);
 
