@@ -2322,7 +2322,11 @@ export interface Cluster {
   injected?: Faults | undefined;
   lastCapture?: CaptureRecord | undefined;
   issuers?: Issuers | undefined;
-  tunnels?: Tunnels | undefined;
+  tunnels?:
+    | Tunnels
+    | undefined;
+  /** A release before 0.5.0 may have sent the password of the repository to workers. A rotation of its secret ends that. */
+  isBackupPasswordExposed?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -20905,6 +20909,9 @@ export const Cluster: MessageFns<Cluster> = {
     if (message.tunnels !== undefined) {
       Tunnels.encode(message.tunnels, writer.uint32(282).fork()).join();
     }
+    if (message.isBackupPasswordExposed !== undefined) {
+      writer.uint32(1040).bool(message.isBackupPasswordExposed);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -21089,6 +21096,14 @@ export const Cluster: MessageFns<Cluster> = {
             message.tunnels = Tunnels.decode(reader, reader.uint32());
             continue;
           }
+          case 130: {
+            if (tag !== 1040) {
+              break;
+            }
+
+            message.isBackupPasswordExposed = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -21152,6 +21167,7 @@ export const Cluster: MessageFns<Cluster> = {
     message.tunnels = (object.tunnels !== undefined && object.tunnels !== null)
       ? Tunnels.fromPartial(object.tunnels)
       : undefined;
+    message.isBackupPasswordExposed = object.isBackupPasswordExposed ?? undefined;
     return message;
   },
 };

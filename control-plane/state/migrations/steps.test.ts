@@ -45,6 +45,14 @@ describe("the steps of migrations", () => {
     expect(await versionFrom(CLUSTER_VERSION)).to.equal(CLUSTER_VERSION);
   });
 
+  it("record that an earlier release has had the password of the repository", async () => {
+    const isExposed = async (fields: object) => (await migratedCluster(fields)).cluster()!.isBackupPasswordExposed;
+    const spec = { backup: { repository: "/backups" } };
+    expect(await isExposed({ spec, requiredVersion: PREVIOUS_VERSION })).to.equal(true);
+    expect(await isExposed({ spec, requiredVersion: CLUSTER_VERSION })).to.equal(undefined);
+    expect(await isExposed({ spec: {}, requiredVersion: PREVIOUS_VERSION })).to.equal(undefined);
+  });
+
   it("turn viewers into users with the same credentials", async () => {
     const viewers = [
       { name: "wall", credential: "a1", createdAt: 5 },

@@ -11,6 +11,7 @@ import { imagesOfDescriptions } from "./009-described-images.ts";
 import { untaggedNames } from "./010-untagged-names.ts";
 import { lossesOfServices } from "./011-lost-data.ts";
 import { rollouts } from "./012-rollouts.ts";
+import { exposedPassword } from "./013-exposed-password.ts";
 import type { Migration } from "./migration.ts";
 
 export const STEPS: readonly Migration[] = [
@@ -27,4 +28,5 @@ export const STEPS: readonly Migration[] = [
   untaggedNames,
   lossesOfServices,
   rollouts,
+  exposedPassword,
 ];
