@@ -3,7 +3,10 @@
 
 import { attempt } from "#base/attempt.ts";
 
-export const RESTIC_REASONS = { repository_damaged: "the repository for backups has lost data" } as const;
+export const RESTIC_REASONS = {
+  repository_damaged: "the repository for backups has lost data",
+  repository_password: "the password does not open the repository for backups",
+} as const;
 
 /** Later errors mostly follow from the first ones. */
 const FIRST_LINES = 3;

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { readResticSecret, sftpServerOf, urlProblem } from "./restic-repository.ts";
+import { readResticSecret, reusedPassword, secretText, sftpServerOf, urlProblem } from "./restic-repository.ts";
 
 describe("the address of a repository", () => {
   for (const url of [
@@ -36,6 +36,7 @@ describe("the secret of a repository", () => {
   for (const line of [
     "LD_PRELOAD=sesame",
     "RESTIC_PASSWORD_COMMAND=sesame",
+    "RESTIC_PASSWORD_FILE=sesame",
     "sesame",
     "TSWARM_SSH_KEY=sesame",
     "TSWARM_SSH_HOST_KEY=sesame",
@@ -44,6 +45,20 @@ describe("the secret of a repository", () => {
       expect(read(`RESTIC_PASSWORD=x\n${line}`).reason)
         .to.be.a("string")
         .and.not.include("sesame"));
+
+  it("is written as it is read", () => {
+    const variables = { RESTIC_PASSWORD: ` "a" #'`, AWS_PROFILE: "" };
+    expect(Object.fromEntries(read(secretText({ url: "/", variables })))).to.deep.equal(variables);
+  });
+
+  it("may not have its password in a variable that workers get", () => {
+    const reasonWith = (more) => reusedPassword({ url: "/", variables: { RESTIC_PASSWORD: "a b", ...more } })?.reason;
+    expect(reasonWith({ RESTIC_REST_PASSWORD: "a b" }))
+      .to.include("RESTIC_REST_PASSWORD")
+      .and.not.include("a b");
+    expect(reasonWith({ HTTPS_PROXY: "http://me:a%20b@proxy" })).to.include("HTTPS_PROXY");
+    expect(reasonWith({ AWS_PROFILE: "a bc" })).to.equal(undefined);
+  });
 
   it("needs a password", () => expect(read("RESTIC_PASSWORD=").reason).to.equal("has no password"));
 });

@@ -5,6 +5,8 @@ import { readVariables } from "#base/text/variables.ts";
 
 export type Repository = { readonly url: string; readonly variables: Readonly<Record<string, string>> };
 
+export const passwordOf = ({ variables }: Repository): string => variables.RESTIC_PASSWORD!;
+
 export const MAX_URL_LENGTH = 1_000;
 
 /** Others could make restic run a program, or use another repository. */
@@ -41,6 +43,29 @@ export const urlProblem = (url: string): Problem | undefined => {
     remedy: "Write it like /mnt/backups, sftp:user@host:/srv/backups or s3:https://s3.example.com/bucket",
   };
 };
+
+/** Workers get all other variables. The reason completes "the secret …". */
+export const reusedPassword = (repository: Repository): Problem | undefined => {
+  const password = passwordOf(repository);
+  // The address of a proxy may have credentials.
+  const inAddress = [password, encodeURIComponent(password)].map((text) => `:${text}@`);
+  const [name] =
+    Object.entries(repository.variables).find(
+      ([other, value]) =>
+        other !== "RESTIC_PASSWORD" && (value === password || inAddress.some((text) => value.includes(text))),
+    ) ?? [];
+  if (name === undefined) return undefined;
+  return {
+    reason: `has the repository's password in ${name} too, which workers get`,
+    remedy: "Add another password with `restic key add`, and put it into RESTIC_PASSWORD",
+  };
+};
+
+/** The inverse of `readResticSecret`. */
+export const secretText = ({ variables }: Repository): string =>
+  Object.entries(variables)
+    .map(([name, value]) => `${name}="${value}"\n`)
+    .join("");
 
 /** The reason of a problem completes "the secret …". */
 export const readResticSecret = (data: Buffer): Map<string, string> | Problem => {

@@ -51,8 +51,12 @@ export class ResticError extends TswarmError {
 
   constructor(messages: ResticMessages, fallback = "it has failed") {
     const text = `restic: ${messages.reason || fallback}`;
-    const code = messages.hasWrongPassword ? "forbidden" : "internal";
-    super(code, messages.showsDamage ? coded("repository_damaged", {}, text) : text);
+    const other = messages.showsDamage ? coded("repository_damaged", {}, text) : text;
+    const { hasWrongPassword } = messages;
+    super(
+      hasWrongPassword ? "forbidden" : "internal",
+      hasWrongPassword ? coded("repository_password", {}, text) : other,
+    );
     this.messages = messages;
   }
 }

@@ -39,13 +39,30 @@ export const askRestic = (
   signal?: AbortSignal,
 ): Promise<Answer> => capture(repository, args, { limitMs, signal, withoutCache: true, needs: "Remove" });
 
+/** Throws unless the repository can be opened. Takes no lock. */
+export const checkPassword = (repository: Repository, limitMs?: number): Promise<unknown> =>
+  askRestic(repository, ["cat", "--no-lock", "config"], limitMs);
+
+/** Lets a further password open the repository. `restic key list` shows `user` and `host` for it. */
+export const addKey = (
+  repository: Repository,
+  password: string,
+  { user, host }: { readonly user: string; readonly host: string },
+): Promise<unknown> =>
+  restic(repository, ["key", "add", `--user=${user}`, `--host=${host}`, "--new-password-file=/dev/stdin"], {
+    input: [Buffer.from(password)],
+    // restic measures the speed of the host for the new key.
+    limitMs: 2 * ANSWER_MS,
+    withoutCache: true,
+  });
+
 /** Throws unless the repository can be opened. Removes the locks of killed processes, if the storage allows that. */
 export const openRepository = async (repository: Repository, limitMs?: number): Promise<void> => {
   try {
     await askRestic(repository, ["unlock"], limitMs);
   } catch (error) {
     if (!(error instanceof ResticError) || error.messages.missesConfig) throw error;
-    await askRestic(repository, ["cat", "--no-lock", "config"], limitMs);
+    await checkPassword(repository, limitMs);
   }
 };
 

@@ -10,10 +10,12 @@ import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { ReplicatedLog } from "#control-plane/store/log/log.ts";
 import type { ReplicatedState } from "#control-plane/store/replicated-state.ts";
 import type { Activity, Subject } from "./activity.ts";
+import type { NodeAccess } from "./node-access.ts";
 
 export type RunnerOptions = {
   readonly replicated: ReplicatedState;
   readonly broker: Pick<Broker, "open">;
+  readonly access: NodeAccess;
   readonly prefetch: Pick<Prefetch, "fetch">;
   readonly log: Pick<ReplicatedLog, "status" | "health">;
   readonly clock: Clock;

@@ -3,7 +3,7 @@
 import { readdir, stat } from "node:fs/promises";
 import { dirname } from "node:path";
 import { decodeOrThrow, fieldError, TswarmError } from "#base/errors.ts";
-import { askRestic } from "#base/linux/restic.ts";
+import { askRestic, checkPassword } from "#base/linux/restic.ts";
 import { ResticError } from "#base/linux/restic-process.ts";
 import { isFolder, type Repository } from "#base/restic-repository.ts";
 import type { BackupSnapshot } from "#proto/gen/types.ts";
@@ -27,11 +27,9 @@ export type Fields = { readonly repository: string; readonly secret: string };
 /** For the cluster's own repository. */
 export const SETTINGS: Fields = { repository: "backup.repository", secret: "backup.secret" };
 
-const open = (repository: Repository): Promise<unknown> => askRestic(repository, ["cat", "--no-lock", "config"]);
-
 /** Throws `invalid` unless the repository exists, and the secret opens it. */
 export const checkRepository = (repository: Repository, fields: Fields): Promise<unknown> =>
-  open(repository).catch((error) => Promise.reject(refusal(error, fields)));
+  checkPassword(repository).catch((error) => Promise.reject(refusal(error, fields)));
 
 /** restic would create all folders of a misspelled path, also where a disk is not mounted. */
 const checkNewFolder = async (path: string, field: string): Promise<void> => {
@@ -44,7 +42,7 @@ const checkNewFolder = async (path: string, field: string): Promise<void> => {
 /** Like `checkRepository`, but creates a missing one, and returns true then. restic never overwrites a repository. */
 export const ensureRepository = async (repository: Repository, fields: Fields): Promise<boolean> => {
   try {
-    await open(repository);
+    await checkPassword(repository);
     return false;
   } catch (error) {
     if (!(error instanceof ResticError && error.messages.missesConfig)) throw refusal(error, fields);

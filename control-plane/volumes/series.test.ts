@@ -9,6 +9,7 @@ import { isRequested, LATE_AFTER_MS, snapshotFlags, snapshotOf } from "#proto/mo
 import { backupMetrics } from "./backup/metrics.ts";
 import { saveJobs } from "./backup/save-jobs.ts";
 import { stopWriters } from "./backup/stop-writers.ts";
+import { createNodeAccess } from "./node-access.ts";
 import { afterFailure, afterSuccess, nextAttempt, requestBackups, troubledSeries, updateSeries } from "./series.ts";
 import { savedCluster, using } from "./testing/saved-cluster.ts";
 
@@ -124,6 +125,7 @@ describe("the series of backups", () => {
       return saveJobs(c.state, 1, new Map())[0].run({
         replicated,
         broker,
+        access: createNodeAccess(c.state, async (own) => own),
         clock: { now: () => 1 },
         signal: new AbortController().signal,
       });

@@ -199,19 +199,33 @@ export interface RestoreRepository {
     | number
     | undefined;
   /** the flags that chose the snapshots, as the user wrote them */
-  choice?: string | undefined;
+  choice?:
+    | string
+    | undefined;
+  /** like `secret`, with the password that has sealed the state */
+  formerSecret?:
+    | string
+    | undefined;
+  /** accept a state that any worker could have written */
+  allowsUnsealed?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 /** Loads those of the images that the node lacks. */
 export interface RestoreImagesRequest {
+  /** may be absent if nothing is asked for. The call then only waits for a restore */
   repository: RestoreRepository | undefined;
   images: SavedImage[];
+  /** the id of a cluster; asks for `workers_secret` */
+  workersOf?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface RestoreImagesResponse {
+  /** each with its `error` */
   failed: SavedImage[];
+  /** opens the repository, but not the state */
+  workersSecret?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2347,6 +2361,12 @@ export const RestoreRepository: MessageFns<RestoreRepository> = {
     if (message.choice !== undefined) {
       writer.uint32(42).string(message.choice);
     }
+    if (message.formerSecret !== undefined) {
+      writer.uint32(1042).string(message.formerSecret);
+    }
+    if (message.allowsUnsealed !== undefined) {
+      writer.uint32(1048).bool(message.allowsUnsealed);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -2411,6 +2431,22 @@ export const RestoreRepository: MessageFns<RestoreRepository> = {
             message.choice = reader.string();
             continue;
           }
+          case 130: {
+            if (tag !== 1042) {
+              break;
+            }
+
+            message.formerSecret = reader.string();
+            continue;
+          }
+          case 131: {
+            if (tag !== 1048) {
+              break;
+            }
+
+            message.allowsUnsealed = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2445,6 +2481,8 @@ export const RestoreRepository: MessageFns<RestoreRepository> = {
     message.snapshot = object.snapshot ?? "";
     message.at = object.at ?? undefined;
     message.choice = object.choice ?? undefined;
+    message.formerSecret = object.formerSecret ?? undefined;
+    message.allowsUnsealed = object.allowsUnsealed ?? undefined;
     return message;
   },
 };
@@ -2460,6 +2498,9 @@ export const RestoreImagesRequest: MessageFns<RestoreImagesRequest> = {
     }
     for (const v of message.images) {
       SavedImage.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.workersOf !== undefined) {
+      writer.uint32(1042).string(message.workersOf);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2501,6 +2542,14 @@ export const RestoreImagesRequest: MessageFns<RestoreImagesRequest> = {
             message.images.push(SavedImage.decode(reader, reader.uint32()));
             continue;
           }
+          case 130: {
+            if (tag !== 1042) {
+              break;
+            }
+
+            message.workersOf = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2534,6 +2583,7 @@ export const RestoreImagesRequest: MessageFns<RestoreImagesRequest> = {
       ? RestoreRepository.fromPartial(object.repository)
       : undefined;
     message.images = object.images?.map((e) => SavedImage.fromPartial(e)) || [];
+    message.workersOf = object.workersOf ?? undefined;
     return message;
   },
 };
@@ -2546,6 +2596,9 @@ export const RestoreImagesResponse: MessageFns<RestoreImagesResponse> = {
   encode(message: RestoreImagesResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.failed) {
       SavedImage.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.workersSecret !== undefined) {
+      writer.uint32(1042).string(message.workersSecret);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2579,6 +2632,14 @@ export const RestoreImagesResponse: MessageFns<RestoreImagesResponse> = {
             message.failed.push(SavedImage.decode(reader, reader.uint32()));
             continue;
           }
+          case 130: {
+            if (tag !== 1042) {
+              break;
+            }
+
+            message.workersSecret = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2609,6 +2670,7 @@ export const RestoreImagesResponse: MessageFns<RestoreImagesResponse> = {
   fromPartial(object: DeepPartial<RestoreImagesResponse>): RestoreImagesResponse {
     const message = createBaseRestoreImagesResponse();
     message.failed = object.failed?.map((e) => SavedImage.fromPartial(e)) || [];
+    message.workersSecret = object.workersSecret ?? undefined;
     return message;
   },
 };

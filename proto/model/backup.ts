@@ -26,6 +26,12 @@ export const hasDefaultRetention = ({ schedule, keep, isExcluded }: BackupPolicy
 /** The only file in its snapshots. */
 export const STATE_FILE = "cluster.backup";
 
+export const KEEP_FORMER_PASSWORD =
+  "Keep the former password while the repository has earlier snapshots of the state: they need it as --former-secret-file";
+
+export const RETIRE_PASSWORD =
+  'Workers may have seen the password of the backups before 0.5.0. When the upgrade is complete, retire it with `tsctl secret rotate`: see "The password of the backups" in the upgrade guide';
+
 /** In the place of a snapshot's id, if a time chooses it. Earlier versions refuse this, whereas they would ignore the time. */
 export const BY_TIME = "by-time";
 

@@ -24,11 +24,12 @@ export const checkBackup = async (
   unlockKey: () => Promise<string>,
   keyFile: string | undefined,
 ): Promise<BackupContents> => {
-  const [{ decodeBackup, openBackup }, { contentsOf }] = await Promise.all([
+  const [{ decodeBackup, openBackup, refusePasswordSeal }, { contentsOf }] = await Promise.all([
     import("#control-plane/store/backup-file/format.ts"),
     import("#control-plane/store/backup-file/contents.ts"),
   ]);
   const backup = await decodeBackup(pieces);
+  refusePasswordSeal(backup);
   if (keyFile !== undefined && !backup.sealed)
     throw fieldError(
       "invalid",

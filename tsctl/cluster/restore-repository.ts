@@ -9,12 +9,15 @@ import { readRepository, SECRET_FILE_HELP } from "#tsctl/backup/given-repository
 import { AT_HELP, snapshotText } from "#tsctl/backup/snapshot-time.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { keyOfBackup } from "#tsctl/cluster/backup-file.ts";
+import { readTextOf } from "#tsctl/flags/read-file.ts";
 import { parseTime } from "#tsctl/flags/time.ts";
 import { warn, writeLine } from "#tsctl/output/control-characters.ts";
 
 export type RepositoryFlags = {
   repository?: string;
   secretFile?: string;
+  formerSecretFile?: string;
+  allowUnsealed?: true;
   snapshot?: string;
   at?: string;
   keyFile?: string;
@@ -24,6 +27,11 @@ export const repositoryOptions = (command: Command): Command =>
   command
     .option("--repository <url>", "restic repository with the state, the images and the volumes, see `tsctl backup`")
     .option("--secret-file <file>", SECRET_FILE_HELP)
+    .option(
+      "--former-secret-file <file>",
+      "like --secret-file, for a state that was saved before the password was changed",
+    )
+    .option("--allow-unsealed", "accept a state from before 0.5.0, which any former worker could have written")
     .option(
       "--snapshot <id>",
       "snapshot of the state. Without --at, the volumes get their latest ones (default: the latest)",
@@ -37,8 +45,17 @@ export const chosenRepository = async (cli: Cli, flags: RepositoryFlags): Promis
   const choice = [id && `--snapshot ${id}`, flags.at && `--at ${flags.at}`].filter(Boolean).join(" ");
   if (id !== "" && flags.at === undefined)
     warn(cli, "--snapshot chooses only the state. The volumes get their latest snapshots, unless you add --at");
-  if (flags.at === undefined) return { url, secret, snapshot: id, choice };
-  return { url, secret, snapshot: flags.snapshot || BY_TIME, choice, at: parseTime(flags.at, "--at")(cli.now()) };
+  const { formerSecretFile } = flags;
+  const common = {
+    url,
+    secret,
+    ...(formerSecretFile !== undefined && {
+      formerSecret: await readTextOf(cli, "--former-secret-file", formerSecretFile),
+    }),
+    ...(flags.allowUnsealed && { allowsUnsealed: true }),
+  };
+  if (flags.at === undefined) return { ...common, snapshot: id, choice };
+  return { ...common, snapshot: flags.snapshot || BY_TIME, choice, at: parseTime(flags.at, "--at")(cli.now()) };
 };
 
 /** @param path of a backup */
@@ -54,7 +71,7 @@ export const sendRestore = async (cli: Cli, start: RestoreStart, path?: string):
 export const restoreState = (cli: Cli, start: RestoreStart, keyFile: string | undefined): Promise<RestoreResponse> => {
   const withKey = async (): Promise<RestoreResponse> =>
     sendRestore(cli, { ...start, unlockKey: await keyOfBackup(cli, keyFile) });
-  // The state of a cluster with autolock is sealed with its unlock key.
+  // With autolock, that key seals the state while the cluster has a password from before 0.5.0.
   const askForKey = (error: unknown): Promise<RestoreResponse> => {
     if (TswarmError.from(error).code !== "forbidden") throw error;
     cli.err.write("The cluster had autolock. Give its unlock key here, or in a file with --key-file.\n");
@@ -71,19 +88,45 @@ export const readRecovery = async (cli: Cli, { url }: RestoreRepository): Promis
 
 const keyOf = ({ digest, name }: SavedImage): string => digest || name;
 
-/** Returns the images that no host has afterwards. A further host may have the architecture that the first one lacks. */
-export const completeImages = async (
-  hosts: readonly Pick<Cli, "local">[],
+type Host = Pick<Cli, "local">;
+
+/** The manager makes the key if the repository lacks it. */
+const workersAccess = async (
+  manager: Host,
   repository: RestoreRepository,
-  { images }: Recovery,
+  workersOf: string,
+): Promise<RestoreRepository> => {
+  const { workersSecret = "" } = await (await manager.local()).restoreImages({ repository, images: [], workersOf });
+  return { url: repository.url, secret: workersSecret, snapshot: "" };
+};
+
+/**
+ * Returns the images that no host has afterwards. A further host may have the architecture that the first one lacks.
+ * @param hosts the first one is a manager. The others get only the workers' key
+ */
+export const completeImages = async (
+  hosts: readonly Host[],
+  repository: RestoreRepository,
+  { images, state }: Recovery,
 ): Promise<SavedImage[]> => {
+  let ofWorkers: Promise<RestoreRepository> | undefined;
+  const failuresOn = async (host: Host, asked: SavedImage[]): Promise<SavedImage[]> => {
+    let access = repository;
+    try {
+      if (host !== hosts[0]) access = await (ofWorkers ??= workersAccess(hosts[0]!, repository, state!.clusterId));
+    } catch (thrown) {
+      const { message } = TswarmError.from(thrown);
+      return asked.map((image) => (image.snapshot ? { ...image, error: message } : image));
+    }
+    return (await (await host.local()).restoreImages({ repository: access, images: asked })).failed;
+  };
   // Only the snapshots of one image for several architectures can be needed on several hosts.
   const snapshots = Map.groupBy(images, keyOf);
   const missing = new Map(images.map((image) => [keyOf(image), image]));
   for (const host of hosts) {
     const asked = images.filter((image) => missing.has(keyOf(image)) || snapshots.get(keyOf(image))!.length > 1);
     if (asked.length === 0) break;
-    const failed = Map.groupBy((await (await host.local()).restoreImages({ repository, images: asked })).failed, keyOf);
+    const failed = Map.groupBy(await failuresOn(host, asked), keyOf);
     for (const key of missing.keys())
       if (failed.get(key)?.length === snapshots.get(key)!.length) missing.set(key, failed.get(key)![0]!);
       else missing.delete(key);

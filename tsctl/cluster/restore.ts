@@ -99,11 +99,15 @@ const awaitServices = async (cli: Cli, repository: RestoreRepository, nodeId: st
 const checkSource = (path: string | undefined, flags: Flags, command: Command): void => {
   if (flags.repository !== undefined) {
     if (path !== undefined) throw fieldError("invalid", "--repository", "a file is given too", "Leave out one of them");
-  } else if ((flags.secretFile ?? flags.snapshot ?? flags.at ?? flags.wait) !== undefined)
+  } else if (
+    [flags.allowUnsealed, flags.at, flags.formerSecretFile, flags.secretFile, flags.snapshot, flags.wait].some(
+      (flag) => flag !== undefined,
+    )
+  )
     throw fieldError(
       "invalid",
       "--repository",
-      "--at, --secret-file, --snapshot and --wait need it",
+      "--allow-unsealed, --at, --former-secret-file, --secret-file, --snapshot and --wait need it",
       "Add --repository URL",
     );
   else if (path === undefined && (flags.datastore === undefined || flags.inPlace))

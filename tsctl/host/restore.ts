@@ -86,7 +86,7 @@ const restoreOn = async (host: Host, repository: RestoreRepository, options: Opt
   const local = await cli.local();
   cli.out.write(`Restoring the state and the images on ${remote.name}\n`);
   // This call waits for a restore that an interrupted command has left running.
-  await local.restoreImages({ repository, images: [] });
+  await local.restoreImages({ repository: undefined, images: [] });
   if (await membershipOf(local)) cli.out.write("The host is already in a cluster.\n");
   else {
     const advertiseAddr = options.advertiseAddr ?? (await ownAddress(remote));
@@ -174,7 +174,7 @@ export const hostRestore: Verb = (noun, cli) =>
     .description("Bring a lost cluster back on blank hosts, with its images and volumes")
     .argument("[host...]", "hosts as for ssh: [user@]host (default: this machine)")
     .option("--start-empty", "let volumes without a snapshot begin empty")
-    .option("--key-file <file>", "file with the unlock key, if the cluster had autolock (default: ask for the key)")
+    .option("--key-file <file>", "file with the unlock key, if the state is sealed with it (default: ask for the key)")
     .option(
       "--advertise-addr <address>",
       "interface at which the hosts reach each other, or the address of a single host (default: as for SSH)",

@@ -17,7 +17,7 @@ import {
 import { finishFolderSwap, installFolder, unfinishedFolder } from "#control-plane/manager/recovery/folder-swap.ts";
 import { applyWithoutLog, becomeOnlyManager, INDEX_GAP } from "#control-plane/manager/recovery/only-manager.ts";
 import { folderTimestamp, RAFT_ID_GAP } from "#control-plane/manager/recovery/recover.ts";
-import { fetchState } from "#control-plane/manager/recovery/repository.ts";
+import { type FetchedState, fetchState } from "#control-plane/manager/recovery/repository.ts";
 import { issueNodeCertificate, trustedRoots } from "#control-plane/nodes/identity/issuing-ca.ts";
 import { registerNode } from "#control-plane/operations/index.ts";
 import { dropFaults } from "#control-plane/operations/networks/faults.ts";
@@ -26,7 +26,7 @@ import { STEPS } from "#control-plane/state/migrations/steps.ts";
 import { isUpgrading } from "#control-plane/state/node-versions.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type StateContents, stateContents, stateOf } from "#control-plane/store/backup-file/contents.ts";
-import { decodeBackup, openBackup } from "#control-plane/store/backup-file/format.ts";
+import { type Backup, decodeBackup, openBackup } from "#control-plane/store/backup-file/format.ts";
 import { hasMemberFile, readMemberFile } from "#control-plane/store/log/etcd/member-file.ts";
 import { createMemberFromSnapshot } from "#control-plane/store/log/raft/fresh-member.ts";
 import type { DataKeys } from "#control-plane/store/log/raft/keys.ts";
@@ -77,9 +77,21 @@ const registerManager = (tx: Tx, context: WriteContext, { nodeId, hostname, addr
 
 type InPlaceOptions = Omit<RestoreOptions, "hostname" | "addr" | "recoverySecret">;
 
-const readBackup = async ({ backup: path, unlockKey }: InPlaceOptions): Promise<Source> => {
-  const backup = openBackup(await decodeBackup(createReadStream(path)), unlockKey);
-  return { state: stateOf(backup), index: backup.header.index, raftIds: backup.header.raftIds };
+const sourceOf = (backup: Backup): Source => ({
+  state: stateOf(backup),
+  index: backup.header.index,
+  raftIds: backup.header.raftIds,
+});
+
+const readBackup = async ({ backup: path, unlockKey }: InPlaceOptions): Promise<Source> =>
+  sourceOf(openBackup(await decodeBackup(createReadStream(path)), unlockKey));
+
+const readSource = async (options: RestoreOptions): Promise<Source & Partial<Pick<FetchedState, "prepare">>> => {
+  const { datastore, recoverySecret, repository } = options;
+  if (repository === undefined)
+    return datastore && recoverySecret ? readDatastore(datastore, recoverySecret) : readBackup(options);
+  const { backup, prepare } = await fetchState(repository, `${options.backup}.download`, options.unlockKey);
+  return { ...sourceOf(backup), prepare };
 };
 
 /** Writes the unfinished folder of a log in which this node is the only manager. */
@@ -124,9 +136,8 @@ const createLog = async (
  * Creates the manager's log folder. The caller must then store the returned identity, which makes the node a member.
  */
 export const restoreBackup = async (options: RestoreOptions): Promise<Restored> => {
-  const { dataDir, datastore, recoverySecret, nodeId, context } = options;
-  const prepare = options.repository && (await fetchState(options.repository, options.backup));
-  const source = await (datastore && recoverySecret ? readDatastore(datastore, recoverySecret) : readBackup(options));
+  const { dataDir, nodeId, context } = options;
+  const { prepare, ...source } = await readSource(options);
   const contents = stateContents(source.state);
   const { keyPem, csrPem } = await createKeyAndRequest();
   const subject = { nodeId, role: "manager" } as const;

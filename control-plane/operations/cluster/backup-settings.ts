@@ -1,8 +1,10 @@
 // Validates the cluster's settings for backups, and guards the secret that they name.
 import { fieldError } from "#base/errors.ts";
-import { type Repository, readResticSecret, urlProblem } from "#base/restic-repository.ts";
-import type { ReadTx } from "#control-plane/state/types.ts";
+import { passwordOf, type Repository, readResticSecret, urlProblem } from "#base/restic-repository.ts";
+import { isUpgrading } from "#control-plane/state/node-versions.ts";
+import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { BackupSettings, ServiceSpec, SharedFile } from "#proto/gen/types.ts";
+import { KEEP_FORMER_PASSWORD, STATE_SERIES } from "#proto/model/backup.ts";
 import { objectName, stackOf } from "#proto/model/object-names.ts";
 import { noSuch } from "#proto/model/reasons.ts";
 import type { Issues } from "#specs/issues.ts";
@@ -47,6 +49,28 @@ export const repositoryOf = (tx: ReadTx, settings = tx.cluster()?.spec?.backup):
 export const isBackupSecret = (tx: ReadTx, { id }: SharedFile): boolean => {
   const name = tx.cluster()?.spec?.backup?.secret;
   return name !== undefined && tx.fileByName("secret", name)?.id === id;
+};
+
+/** With autolock, a password that workers have seen would protect the saved state less than the unlock key does. */
+export const sealsWithUnlockKey = (tx: ReadTx): boolean => {
+  const { isBackupPasswordExposed = false, unlockKey } = tx.cluster()!;
+  return isBackupPasswordExposed && unlockKey !== "";
+};
+
+/** Must be called before a secret gets this data. If that changes the repository's password, it requests a backup of the state. Returns warnings. */
+export const noteBackupRotation = (tx: Tx, secret: SharedFile, data: Buffer): string[] => {
+  if (!isBackupSecret(tx, secret)) return [];
+  const before = repositoryOf(tx);
+  if (passwordOf(before) === passwordOf(repositoryWith(before.url, data, "data"))) return [];
+  const cluster = tx.cluster()!;
+  // A leader of the previous release would send the new password to workers too.
+  if (cluster.isBackupPasswordExposed && !isUpgrading(tx))
+    tx.put("cluster", { ...cluster, isBackupPasswordExposed: undefined });
+  const series = tx.get("backup", STATE_SERIES);
+  if (series === undefined) return [];
+  const failure = series.failure && { ...series.failure, attempts: 0, retryAt: 0 };
+  tx.put("backup", { ...series, requested: series.requested + 1, failure });
+  return [`the state is now saved with the new password. ${KEEP_FORMER_PASSWORD}`];
 };
 
 /** Throws `conflict` if the settings name the secret. */

@@ -5,7 +5,13 @@ import { seededRandom } from "#base/testing/seeded-random.ts";
 import { newUnlockKey } from "#base/unlock-key.ts";
 import { CLUSTER, oldState } from "#control-plane/manager/recovery/testing/old-manager.ts";
 import { contentsOf, stateOf } from "#control-plane/store/backup-file/contents.ts";
-import { decodeBackup, encodeBackup, openBackup } from "#control-plane/store/backup-file/format.ts";
+import {
+  decodeBackup,
+  encodeBackup,
+  openBackup,
+  openWithPassword,
+  passwordLock,
+} from "#control-plane/store/backup-file/format.ts";
 
 const HEADER = { clusterId: CLUSTER, createdAt: 1_000, index: 10, version: "0.1.0", raftIds: [1, 2, 3] };
 
@@ -66,7 +72,7 @@ describe("backup", () => {
   it("distinguishes other files, newer formats, and a header that names another cluster", async () => {
     expect((await refusal(decode(Buffer.from("something else entirely")))).message).to.contain("not a backup");
     expect(
-      (await refusal(decode(Buffer.from(file.toString("latin1").replace("TSWBACK1", "TSWBACK2"), "latin1")))).code,
+      (await refusal(decode(Buffer.from(file.toString("latin1").replace("TSWBACK1", "TSWBACK3"), "latin1")))).code,
     ).to.equal("unsupported");
     const other = await decode(Buffer.concat([...encodeBackup({ ...HEADER, clusterId: "c2" }, oldState().snapshot())]));
     expect(() => stateOf(other)).to.throw(TswarmError, "does not contain the cluster");
@@ -81,6 +87,18 @@ describe("backup", () => {
     expect((await refusal(decode(resealed(Buffer.concat([magic, Buffer.alloc(4)]))))).message).to.contain("no header");
     const wild = Buffer.from([0, 0, 0, 2, 0xff, 0xff, 0, 0, 0, 0]);
     expect(await refusal(decode(resealed(Buffer.concat([magic, wild]))))).to.be.instanceOf(TswarmError);
+  });
+
+  it("can be sealed with a password, and is then opened by nothing else", async () => {
+    const lock = await passwordLock("sesame", Buffer.alloc(32, 7));
+    const pieces = [...encodeBackup(HEADER, oldState().snapshot(), lock)];
+    expect(Buffer.concat(pieces).includes("certificate")).to.equal(false);
+    const backup = await decode(Buffer.concat(pieces));
+    expect(contentsOf(await openWithPassword(backup, "sesame"))).to.include({ nodes: 4, services: 2 });
+    expect(await openWithPassword(backup, "other")).to.equal(undefined);
+    expect(() => openBackup(backup, "")).to.throw(TswarmError, "--repository");
+    const { message } = await refusal(openWithPassword({ ...backup, chunks: [] }, "sesame"));
+    expect(message).to.include("was modified");
   });
 
   describe("of a cluster with autolock", () => {
@@ -113,6 +131,12 @@ describe("backup", () => {
         );
       }
       expect(refused).to.equal(Math.ceil((body.length * 8) / 11));
+    });
+
+    it("is refused if it is sealed with the empty key", async () => {
+      const pieces = encodeBackup(HEADER, oldState().snapshot(), { unlockKey: "", salt: Buffer.alloc(32, 7) });
+      const backup = await decode(Buffer.concat([...pieces]));
+      expect(() => openBackup(backup, "")).to.throw(TswarmError, "sealed with another key");
     });
 
     it("is refused if pieces are missing", async () => {

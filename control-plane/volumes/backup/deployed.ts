@@ -13,6 +13,8 @@ export const deployedDigest = (tx: Pick<ReadTx, "all" | "cluster">): string => {
   const parts = [
     // Viewers see the digest, and must not be able to test guesses of variables.
     tx.cluster()!.joinTokenManager,
+    // Its password seals the state.
+    tx.cluster()!.spec?.backup?.secret ?? "",
     ...[...tx.all("service")].flatMap(({ id, spec, pendingDelete }) =>
       pendingDelete ? [] : `${id}/${specDigest(spec!)}`,
     ),
@@ -24,7 +26,11 @@ export const deployedDigest = (tx: Pick<ReadTx, "all" | "cluster">): string => {
 
 /** Whether the event may change `deployedDigest`. */
 export const changesDeployed = ({ table, action, object, previous }: StateEvent): boolean => {
-  if (table === "cluster") return object.joinTokenManager !== previous?.joinTokenManager;
+  if (table === "cluster")
+    return (
+      object.joinTokenManager !== previous?.joinTokenManager ||
+      object.spec?.backup?.secret !== previous.spec?.backup?.secret
+    );
   if (table !== "service" && table !== "file" && table !== "revision") return false;
   if (action === "remove" || previous === undefined) return true;
   if (table !== "service") return table === "file" && !sameData(object.retired, previous.retired);

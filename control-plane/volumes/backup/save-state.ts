@@ -1,9 +1,10 @@
 // Saves the cluster's state, and then the images that it needs.
 
 import { openRepository, saveSnapshot } from "#base/linux/restic.ts";
+import { passwordOf } from "#base/restic-repository.ts";
 import { sleepWith } from "#base/sleep.ts";
-import { repositoryOf } from "#control-plane/operations/cluster/backup-settings.ts";
-import { encodeState } from "#control-plane/store/backup-file/encode-state.ts";
+import { repositoryOf, sealsWithUnlockKey } from "#control-plane/operations/cluster/backup-settings.ts";
+import { encodeState, encodeStateWithPassword } from "#control-plane/store/backup-file/encode-state.ts";
 import { type JobContext, write } from "#control-plane/volumes/job.ts";
 import { neededImages } from "#control-plane/volumes/needed-images.ts";
 import { changeSeries } from "#control-plane/volumes/series.ts";
@@ -20,8 +21,12 @@ const saveStateFile = async (
 ): Promise<BackupSnapshot> => {
   const repository = repositoryOf(state);
   const deployed = deployedDigest(state);
+  const { raftIds } = log.health();
+  const encoded = sealsWithUnlockKey(state)
+    ? encodeState(state, raftIds, clock.now(), state.cluster()!.unlockKey)
+    : await encodeStateWithPassword(state, raftIds, clock.now(), passwordOf(repository));
   const pieces = [];
-  for (const piece of encodeState(state, log.health().raftIds, clock.now(), state.cluster()!.unlockKey)) {
+  for (const piece of encoded) {
     pieces.push(piece);
     // A leader that is busy for half a second is replaced.
     await sleepWith(clock)(0, signal);
@@ -36,6 +41,14 @@ const saveStateFile = async (
   return { ...snapshot, id: await saveSnapshot(repository, args, { signal, input: pieces }) };
 };
 
+/** A recovery may find the repository read-only or locked. Jobs that need the key report why it is missing. */
+const prepareForWorkers = async ({ replicated: { state }, access, logger }: JobContext): Promise<void> => {
+  if (state.count("node") === state.managers().length) return;
+  await access
+    .forWorkers()
+    .catch((error) => logger.warn("failed to add the workers' key to the repository", { error }));
+};
+
 /** An image that can't be saved is recorded with its error, and does not fail the backup of the state. */
 export const saveState = async (context: JobContext, isUnscheduled: boolean): Promise<BackupSnapshot> => {
   const { state } = context.replicated;
@@ -43,6 +56,7 @@ export const saveState = async (context: JobContext, isUnscheduled: boolean): Pr
   const needed = state.cluster()!.spec!.backup?.withoutImages ? [] : neededImages(state);
   const last = await saveStateFile(context, needed, isUnscheduled);
   const images = await saveImages(context, needed);
+  await prepareForWorkers(context);
   await write(context, (tx) =>
     changeSeries(tx, STATE_SERIES, (series) => ({ ...series, last, images, needsCleanup: true })),
   );

@@ -2,8 +2,8 @@
 
 import { attempt } from "#base/attempt.ts";
 import { TswarmError } from "#base/errors.ts";
+import type { Repository } from "#base/restic-repository.ts";
 import { interrupted, openUntil } from "#control-plane/nodes/dispatcher/ask-node.ts";
-import { repositoryOf } from "#control-plane/operations/cluster/backup-settings.ts";
 import { lossesOf } from "#control-plane/operations/volumes/volume-losses.ts";
 import type { Stopped } from "#control-plane/orchestrator/reasons/volume.ts";
 import { acceptSnapshot } from "#control-plane/state/reports/node-report.ts";
@@ -43,8 +43,7 @@ const taskForCommand = (tx: ReadTx, { volume, node }: Copy, found: readonly Serv
   throw new TswarmError("unavailable", `${task.name} is not ready for the command \`before\``);
 };
 
-const requestFor = (tx: ReadTx, policies: Policies, series: BackupSeries): AgentBackupRequest => {
-  const repository = repositoryOf(tx);
+const requestFor = (tx: ReadTx, policies: Policies, series: BackupSeries): Omit<AgentBackupRequest, "repository"> => {
   const copy = copyOf(tx, series);
   if (copy === undefined) throw new TswarmError("not_found", "the volume was removed");
   const { volume, owners, node } = copy;
@@ -62,7 +61,7 @@ const requestFor = (tx: ReadTx, policies: Policies, series: BackupSeries): Agent
   const about = { series: series.id, volume, owners: [...owners], node: nodeName(node), clusterId: tx.cluster()!.id };
   const expires = (found[0] && hasDefaultRetention(found[0].policy)) || undefined;
   const snapshot = BackupSnapshot.fromPartial({ ...about, followsLoss: loss && true, expires });
-  const common = { repository, snapshot, reportsSteps: true, companions: [] };
+  const common = { snapshot, reportsSteps: true, companions: [] };
   // No task uses the original of a move, so it needs no copy.
   if (series.original !== undefined) return { ...common, consistent: "none", before: [], taskId: "" };
   return { ...common, consistent, before, taskId: taskForCommand(tx, copy, found) };
@@ -99,8 +98,12 @@ export type Companion = { readonly series: BackupSeries } & ({ snapshot: BackupS
 
 export type Saved = { readonly snapshot: BackupSnapshot; readonly companions: readonly Companion[] };
 
-/** Returns undefined if another change has taken the turn during the first copy. The node is then free for other backups. */
-export const saveVolume = async (context: JobContext, series: BackupSeries): Promise<Saved | undefined> => {
+const saveOn = async (
+  context: JobContext,
+  series: BackupSeries,
+  nodeId: string,
+  repository: Repository,
+): Promise<Saved | undefined> => {
   const { replicated, broker, clock, signal } = context;
   const { state } = replicated;
   const policies = allPoliciesIn(state);
@@ -109,9 +112,12 @@ export const saveVolume = async (context: JobContext, series: BackupSeries): Pro
   const asked = companionsOf(state, policies, series, clock.now()).flatMap(
     (other) => attempt(() => ({ ...requestFor(state, policies, other), series: other })) ?? [],
   );
-  const request = { ...own, companions: asked.map(({ snapshot, before, taskId }) => ({ snapshot, before, taskId })) };
+  const request = {
+    ...own,
+    repository,
+    companions: asked.map(({ snapshot, before, taskId }) => ({ snapshot, before, taskId })),
+  };
   const companions: Companion[] = [];
-  const { nodeId } = series.original ?? series;
   const stream = await openUntil(broker, nodeId, { $case: "backup", value: request }, signal);
   const proceed = (): Promise<void> => stream.send({ frame: { $case: "proceed", value: true } });
   let stopped: readonly Stopped[] = [];
@@ -142,4 +148,10 @@ export const saveVolume = async (context: JobContext, series: BackupSeries): Pro
     }
   }
   throw interrupted();
+};
+
+/** Returns undefined if another change has taken the turn during the first copy. The node is then free for other backups. */
+export const saveVolume = (context: JobContext, series: BackupSeries): Promise<Saved | undefined> => {
+  const { nodeId } = series.original ?? series;
+  return context.access.use(nodeId, (repository) => saveOn(context, series, nodeId, repository));
 };

@@ -1,5 +1,6 @@
 // Answers "would a recovery work?" by comparing what services use with what the repository has.
 
+import { sealsWithUnlockKey } from "#control-plane/operations/cluster/backup-settings.ts";
 import { lossesOf } from "#control-plane/operations/volumes/volume-losses.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Copy, currentCopies } from "#control-plane/volumes/copies.ts";
@@ -7,7 +8,7 @@ import { type NeededImage, neededImages } from "#control-plane/volumes/needed-im
 import type { Listing } from "#control-plane/volumes/repository.ts";
 import { BackupStatus } from "#proto/gen/control.ts";
 import type { BackupSeries, BackupSnapshot } from "#proto/gen/types.ts";
-import { isFailing, lateAt, STATE_SERIES } from "#proto/model/backup.ts";
+import { isFailing, lateAt, RETIRE_PASSWORD, STATE_SERIES } from "#proto/model/backup.ts";
 import { lastCheck, lastVerified } from "./damage.ts";
 import { deployedDigest } from "./deployed.ts";
 import { latestSnapshots } from "./latest.ts";
@@ -39,10 +40,12 @@ const judgeRepository = (tx: ReadTx, { snapshots, incomplete }: Listing): Judged
   if (damage !== "") return problem("damaged", damage);
   if (error !== "") return problem("unreadable", `Its last check has failed: ${error}`);
   const isShared = snapshots.some(({ series, clusterId }) => series === STATE_SERIES && clusterId !== tx.cluster()!.id);
-  return {
-    state: "ok",
-    reason: isShared ? "It has the states of several clusters, so a recovery needs --snapshot" : "",
-  };
+  const notes = [
+    isShared && "It has the states of several clusters, so a recovery needs --snapshot",
+    tx.cluster()!.isBackupPasswordExposed && RETIRE_PASSWORD,
+    sealsWithUnlockKey(tx) && "Until then, a recovery needs the unlock key too",
+  ];
+  return { state: "ok", reason: notes.filter(Boolean).join(". ") };
 };
 
 const judgeSeries = ({ tx, now, latest, isComplete }: Known, id: string): Judged => {

@@ -1,7 +1,7 @@
 // The jobs that let a node restore a volume, and let others rename the copies that it replaces.
 
+import type { Repository } from "#base/restic-repository.ts";
 import { ask, interrupted, isPassing, openUntil } from "#control-plane/nodes/dispatcher/ask-node.ts";
-import { repositoryOf } from "#control-plane/operations/cluster/backup-settings.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { activityOf, waitingFor } from "#control-plane/volumes/activity.ts";
 import { teamOf } from "#control-plane/volumes/admission.ts";
@@ -56,7 +56,7 @@ const stopInTurn = async (context: JobContext, restore: VolumeRestore): Promise<
     });
 };
 
-const fetchAndSwitch = async (context: JobContext, restore: VolumeRestore): Promise<void> => {
+const fetchAndSwitch = async (context: JobContext, restore: VolumeRestore, repository: Repository): Promise<void> => {
   const { replicated, broker, signal } = context;
   const { state } = replicated;
   const { id: restoreId, nodeId, replacedNodeIds } = restore;
@@ -66,7 +66,7 @@ const fetchAndSwitch = async (context: JobContext, restore: VolumeRestore): Prom
     restoreId,
     keptAs,
     reportsSteps: true,
-    repository: repositoryOf(state),
+    repository,
   });
   const stream = await openUntil(broker, nodeId, { $case: "restore", value }, signal);
   const haveStopped = (): boolean =>
@@ -116,7 +116,8 @@ export const restoreJobs = (state: ReadTx): Job[] =>
         change(tx, restore, (known) => afterFailure(known, now, error.message, isPassing(error))),
     };
     if (isUnfinished(restore)) {
-      const run = (context: JobContext): Promise<void> => fetchAndSwitch(context, restore);
+      const run = (context: JobContext): Promise<void> =>
+        context.access.use(nodeId, (repository) => fetchAndSwitch(context, restore, repository));
       const queue = { name: `restore on ${nodeId}`, team: teamOf(servicesWith(state, restore)[0], restore.volume) };
       const job: Job = { ...common, key: keyOf(restore), subject: { table: "restore", id }, locks: [], run };
       // Stopped tasks must not wait for the downloads of others.

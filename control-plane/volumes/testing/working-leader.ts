@@ -1,9 +1,11 @@
 // The leader's real runner for volumes on a fake cluster, with a manual clock and agents that copy no data.
 
 import { TswarmError } from "#base/errors.ts";
+import { passwordOf, type Repository } from "#base/restic-repository.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
 import { interrupted, type Request } from "#control-plane/nodes/dispatcher/ask-node.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
+import { createNodeAccess } from "#control-plane/volumes/node-access.ts";
 import { followVolumes } from "#control-plane/volumes/runner.ts";
 import { VolumeStep } from "#proto/gen/dispatcher.ts";
 import { BackupSnapshot } from "#proto/gen/types.ts";
@@ -20,6 +22,13 @@ export const workingLeader = (c: ReturnType<typeof savedCluster>) => {
   const agents = {
     /** The kinds of all requests so far. */
     requests: [] as string[],
+    /** The passwords in them. */
+    passwords: [] as string[],
+    /** What the leader does with restic for the workers' key. */
+    ensureKey: async ({ url }: Repository): Promise<Repository> => ({
+      url,
+      variables: { RESTIC_PASSWORD: "of workers" },
+    }),
     /** The first copy of a backup, or the download of a restore. */
     prepare: async (_volume: string): Promise<void> => {},
     /** The last step of a restore, while its tasks are stopped. */
@@ -36,6 +45,8 @@ export const workingLeader = (c: ReturnType<typeof savedCluster>) => {
   };
   async function* answer(nodeId: string, { $case, value }: Request, closed: Promise<never>): AsyncGenerator<unknown> {
     agents.requests.push($case);
+    if (($case === "backup" || $case === "restore") && value.repository)
+      agents.passwords.push(passwordOf(value.repository));
     if ($case === "move") {
       if (value.step?.$case === "adopt") c.report(nodeId, { [value.volume]: "db.1" });
       if (value.step?.$case === "send") yield framed("move", "offer", {});
@@ -92,6 +103,7 @@ export const workingLeader = (c: ReturnType<typeof savedCluster>) => {
   const logger = { warn: ignore, debug: ignore };
   const options = {
     replicated: { state: c.state, write },
+    access: createNodeAccess(c.state, (own) => agents.ensureKey(own)),
     broker,
     clock,
     logger,

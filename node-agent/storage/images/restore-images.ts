@@ -3,7 +3,8 @@ import { readdirSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { followRestic } from "#base/linux/restic-process.ts";
-import { type Repository, readResticSecret, urlProblem } from "#base/restic-repository.ts";
+import { ensureWorkersKey } from "#base/linux/restic-workers-key.ts";
+import { type Repository, readResticSecret, secretText, urlProblem } from "#base/restic-repository.ts";
 import type { RestoreImagesRequest, RestoreImagesResponse } from "#proto/gen/node.ts";
 import type { SavedImage } from "#proto/gen/types.ts";
 import { blobFile, type ReceivingFolders } from "./layout.ts";
@@ -52,15 +53,18 @@ export const restoreImages = async (
   request: RestoreImagesRequest,
   signal: AbortSignal,
 ): Promise<RestoreImagesResponse> => {
+  const { images, workersOf } = request;
+  if (images.length === 0 && workersOf === undefined) return { failed: [] };
   const repository = repositoryIn(request);
   const isMissing = ({ digest, name }: SavedImage): boolean => store.resolve(digest || name) === undefined;
   const failed: SavedImage[] = [];
-  for (const image of request.images)
+  for (const image of images)
     try {
       if (isMissing(image)) await restoreImage(store, repository, image, signal);
     } catch (error) {
       signal.throwIfAborted();
       failed.push({ ...image, error: TswarmError.from(error).message });
     }
-  return { failed };
+  if (workersOf === undefined) return { failed };
+  return { failed, workersSecret: secretText(await ensureWorkersKey(repository, workersOf)) };
 };

@@ -7,7 +7,7 @@ import { ROOT } from "#test-cluster/e2e/fixture.ts";
 
 describe("with restic 0.18", function () {
   this.timeout(900_000);
-  for (const name of ["storage-faults", "damaged-backups"])
+  for (const name of ["storage-faults", "damaged-backups", "sealed-state"])
     it(name, () => {
       const env = {
         ...process.env,

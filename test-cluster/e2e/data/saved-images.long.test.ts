@@ -42,6 +42,7 @@ describe("images in the backups of the state", function () {
     replicated: { state: c.state, write: async (operation) => ({ value: c.run((tx) => operation(tx, c.ctx)) }) },
     broker: { open: (_, { value }) => ({ frames: send(value.request.value.digest), close() {} }) },
     log: { health: () => ({ raftIds: [1] }), status: () => ({ members: [{ leader: true, nodeId: "n1" }] }) },
+    access: { forWorkers: async () => repositoryOf(c.state) },
     clock: realClock,
     signal,
   };

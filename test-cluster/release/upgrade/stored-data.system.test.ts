@@ -51,6 +51,7 @@ const SAMPLES: Readonly<Record<string, string>> = {
 const REPOSITORIES = {
   "repository-1": "87648f9af3eee06056b400a223b4e6603c974b06a1e9a1112b6674f4cebbefb0",
   "repository-0.3.0": "3b8f4db913868c44bc65e2dce4060fe8599193343a0f567cf85cbc51ea7b70fe",
+  "repository-sealed-1": "c0425d8c64b858aa48eb352e5bbad5d8922c14ef6c3280e447f1a3054d451cb5",
   "repository-images-1": "e2a0dc64d3c4c49e442dbcb0da00155f9d75ce8d1caa0ca0bab6f48e6f3ae7ac",
 };
 

@@ -6,12 +6,13 @@ import { silentLogger } from "#base/log.ts";
 import { fetchState } from "#control-plane/manager/recovery/repository.ts";
 import { repositoryOf } from "#control-plane/operations/cluster/backup-settings.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
+import { stateOf } from "#control-plane/store/backup-file/contents.ts";
 import { restoreImages } from "#node-agent/storage/images/restore-images.ts";
 import { openImageStore } from "#node-agent/storage/images/store.ts";
 import { restoreVolume } from "#node-agent/storage/volumes/backup/restore.ts";
 import { createDiskRoom, freeBytesIn } from "#node-agent/storage/volumes/room.ts";
 import { AgentRestoreRequest } from "#proto/gen/dispatcher.ts";
-import { migrateState, readBackup, useSample } from "#test-cluster/release/upgrade/open-sample.ts";
+import { migrateState, useSample } from "#test-cluster/release/upgrade/open-sample.ts";
 import { RESTIC_SECRET } from "#test-cluster/release/upgrade/sample.ts";
 
 type Contents = {
@@ -21,15 +22,22 @@ type Contents = {
   readonly image?: readonly [service: string, path: string, text: string];
   /** An image that the state needs, and that the release has not saved. */
   readonly unsaved?: string;
+  /** Its state is sealed neither with the password nor with an unlock key. */
+  readonly allowsUnsealed?: true;
   readonly users?: readonly string[];
 };
 
 const OF_RECORDER: Contents = { volume: ["rows/_data/file", "kept\n"], users: ["ci", "sam"] };
 
 const SAMPLES: Readonly<Record<string, Contents>> = {
-  "repository-1": { volume: ["shop_data/_data/rows", "one\n"] },
-  "repository-0.3.0": { volume: ["shop_data/_data/rows", "one\n"], unsaved: "localhost/busybox:1" },
-  "repository-images-1": { image: ["shop_web", "page", "hello\n"] },
+  "repository-1": { volume: ["shop_data/_data/rows", "one\n"], allowsUnsealed: true },
+  "repository-0.3.0": {
+    volume: ["shop_data/_data/rows", "one\n"],
+    unsaved: "localhost/busybox:1",
+    allowsUnsealed: true,
+  },
+  "repository-images-1": { image: ["shop_web", "page", "hello\n"], allowsUnsealed: true },
+  "repository-sealed-1": { volume: ["shop_data/_data/rows", "one\n"] },
   "release-0.3.0": OF_RECORDER,
   "release-0.4.0": { ...OF_RECORDER, image: ["blog_app", "built/index.html", "page 2\n"] },
 };
@@ -50,7 +58,7 @@ const restoreVolumes = async (tx: ReadTx, dir: string): Promise<void> => {
   }
 };
 
-for (const [name, { volume, image, unsaved, users }] of Object.entries(SAMPLES))
+for (const [name, { volume, image, unsaved, allowsUnsealed, users }] of Object.entries(SAMPLES))
   describe(`stored repository: ${name}`, function () {
     this.timeout(120_000);
     const sample = useSample(name);
@@ -63,8 +71,9 @@ for (const [name, { volume, image, unsaved, users }] of Object.entries(SAMPLES))
     before(async () => {
       const isOfCluster = existsSync(sample.path("printed.json"));
       const repository = { url: sample.path(isOfCluster ? "repository" : ""), secret: RESTIC_SECRET, snapshot: "" };
-      const prepare = await fetchState(repository, sample.path("state"));
-      const state = await readBackup(sample.path("state"), isOfCluster ? sample.printed().unlockKey : "");
+      const unlockKey = isOfCluster ? sample.printed().unlockKey : "";
+      const { backup, prepare } = await fetchState({ ...repository, allowsUnsealed }, sample.path("state"), unlockKey);
+      const state = stateOf(backup);
       await migrateState(state);
       tx = state.begin();
       let created = 0;

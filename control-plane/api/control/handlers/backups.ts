@@ -1,5 +1,6 @@
 // The calls of the Control API for backups and restores, and the checks of their settings that need the repository.
-import { throwIfInvalid } from "#base/errors.ts";
+import { fieldError, throwIfInvalid } from "#base/errors.ts";
+import { type Repository, reusedPassword } from "#base/restic-repository.ts";
 import {
   checkBackupSettings,
   isBackupSecret,
@@ -26,6 +27,12 @@ import { backupCheckHandlers } from "./backup-checks.ts";
 import { limitsOf } from "./limits.ts";
 import type { ControlHandlers, StateAccess } from "./state-access.ts";
 
+const withOwnPassword = (repository: Repository, field: string): Repository => {
+  const reuse = reusedPassword(repository);
+  if (reuse) throw fieldError("invalid", field, `the secret ${reuse.reason}`, reuse.remedy);
+  return repository;
+};
+
 /** Throws `invalid` if new settings don't open a repository. Returns true if it had to be created. */
 export const prepareRepository = async (state: ReadTx, settings: BackupSettings | undefined): Promise<boolean> => {
   const before = state.cluster()?.spec?.backup;
@@ -34,14 +41,17 @@ export const prepareRepository = async (state: ReadTx, settings: BackupSettings 
   const issues = new Issues();
   checkBackupSettings(issues, state, settings);
   throwIfInvalid("The cluster", issues.list);
-  return ensureRepository(repositoryOf(state, settings), SETTINGS);
+  return ensureRepository(withOwnPassword(repositoryOf(state, settings), SETTINGS.secret), SETTINGS);
 };
 
 /** Throws `invalid` if the secret is that of the backups, and its next version does not open the repository. */
 export const checkBackupRotation = async (state: ReadTx, { secret, ref, data }: RotateFileRequest): Promise<void> => {
   const url = state.cluster()?.spec?.backup?.repository;
   if (secret && url !== undefined && isBackupSecret(state, resolveFile(state, "secret", ref)))
-    await checkRepository(repositoryWith(url, data, "data"), { repository: "data", secret: "data" });
+    await checkRepository(withOwnPassword(repositoryWith(url, data, "data"), "data"), {
+      repository: "data",
+      secret: "data",
+    });
 };
 
 export const backupHandlers = (access: StateAccess) => {
