@@ -9,6 +9,7 @@ import { setFlagsFromString } from "node:v8";
 import type { Client } from "@grpc/grpc-js";
 import { TswarmError } from "#base/errors.ts";
 import { newId } from "#base/ids.ts";
+import { ensureWorkersKey } from "#base/linux/restic-workers-key.ts";
 import { keepMemoryOutOfCoreDumps } from "#base/node/core-dumps.ts";
 import { loadIdentity, lockedSubject, type Membership } from "#base/node/identity-files.ts";
 import { watchLoopDelay } from "#base/node/loop-delay.ts";
@@ -67,6 +68,7 @@ import { createState } from "#control-plane/state/state.ts";
 import { followLeadership, type Leadership } from "#control-plane/store/leadership.ts";
 import { openMemberKeys } from "#control-plane/store/member-keys.ts";
 import { createReplicatedState } from "#control-plane/store/replicated-state.ts";
+import { createNodeAccess } from "#control-plane/volumes/node-access.ts";
 import { followVolumes } from "#control-plane/volumes/runner.ts";
 import { readCluster } from "#diagnosis/sources/read-cluster.ts";
 import type { Cluster } from "#diagnosis/sources/sources.ts";
@@ -239,6 +241,7 @@ const main = async (): Promise<void> => {
       followTraffic({ replicated, broker: dispatcher.broker, clock: realClock, logger }),
       followVolumes({
         replicated,
+        access: createNodeAccess(replicated.state, ensureWorkersKey),
         prefetch: dispatcher.prefetch,
         broker: dispatcher.broker,
         log,

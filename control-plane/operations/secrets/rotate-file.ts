@@ -1,6 +1,7 @@
 import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
+import { noteBackupRotation } from "#control-plane/operations/cluster/backup-settings.ts";
 import { moveRouteSecrets } from "#control-plane/operations/routes/certificates.ts";
 import { isPaused } from "#control-plane/operations/services/rollback.ts";
 import { updateService } from "#control-plane/operations/services/services.ts";
@@ -87,6 +88,7 @@ export const rotateFile = function* (
 ): Steps<Rotation> {
   const old = resolveFile(tx, input.kind, input.ref);
   refuseShipped(tx, old);
+  const backupWarnings = noteBackupRotation(tx, old, input.data);
   const file = rotateData(tx, ctx, old, input.data);
   const isSecret = file.spec!.secret;
   const routed = file.id === old.id ? [] : moveRouteSecrets(tx, old.id, file, ctx.now);
@@ -107,6 +109,7 @@ export const rotateFile = function* (
     userIds: others!.map(({ id }) => id),
     routedIds: tx.servicesByRouteSecret(file.id).map(({ id }) => id),
     warnings: [
+      ...backupWarnings,
       ...migrations!.filter(isBehind).map((migration) => notRunWarning(migration, "rotation")),
       ...(isSecret ? variableWarnings(tx, objectName(file)) : []),
     ],

@@ -29,6 +29,7 @@ import type { InitialMembers } from "#control-plane/store/log/raft/member-files.
 import { openRaftLog, type RaftLog } from "#control-plane/store/log/raft/raft-log.ts";
 import { testKeys } from "#control-plane/store/log/raft/testing/keys.ts";
 import { createReplicatedState, type ReplicatedState } from "#control-plane/store/replicated-state.ts";
+import { createNodeAccess } from "#control-plane/volumes/node-access.ts";
 import { beginRestore, cancelRestores } from "#control-plane/volumes/restore/begin.ts";
 import { followVolumes } from "#control-plane/volumes/runner.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
@@ -202,7 +203,15 @@ export class SimManager {
         followTraffic({ replicated, broker: dispatcher.broker, clock, logger }),
         followRemovedNodes({ replicated, clock, logger }),
         followImages({ replicated, dispatcher, clock, logger }),
-        followVolumes({ replicated, prefetch: dispatcher.prefetch, broker: dispatcher.broker, log, clock, logger }),
+        followVolumes({
+          replicated,
+          access: createNodeAccess(replicated.state, async (own) => own),
+          prefetch: dispatcher.prefetch,
+          broker: dispatcher.broker,
+          log,
+          clock,
+          logger,
+        }),
       ],
       clock,
       logger,

@@ -74,13 +74,14 @@ const CONTROL_PLANE = [
   ),
   area(
     `base/linux/restic*.ts base/restic-*.ts control-plane/volumes/* control-plane/volumes/{backup,restore}/**
-     control-plane/scheduler/saved-volumes.ts control-plane/manager/recovery/repository.ts
+     control-plane/scheduler/saved-volumes.ts control-plane/manager/recovery/{repository,saved-state}.ts
+     control-plane/store/backup-file/* base/node/password-key.ts
      node-agent/storage/volumes/backup/** node-agent/api/streams/backups.ts node-agent/containers/runtime/hold.ts
      node-agent/tasks/reconcile/hold-writers.ts tsctl/backup/** tsctl/volume/restore-snapshot.ts
      tsctl/cluster/restore-{volumes,repository}.ts tsctl/host/{restore,await-recovery,steps}.ts
      node-agent/storage/images/restore-images.ts node-agent/api/restore-calls.ts`,
     `e2e/data/{backups,changed-state,disaster,host-restore,next-day,saved-images}.long
-     e2e/workloads/held-tasks.long`,
+     e2e/data/{sealed-state,retired-password}.long e2e/workloads/held-tasks.long`,
   ),
   area(
     `base/linux/restic*.ts base/restic-messages.ts control-plane/volumes/repository.ts tsctl/backup/{status,verify}.ts
