@@ -142,6 +142,7 @@ class World {
   requiredVersion = 0;
   spec = ClusterSpec.fromPartial({});
   isTunnelPortOpen = true;
+  isBackupPasswordExposed = false;
   backup = BACKUP;
   /** The number of calls that fail from now on. */
   outage = 0;
@@ -203,7 +204,7 @@ class World {
     const reachableVoters = members.filter(({ own }) => own).length;
     return QuorumStatusResponse.fromPartial({
       leaderNodeId: this.leader,
-      cluster: { requiredVersion: this.requiredVersion, spec: this.spec },
+      cluster: { requiredVersion: this.requiredVersion, spec: this.spec, isBackupPasswordExposed: this.isBackupPasswordExposed },
       members,
       voters: 3,
       needed: 2,
@@ -241,6 +242,12 @@ describe("tsctl cluster upgrade", () => {
   let world: World;
   beforeEach(() => {
     world = new World();
+  });
+
+  it("ends with the advice to retire a password that workers have seen", async () => {
+    expect((await world.upgrade()).out).not.to.include("password");
+    world.isBackupPasswordExposed = true;
+    expect((await world.upgrade()).out).to.match(/All nodes have version.*The password of the backups/s);
   });
 
   /** Expects that the command fails before it changes anything, and returns its error. */

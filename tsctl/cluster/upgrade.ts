@@ -2,6 +2,7 @@
 import { join } from "node:path";
 import { fieldError, type Issue, TswarmError } from "#base/errors.ts";
 import type { Node } from "#proto/gen/types.ts";
+import { RETIRE_PASSWORD } from "#proto/model/backup.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { readFlags } from "#specs/flags/amounts.ts";
 import { tunnelPortOf } from "#specs/network/tunnels.ts";
@@ -295,6 +296,7 @@ const printResult = ({ cli, skipped }: Upgrade, state: ClusterState, version: st
   const behind = state.nodes.filter((node) => skipped.has(node.id) && versionOf(node) !== version).map(nodeName);
   const exception = behind.length > 0 ? `, except for the skipped ones: ${behind.join(", ")}` : "";
   cli.out.write(`All nodes have version ${version}${exception}.\n`);
+  if (state.quorum.cluster?.isBackupPasswordExposed) cli.out.write(`\n${RETIRE_PASSWORD}.\n`);
 };
 
 const upgradeCluster = async (upgrade: Upgrade, first: ClusterState): Promise<void> => {
