@@ -204,7 +204,11 @@ class World {
     const reachableVoters = members.filter(({ own }) => own).length;
     return QuorumStatusResponse.fromPartial({
       leaderNodeId: this.leader,
-      cluster: { requiredVersion: this.requiredVersion, spec: this.spec, isBackupPasswordExposed: this.isBackupPasswordExposed },
+      cluster: {
+        requiredVersion: this.requiredVersion,
+        spec: this.spec,
+        isBackupPasswordExposed: this.isBackupPasswordExposed,
+      },
       members,
       voters: 3,
       needed: 2,
