@@ -181,6 +181,28 @@ describe("changes that make a service more open", () => {
     ]);
   });
 
+  it("leave a client on the network to which a rollback keeps its server limited", async () => {
+    const deployBoth = (web: string, db: string) => {
+      const common = 'image: "localhost/web:1", deploy: { update_config: { failure_action: rollback } }';
+      const file = `services: { db: { ${common}, ${db} }, web: { ${common}, ${web} } }\n${NETWORKS}`;
+      const parsed = DeployStackRequest.fromPartial(parseStack(file, { name: "s" }));
+      return control.deployStack({ ...parsed, allowOpening: true }, call);
+    };
+    const { state } = manager.replicated;
+    const both = () => ["s_db", "s_web"].map((name) => state.serviceByName(name)!);
+    const undoBoth = () => undo({ services: Object.fromEntries(both().map((one) => [one.id, one.specVersion])) });
+    const automatic = () => manager.replicated.write((tx, ctx) => haltOrRollBack({ tx, ctx }, stored(), "failed"));
+    for (const rollBack of [undoBoth, automatic]) {
+      await deployBoth("user: good", "");
+      await deployBoth("user: bad, networks: [default, inner]", "networks: [inner]");
+      await rollBack();
+      expect(stored().spec!.task!.container!.user).to.equal("good");
+      const networks = both().map(({ spec }) => protectionOf(state, spec!).workload.networks);
+      expect(networks).to.eql([["s_inner"], ["s_default", "s_inner"]]);
+      for (const ref of ["s_db", "s_web"]) await control.removeService({ ref }, call);
+    }
+  });
+
   it("undo a failed deployment whole if that may open", async () => {
     await release("", from("nodes"));
     await undo({ allowOpening: true });

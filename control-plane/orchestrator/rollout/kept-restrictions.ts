@@ -3,9 +3,11 @@
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { Route } from "#proto/gen/route.ts";
-import type { PortConfig, ServiceSpec } from "#proto/gen/types.ts";
+import type { NetworkAttachmentConfig, PortConfig, Service, ServiceSpec } from "#proto/gen/types.ts";
+import { objectName, specName } from "#proto/model/object-names.ts";
 import { restrictionList } from "#proto/model/opening.ts";
 import { withPolicyOf } from "#specs/policy/labels.ts";
+import { deniesByDefault } from "#specs/policy/workload.ts";
 import {
   liftedBy,
   lostAddressFinder,
@@ -56,12 +58,30 @@ const KEEPERS: Readonly<Record<Part, Keep>> = {
   routes: keepRoutes,
 };
 
+/** Other services stay on their internal and denying networks. Returns the attachments without which `spec` would lose one of them. */
+const sharedAttachments = (tx: ReadTx, spec: ServiceSpec, present: ServiceSpec): NetworkAttachmentConfig[] => {
+  const own = new Set(spec.task!.networks.map(({ target }) => target));
+  const isExclusive = (id: string): boolean =>
+    driverProperties(tx.get("network", id)?.spec?.driver).interfaces === "none";
+  if (own.values().some(isExclusive)) return [];
+  const isApart = (other: Service): boolean =>
+    !other.pendingDelete &&
+    objectName(other) !== specName(present) &&
+    !other.spec!.task!.networks.some(({ target }) => own.has(target));
+  return present.task!.networks.filter(({ target }) => {
+    const network = tx.get("network", target);
+    // Without an own list, a denying network would shut out all clients.
+    const mayStay = deniesByDefault(network) ? spec.task!.policy?.allowFrom !== undefined : network?.spec?.internal;
+    return mayStay && !own.has(target) && tx.servicesOfNetwork(target).some(isApart);
+  });
+};
+
 export const keptText = (restrictions: readonly string[]): string =>
   `the rollback keeps ${restrictionList(restrictions)}. To remove that too, apply the former settings with --allow-opening`;
 
 export type Restricted = {
   readonly spec: ServiceSpec;
-  /** Says which restrictions it has taken over. Empty if there are none. */
+  /** Says which restrictions and networks it has taken over. Empty if there are none. */
   readonly notes: string[];
   /** What a change to `spec` still opens. */
   readonly openings: Opening[];
@@ -78,5 +98,11 @@ export const withRestrictionsOf = (tx: ReadTx, former: ServiceSpec, present: Ser
     spec = keep(spec, present, lifted, tx);
     openings = serviceOpenings(before, protectionOf(tx, spec));
   }
-  return { spec, openings, notes: kept.length === 0 ? [] : [keptText(kept)] };
+  const notes = kept.length === 0 ? [] : [keptText(kept)];
+  for (const shared of sharedAttachments(tx, spec, present)) {
+    spec = { ...spec, task: { ...spec.task!, networks: [...spec.task!.networks, shared] } };
+    const network = objectName(tx.get("network", shared.target)!);
+    notes.push(`${specName(spec)} stays on network ${network}, where it reaches services that it would otherwise lose`);
+  }
+  return { spec, openings, notes };
 };
