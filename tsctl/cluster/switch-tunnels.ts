@@ -3,6 +3,7 @@
 import { fieldError, type TswarmError } from "#base/errors.ts";
 import { someOf } from "#base/text/some-of.ts";
 import { retried, retryConflicts } from "#client/retry.ts";
+import { examineNodes } from "#client/streams.ts";
 import type { ClusterSpec, Node } from "#proto/gen/types.ts";
 import { isReady } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
@@ -12,6 +13,8 @@ import { changeNode } from "#tsctl/node/change.ts";
 import { CONNECT_MS, hasWorkingTunnel, measureTunnels } from "#tsctl/node/tunnel.ts";
 
 const POLL_MS = 500;
+/** The leader collects changes before it sends them, so a question could overtake them. */
+const DELIVERY_MS = 500;
 const MAX_NAMES = 5;
 
 /** Whether no two nodes exchange plain text, now or after further ones have joined. */
@@ -61,7 +64,30 @@ const untilAllWork = async (cli: Cli): Promise<void> => {
   }
 };
 
-/** Each node keeps its path until all others answer it in the tunnel. If one of them never does, the change is undone. */
+/** Names the nodes whose firewalls drop overlay packets. A node tests only the paths that it uses, so this follows the change. */
+const closedToOverlays = async (cli: Cli): Promise<string> => {
+  await cli.sleep(DELIVERY_MS);
+  const answers = await Array.fromAsync(examineNodes(await cli.control(), { node: "", repair: false, watch: false }));
+  const closed = answers.filter(({ findings }) =>
+    findings.some(({ kind, traffic, outcome }) => kind === "firewall" && traffic === "overlay" && outcome === "open"),
+  );
+  const names = closed.map(({ hostname }) => hostname);
+  return someOf(names, MAX_NAMES);
+};
+
+/** Pings in the tunnel don't prove this, because many firewalls admit them from anywhere, and VXLAN only from the LAN. */
+const requireOpenLinks = async (cli: Cli): Promise<void> => {
+  const closed = await closedToOverlays(cli);
+  if (closed === "") return;
+  throw fieldError(
+    "conflict",
+    "--tunnel",
+    `the firewall of ${closed} drops the overlays in the tunnel, so the nodes keep their former paths`,
+    "Run `tswarm-firewall update --tunnels` there, or accept the link tswg0 in your own rules. Then repeat the command",
+  );
+};
+
+/** Each node keeps its path until all others answer it in the tunnel. If one never does, or drops the overlays there, the change is undone. */
 export const turnTunnelsOn = async (cli: Cli): Promise<void> => {
   cli.out.write("Turning the tunnels on\n");
   await measureTunnels(cli);
@@ -70,6 +96,7 @@ export const turnTunnelsOn = async (cli: Cli): Promise<void> => {
   try {
     await setForNodes(cli, plain, true);
     await untilAllWork(cli);
+    if (plain.length > 0) await requireOpenLinks(cli);
   } catch (error) {
     const ids = new Set(plain.map(({ id }) => id));
     const changed = (await readNodes(cli)).filter((node) => ids.has(node.id) && canLoseTunnel(node));
@@ -80,27 +107,21 @@ export const turnTunnelsOn = async (cli: Cli): Promise<void> => {
   cli.out.write("All nodes have a tunnel.\n");
 };
 
-/** A node checks its firewall only for the paths that it uses. So if one drops plain VXLAN, the change is undone. */
+/** If a firewall drops plain VXLAN, the change is undone. */
 export const turnTunnelsOff = async (cli: Cli): Promise<void> => {
   const isNewSetting = await setForNewNodes(cli, false);
   const nodes = await readNodes(cli);
   const changed = nodes.filter(canLoseTunnel);
   await setForNodes(cli, changed, false);
-  const closed = (changed.length > 0 ? await measureTunnels(cli) : []).filter(({ findings }) =>
-    findings.some(({ kind, traffic, outcome }) => kind === "firewall" && traffic === "overlay" && outcome === "open"),
-  );
-  if (closed.length > 0) {
+  const closed = changed.length > 0 ? await closedToOverlays(cli) : "";
+  if (closed !== "") {
     await setForNodes(cli, changed, true);
     if (isNewSetting) await setForNewNodes(cli, true);
-    const names = someOf(
-      closed.map(({ hostname }) => hostname),
-      MAX_NAMES,
-    );
     const remedy = "Run `tswarm-firewall update --trusted-network` there, and repeat the command";
     throw fieldError(
       "conflict",
       "--trusted-network",
-      `the firewall of ${names} drops plain VXLAN, so the tunnels stay`,
+      `the firewall of ${closed} drops plain VXLAN, so the tunnels stay`,
       remedy,
     );
   }
