@@ -2,7 +2,7 @@
 // user's password. The workers' password is derived from that one, and can't be turned back into it.
 
 import { fieldError, TswarmError } from "#base/errors.ts";
-import { addKey, checkPassword } from "#base/linux/restic.ts";
+import { addKey, checkPassword, openRepository } from "#base/linux/restic.ts";
 import { ResticError } from "#base/linux/restic-process.ts";
 import { passwordKey } from "#base/node/password-key.ts";
 import { passwordOf, type Repository, reusedPassword } from "#base/restic-repository.ts";
@@ -32,6 +32,8 @@ export const ensureWorkersKey = async (own: Repository, clusterId: string): Prom
   const workers = { url: own.url, variables: { ...variables, RESTIC_PASSWORD: password } };
   if (await opens(workers)) return workers;
   try {
+    // A lost host may have left a lock, and nothing else removes it during a recovery.
+    await openRepository(own);
     await addKey(own, password, { user: KEY_USER, host: clusterId });
   } catch (error) {
     // Storage that forbids deletion has taken the key, and only refuses to remove the lock.
