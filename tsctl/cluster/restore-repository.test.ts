@@ -1,7 +1,21 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
+import { readResticSecret } from "#base/restic-repository.ts";
 import { Recovery } from "#proto/gen/types.ts";
-import { completeImages } from "./restore-repository.ts";
+import { chosenRepository, completeImages } from "./restore-repository.ts";
+
+describe("the secret files of a recovery", () => {
+  for (const [encoding, file] of Object.entries({
+    "Latin-1": Buffer.from("# für Backups\r\nRESTIC_PASSWORD=schön\r\n", "latin1"),
+    "UTF-16": Buffer.from("\uFEFFRESTIC_PASSWORD=schön\r\n", "utf16le"),
+  }))
+    it(`give the password that the cluster has read from the same file in ${encoding}`, async () => {
+      const flags = { repository: "/repo", secretFile: "new", formerSecretFile: "old" };
+      const { secret, formerSecret } = await chosenRepository({ read: async () => file }, flags);
+      for (const text of [secret, formerSecret])
+        expect(readResticSecret(Buffer.from(text))).to.deep.equal(readResticSecret(file));
+    });
+});
 
 describe("the images of a recovery on further hosts", () => {
   const repository = { url: "/repo", secret: "RESTIC_PASSWORD=own", formerSecret: "RESTIC_PASSWORD=old", snapshot: "" };

@@ -5,11 +5,10 @@ import { TswarmError } from "#base/errors.ts";
 import type { RestorePiece, RestoreRepository, RestoreResponse, RestoreStart } from "#proto/gen/node.ts";
 import type { Recovery, SavedImage } from "#proto/gen/types.ts";
 import { BY_TIME, imageId, STATE_SERIES } from "#proto/model/backup.ts";
-import { readRepository, SECRET_FILE_HELP } from "#tsctl/backup/given-repository.ts";
+import { readRepository, readSecretFile, SECRET_FILE_HELP } from "#tsctl/backup/given-repository.ts";
 import { AT_HELP, snapshotText } from "#tsctl/backup/snapshot-time.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { keyOfBackup } from "#tsctl/cluster/backup-file.ts";
-import { readTextOf } from "#tsctl/flags/read-file.ts";
 import { parseTime } from "#tsctl/flags/time.ts";
 import { warn, writeLine } from "#tsctl/output/control-characters.ts";
 
@@ -50,7 +49,7 @@ export const chosenRepository = async (cli: Cli, flags: RepositoryFlags): Promis
     url,
     secret,
     ...(formerSecretFile !== undefined && {
-      formerSecret: await readTextOf(cli, "--former-secret-file", formerSecretFile),
+      formerSecret: await readSecretFile(cli, "--former-secret-file", formerSecretFile),
     }),
     ...(flags.allowUnsealed && { allowsUnsealed: true }),
   };
