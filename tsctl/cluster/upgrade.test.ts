@@ -176,7 +176,8 @@ class World {
 
   /** With a replica on the worker. */
   addService(name: string, image: string, mounts: DeepPartial<Mount>[] = []): void {
-    const spec = { container: { image, mounts } };
+    // With this policy, it can't have used a metadata service.
+    const spec = { container: { image, mounts }, policy: { allowTo: {} } };
     const state = TaskState.TASK_RUNNING;
     this.services.push(Service.fromPartial({ id: name, spec: { annotations: { name }, replicas: 1, task: spec } }));
     this.tasks.push(

@@ -383,7 +383,7 @@ describe("tsctl ps, stop, rm, network connect", () => {
     expect(await tsctl(cluster, line.split(" "), { control })).to.deep.equal({ out: "", err: "", code: 0 });
     const config = { ipv4: ["10.0.0.9"], aliases: ["a", "b"], gatewayPriority: 5, mac: "02:42:00:00:00:01" };
     expect(sent).to.deep.equal([
-      { network: "back", task: "web.1", config: NetworkAttachmentConfig.fromPartial(config) },
+      { network: "back", task: "web.1", config: NetworkAttachmentConfig.fromPartial(config), allowOpening: undefined },
     ]);
     const wrong = await tsctl(undefined, "network connect --gw-priority x --driver-opt y=z back web.1".split(" "));
     expect(wrong.err).to.match(/--gw-priority.*\n.*--driver-opt/);

@@ -137,7 +137,7 @@ describe("tsctl network", () => {
     expect(ran).to.include({ out: "backend\n", code: 0 });
     expect(sent).to.have.length(2);
     const { spec, ...request } = sent[1] as { spec: NetworkSpec };
-    expect(request).to.deep.equal({ id: "net1", version: 7 });
+    expect(request).to.deep.equal({ id: "net1", version: 7, allowOpening: undefined });
     expect(spec.annotations).to.deep.equal({ name: "backend", labels: { b: "c" } });
     expect(spec.ipam).to.deep.equal([{ subnet: "10.78.0.0/24", range: "", gateway: "10.78.0.254", reserved: {} }]);
   });

@@ -10,7 +10,15 @@ describe("encoding of node views", () => {
         key: `endpoint/net/t${i}`,
         item: {
           $case: "endpoint",
-          value: { taskId: `t${i}`, vtep: "192.0.2.1", drained: i === 1, unreadyFor: "", canaryShare: 0, site: "" },
+          value: {
+            taskId: `t${i}`,
+            vtep: "192.0.2.1",
+            drained: i === 1,
+            unreadyFor: "",
+            canaryShare: 0,
+            site: "",
+            group: "",
+          },
         },
       }),
     );
