@@ -6,7 +6,13 @@ import { createControlService } from "#control-plane/api/control/control-service
 import { startTestManager, type TestManager } from "#control-plane/manager/testing/manager.ts";
 import { haltOrRollBack } from "#control-plane/orchestrator/rollout/failure.ts";
 import { liftedBy, protectionOf, serviceOpenings } from "#control-plane/orchestrator/rollout/openings.ts";
-import { DeployStackRequest, type RollBackStackRequest, UpdateServiceRequest } from "#proto/gen/control.ts";
+import {
+  DeployStackRequest,
+  type RollBackStackRequest,
+  type StackAction,
+  UpdateServiceRequest,
+} from "#proto/gen/control.ts";
+import { routeKey } from "#proto/model/route.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 import { renderRoute } from "#specs/route/text.ts";
 import { parseStack } from "#specs/stack/testing/parse-stack.ts";
@@ -181,26 +187,126 @@ describe("changes that make a service more open", () => {
     ]);
   });
 
-  it("leave a client on the network to which a rollback keeps its server limited", async () => {
-    const deployBoth = (web: string, db: string) => {
-      const common = 'image: "localhost/web:1", deploy: { update_config: { failure_action: rollback } }';
-      const file = `services: { db: { ${common}, ${db} }, web: { ${common}, ${web} } }\n${NETWORKS}`;
-      const parsed = DeployStackRequest.fromPartial(parseStack(file, { name: "s" }));
-      return control.deployStack({ ...parsed, allowOpening: true }, call);
-    };
-    const { state } = manager.replicated;
-    const both = () => ["s_db", "s_web"].map((name) => state.serviceByName(name)!);
-    const undoBoth = () => undo({ services: Object.fromEntries(both().map((one) => [one.id, one.specVersion])) });
-    const automatic = () => manager.replicated.write((tx, ctx) => haltOrRollBack({ tx, ctx }, stored(), "failed"));
-    for (const rollBack of [undoBoth, automatic]) {
-      await deployBoth("user: good", "");
-      await deployBoth("user: bad, networks: [default, inner]", "networks: [inner]");
-      await rollBack();
-      expect(stored().spec!.task!.container!.user).to.equal("good");
-      const networks = both().map(({ spec }) => protectionOf(state, spec!).workload.networks);
-      expect(networks).to.eql([["s_inner"], ["s_default", "s_inner"]]);
-      for (const ref of ["s_db", "s_web"]) await control.removeService({ ref }, call);
-    }
+  const deployAll = (services: Record<string, string>, networks = NETWORKS, name = "s", allowOpening = true) => {
+    const common = 'image: "localhost/web:1", deploy: { update_config: { failure_action: rollback } }';
+    const list = Object.entries(services).map(([key, more]) => `${key}: { ${common}, ${more} }`);
+    const parsed = DeployStackRequest.fromPartial(parseStack(`services: { ${list} }\n${networks}`, { name }));
+    return control.deployStack({ ...parsed, allowOpening }, call);
+  };
+  const named = (name: string) => manager.replicated.state.serviceByName(`s_${name}`)!;
+  const networksOf = (name: string) => protectionOf(manager.replicated.state, named(name).spec!).workload.networks;
+  const routesOf = (name: string) => named(name).spec!.routes.map(routeKey);
+
+  /** Each way undoes the updates of a deployment, and returns what it tells the user. */
+  const ROLLBACKS: Record<string, (actions: StackAction[]) => Promise<string[]>> = {
+    "automatic rollbacks": async (actions) => {
+      const ids = actions.filter(({ kind, action }) => kind === "service" && action === "update").map(({ id }) => id);
+      for (const id of ids)
+        await manager.replicated.write((tx, ctx) => haltOrRollBack({ tx, ctx }, tx.get("service", id)!, "failed"));
+      return ids.map((id) => manager.replicated.state.get("service", id)!.updateStatus!.message);
+    },
+    "--rollback-on-failure": async (actions) => {
+      const updated = actions.filter(({ kind, action }) => kind === "service" && action === "update");
+      const networks = actions.filter(({ action }) => action === "recreate").map(({ id }) => id);
+      const services = Object.fromEntries(updated.map(({ id, specVersion }) => [id, specVersion]));
+      return (await control.rollBackStack({ networks, services }, call)).warnings;
+    },
+  };
+
+  for (const [way, rollBack] of Object.entries(ROLLBACKS))
+    describe(way, () => {
+      /** Deploys a good and a bad version of each service, and expects that the good one returns. */
+      const fail = async (services: Record<string, [string, string]>, networks = [NETWORKS, NETWORKS]) => {
+        const version = (user: string, i: number) =>
+          Object.fromEntries(Object.entries(services).map(([name, both]) => [name, `user: ${user}, ${both[i]}`]));
+        await deployAll(version("good", 0), networks[0]);
+        const told = await rollBack((await deployAll(version("bad", 1), networks[1])).actions);
+        for (const name of Object.keys(services)) expect(named(name).spec!.task!.container!.user).to.equal("good");
+        return told.join();
+      };
+      const peersOf = (name: string) => named(name).spec!.task!.policy?.allowFrom?.rules.map(({ peer }) => peer);
+      const WITH_OUT = NETWORKS.replace("default: {}", "default: {}, out: {}");
+
+      for (const mode of ["enforce", "audit"])
+        it(`keep the first rules for a network that has begun to deny, in mode ${mode}`, async () => {
+          const denying = NETWORKS.replace("default: {}", "default: { x-policy: { default: deny } }");
+          const rules = policy(`allow_from: [{ from: nodes }], mode: ${mode}`);
+          expect(await fail({ db: ["", rules] }, [NETWORKS, denying])).to.contain("keeps the policy of s_db");
+          expect(peersOf("db")).to.eql(["nodes"]);
+        });
+
+      it("keep the way out of a network that has become internal", async () => {
+        const internal = WITH_OUT.replace("default: {}", "default: { internal: true }");
+        const told = await fail({ web: ["", "networks: [default, out]"] }, [WITH_OUT, internal]);
+        expect(told).to.contain("keeps network s_out of s_web");
+        expect(networksOf("web")).to.eql(["s_default", "s_out"]);
+      });
+
+      it("leave a client on the network to which its server stays limited", async () => {
+        await fail({ db: ["", "networks: [inner]"], web: ["", "networks: [default, inner]"] });
+        expect(["db", "web"].map(networksOf)).to.eql([["s_inner"], ["s_default", "s_inner"]]);
+      });
+
+      it("undo the policy and networks of a release that has restricted nothing", async () => {
+        const told = await fail(
+          {
+            db: [`networks: [shut], ${from("nodes")}`, `networks: [shut, out], ${from("outside")}`],
+            job: ["networks: [shut]", "networks: [shut, out]"],
+            web: ["networks: [inner]", "networks: [inner, out]"],
+            api: ["", "networks: [out]"],
+          },
+          [WITH_OUT, WITH_OUT],
+        );
+        expect(told).not.to.contain("keeps");
+        expect(peersOf("db")).to.eql(["nodes"]);
+        expect(["db", "job", "web", "api"].flatMap(networksOf)).to.eql(["s_shut", "s_shut", "s_inner", "s_default"]);
+      });
+
+      it("keep a restricted path that another service would take over", async () => {
+        const told = await fail({ admin: ["", routes(ADMIN)], web: [routes(""), routes("")] });
+        expect(told).to.contain("keeps allow_from of route a.org/admin");
+        expect(["admin", "web"].map(routesOf)).to.eql([["a.org/admin"], ["a.org"]]);
+      });
+
+      for (const host of ["x.a.test", "*.a.test"])
+        it(`keep a restricted path that ${host} of another stack would take over`, async () => {
+          await deployAll({ web: `x-ports: [{ host: '${host}', port: 80 }]` }, NETWORKS, "other");
+          await fail({ admin: ["", routes(ADMIN).replace("a.org", "x.a.test")] });
+          expect(routesOf("admin")).to.eql(["x.a.test/admin"]);
+        });
+
+      it("keep a path with the service that has restricted it", async () => {
+        await fail({ web: [routes("", "path: /admin"), routes("")], admin: ["", routes(ADMIN)] });
+        expect(["admin", "web"].map(routesOf)).to.eql([["a.org/admin"], ["a.org"]]);
+      });
+
+      it("remove a restricted path that nothing takes over", async () => {
+        await fail({ admin: ["", routes(ADMIN)] });
+        expect(routesOf("admin")).to.eql([]);
+      });
+    });
+
+  it("compare the routes that all services have after the rollback of a stack", async () => {
+    await deployAll({ admin: "", web: routes("") });
+    const { actions } = await deployAll({ admin: routes(ADMIN), web: "" });
+    await ROLLBACKS["--rollback-on-failure"](actions);
+    expect(routesOf("admin")).to.eql(["a.org/admin"]);
+  });
+
+  it("name the stack if a service that can't be rolled back would take over a path", async () => {
+    await deployAll({ admin: "", web: "x-ports: [b.org:80]" });
+    const { actions } = await deployAll({ admin: routes(ADMIN), web: routes("") });
+    await deployAll({ web: "x-ports: [b.org:80]" }, NETWORKS, "other");
+    expect(await refusalOf(ROLLBACKS["--rollback-on-failure"](actions))).to.contain("--allow-opening s`");
+  });
+
+  it("need a permission to leave a restricted path to another stack, or to take it from there", async () => {
+    await deployAll({ web: routes("") }, NETWORKS, "other");
+    await deployAll({ admin: routes(ADMIN) });
+    const left = deployAll({ admin: "" }, NETWORKS, "s", false);
+    expect(await refusalOf(left)).to.contain("removes allow_from of route a.org/admin");
+    const taken = deployAll({ web: routes("", "path: /admin/x") }, NETWORKS, "other", false);
+    expect(await refusalOf(taken)).to.contain("removes allow_from of route a.org/admin/x");
   });
 
   it("undo a failed deployment whole if that may open", async () => {

@@ -1,5 +1,5 @@
 // Compares services and networks before and after an operation.
-import { withRestrictionsOf } from "#control-plane/orchestrator/rollout/kept-restrictions.ts";
+import { automaticRollbackOf } from "#control-plane/orchestrator/rollout/kept-restrictions.ts";
 import {
   networkOpenings,
   type Opening,
@@ -9,6 +9,7 @@ import {
   partialOf,
   protectionOf,
   routeOpenings,
+  routesBeside,
 } from "#control-plane/orchestrator/rollout/openings.ts";
 import { rollbackTarget } from "#control-plane/orchestrator/rollout/stable-revision.ts";
 import { updateStateOf } from "#control-plane/orchestrator/rollout/status.ts";
@@ -31,13 +32,15 @@ type Watched = {
 
 const isPresent = ({ pendingDelete }: { readonly pendingDelete: boolean }): boolean => !pendingDelete;
 
-/** The services of a stack may divide the paths of a host among them, so their routes are compared together. */
-const specsAround = (tx: ReadTx, { services: names, stack = "" }: Watched): ServiceSpec[] => {
+/** The services whose routes may change. A deployment also removes services that it does not name. */
+const servicesAround = (tx: ReadTx, { services: names, stack = "" }: Watched): Service[] => {
   const named = names.flatMap((name) => tx.serviceByName(name) ?? []);
   const stacks = [...new Set([stack, ...named.map(stackOf)])].filter((name) => name !== "");
   const services = new Set([...named, ...stacks.flatMap((name) => tx.servicesOfStack(name))]);
-  return [...services].filter(isPresent).map(({ spec }) => spec!);
+  return [...services].filter(isPresent);
 };
+
+const specsOf = (services: readonly Service[]): ServiceSpec[] => services.map(({ spec }) => spec!);
 
 const inPlaceOf = (before: Protection, after: Protection): Protection => {
   const [former, name] = [before.workload.name, after.workload.name];
@@ -58,7 +61,14 @@ export const watchOpenings = (tx: ReadTx, watched: Watched): ((created?: Service
     return { name, own: service && isPresent(service) ? protectionOf(tx, service.spec!) : undefined };
   });
   const candidates = candidatesFor(tx, watched.services, stack, isWhole);
-  const formerSpecs = [...specsAround(tx, watched), ...candidates.map(({ protection }) => protection.spec)];
+  const around = servicesAround(tx, watched);
+  const openingsOfRoutes = (): Opening[] => {
+    const present = servicesAround(tx, watched);
+    const [before, after] = [specsOf(around), specsOf(present)];
+    const removed = candidates.map(({ protection }) => protection.spec);
+    const others = routesBeside(tx, [...before, ...after], new Set([...around, ...present].map(({ id }) => id)));
+    return routeOpenings([...before, others, ...removed], [...after, others]);
+  };
   return (created) => {
     const predecessorOf = predecessorFinder(tx, candidates);
     const changed = new Map(services.map(({ name, own }) => [tx.serviceByName(name)?.id ?? "", own]));
@@ -76,7 +86,7 @@ export const watchOpenings = (tx: ReadTx, watched: Watched): ((created?: Service
     return [
       ...networks.flatMap((before) => networkOpenings(before, tx.networkByName(specName(before.spec))!)),
       ...[...changed.keys()].flatMap((id) => tx.get("service", id) ?? []).flatMap(openingsOf),
-      ...routeOpenings(formerSpecs, specsAround(tx, watched)),
+      ...openingsOfRoutes(),
     ];
   };
 };
@@ -87,7 +97,7 @@ const openingsOfFailure = (tx: ReadTx, service: Service): Opening[] => {
   if (!rollsBack || updateStateOf(service) !== UpdateState.UPDATE_UPDATING) return [];
   const target = rollbackTarget(tx, service);
   if (target === undefined) return [];
-  const { spec, openings } = withRestrictionsOf(tx, target, service.spec!);
+  const { spec, openings } = automaticRollbackOf(tx, { service, former: target });
   const [before, after] = [protectionOf(tx, service.spec!), protectionOf(tx, spec)];
   return [...partialOf(openings), ...matchOpenings(tx, before.workload, after.workload)];
 };

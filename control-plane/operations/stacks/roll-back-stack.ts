@@ -9,7 +9,12 @@ import { store } from "#control-plane/operations/references.ts";
 import { refuseRouteConflicts } from "#control-plane/operations/routes/checks.ts";
 import { keptSecretWarnings } from "#control-plane/operations/services/rollback.ts";
 import { updateService } from "#control-plane/operations/services/services.ts";
-import { keptText, withRestrictionsOf } from "#control-plane/orchestrator/rollout/kept-restrictions.ts";
+import {
+  keptText,
+  type Rollback,
+  routeOpeningsOf,
+  withRestrictionsOf,
+} from "#control-plane/orchestrator/rollout/kept-restrictions.ts";
 import { skippedRunWarnings } from "#control-plane/orchestrator/rollout/migrations.ts";
 import { liftedBy, networkOpenings, openingWarnings } from "#control-plane/orchestrator/rollout/openings.ts";
 import { routeConflicts, withSharedCertificates } from "#control-plane/orchestrator/rollout/route-conflicts.ts";
@@ -18,7 +23,7 @@ import { amendStatus } from "#control-plane/orchestrator/rollout/status.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { RollBackStackRequest, RollBackStackResponse, StackAction } from "#proto/gen/control.ts";
 import { type Network, type Service, type ServiceSpec, StableRevision } from "#proto/gen/types.ts";
-import { objectName } from "#proto/model/object-names.ts";
+import { objectName, stackOf } from "#proto/model/object-names.ts";
 import { openingRefusal } from "#proto/model/opening.ts";
 import { stableRevisionOf } from "#proto/model/revision.ts";
 import { usedImages } from "#proto/model/used-images.ts";
@@ -51,12 +56,25 @@ const moveService = (tx: Tx, ctx: WriteContext, service: Service, restored: Rest
   tx.put("service", { ...moved, previousSpec, updateStatus });
 };
 
-/** Gives the previous spec the restrictions of the present one. Returns the service as written, and notes for the user. */
-const keepRestrictions = (tx: Tx, service: Service, restored: readonly Restored[]): [Service, string[]] => {
-  const target = rollbackTarget(tx, service);
-  if (target === undefined) return [service, []];
-  const { spec, notes } = withRestrictionsOf(tx, target, restored.reduce(movedSpec, service.spec!));
-  return [notes.length === 0 ? service : store(tx, "service", { ...service, previousSpec: spec }), notes];
+/** Gives the previous specs the restrictions of the present ones. Returns notes for the user. */
+const keepRestrictions = function* (
+  tx: Tx,
+  services: readonly Service[],
+  restored: readonly Restored[],
+): Steps<string[]> {
+  const rollbacks: Rollback[] = [];
+  yield* forEachInSteps(services, (service) => {
+    const former = rollbackTarget(tx, service);
+    if (former) rollbacks.push({ service: { ...service, spec: restored.reduce(movedSpec, service.spec!) }, former });
+  });
+  const ofRoutes = routeOpeningsOf(tx, rollbacks);
+  const all: string[] = [];
+  yield* forEachInSteps(rollbacks, (rollback) => {
+    const { spec, notes } = withRestrictionsOf(tx, rollback, ofRoutes);
+    if (notes.length > 0) store(tx, "service", { ...tx.get("service", rollback.service.id)!, previousSpec: spec });
+    all.push(...notes);
+  });
+  return all;
 };
 
 /** The ids of the services whose previous routes and ports are free if all of these are rolled back. */
@@ -115,17 +133,13 @@ export const rollBackStack = function* (
     if (kept.length > 0) warnings.push(keptText(kept));
     else attempt("network", network, () => restored.push({ network, former: restoreNetwork(tx, network) }));
   }
-  const deployed = Object.entries(services).flatMap(([id, specVersion]) => {
+  const unchanged = Object.entries(services).flatMap(([id, specVersion]) => {
     const service = tx.get("service", id);
     return service === undefined || service.pendingDelete || service.specVersion !== specVersion ? [] : service;
   });
-  warnings.push(...deployed.flatMap((service) => keptSecretWarnings(tx, service)));
-  if (!allowOpening)
-    yield* forEachInSteps(deployed, (service, i) => {
-      const [written, notes] = keepRestrictions(tx, service, restored);
-      deployed[i] = written;
-      warnings.push(...notes);
-    });
+  warnings.push(...unchanged.flatMap((service) => keptSecretWarnings(tx, service)));
+  if (!allowOpening) warnings.push(...new Set(yield* keepRestrictions(tx, unchanged, restored)));
+  const deployed = unchanged.map(({ id }) => tx.get("service", id)!);
   const together = yield* returningTogether(tx, deployed);
   yield* forEachInSteps(deployed, (service) => {
     const { id } = service;
@@ -150,9 +164,11 @@ export const rollBackStack = function* (
   const release = tx.get("release", releaseId);
   if (release?.services.length) tx.put("release", { ...release, status: "rolled back" });
   const opened = openings();
-  // A restricted route may have moved to another service.
+  // A service that could not be rolled back may take over a restricted path.
   const lifted = allowOpening ? [] : liftedBy(opened);
-  if (lifted.length > 0)
-    throw openingRefusal("rollback", lifted, "If you mean that, run `tsctl stack rollback --allow-opening STACK`");
+  if (lifted.length > 0) {
+    const command = `tsctl stack rollback --allow-opening ${stackOf(deployed[0] ?? restored[0]!.former)}`;
+    throw openingRefusal("rollback", lifted, `If you mean that, run \`${command}\``);
+  }
   return { actions, warnings: [...warnings, ...openingWarnings("rollback", opened), ...resets()] };
 };

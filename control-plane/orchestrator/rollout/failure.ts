@@ -11,7 +11,7 @@ import { createdAt, observed } from "#proto/model/task.ts";
 import { failureActionOf } from "#specs/update-policy.ts";
 import type { Pass } from "../pass.ts";
 import { endedByItself } from "../slot.ts";
-import { withRestrictionsOf } from "./kept-restrictions.ts";
+import { automaticRollbackOf } from "./kept-restrictions.ts";
 import { afterRollback } from "./migrations.ts";
 import { isOneShot } from "./one-shot.ts";
 import { liftedBy, openingWarnings } from "./openings.ts";
@@ -52,7 +52,7 @@ export const haltOrRollBack = (pass: Pick<Pass, "tx" | "ctx">, service: Service,
     return pause(`${reason}; no rollback by default: the service has data in ${data.target}`);
   // Without a candidate, the update only replaces tasks that have missed the stable revision.
   if (!rollsBack || !hasCandidate(service) || target === undefined) return pause(reason);
-  const { spec: previous, openings, notes } = withRestrictionsOf(pass.tx, target, service.spec!);
+  const { spec: previous, openings, notes } = automaticRollbackOf(pass.tx, { service, former: target });
   const [lifted] = liftedBy(openings);
   if (lifted !== undefined) return pause(`${reason}; no rollback: it would remove ${lifted}`);
   const removed = removedSecretOfService(pass.tx, previous, service.spec);

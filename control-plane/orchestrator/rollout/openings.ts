@@ -6,11 +6,11 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import { bridgeOptions } from "#net/model/driver-options.ts";
 import { PolicyMode, type PolicyRule, type Workload } from "#proto/gen/policy.ts";
 import type { Route } from "#proto/gen/route.ts";
-import type { ContainerSpec, Network, PortConfig, ServiceSpec } from "#proto/gen/types.ts";
+import { type ContainerSpec, type Network, type PortConfig, ServiceSpec } from "#proto/gen/types.ts";
 import { forbidsNewPrivileges } from "#proto/model/container.ts";
 import { specName } from "#proto/model/object-names.ts";
 import type { Change } from "#proto/model/opening.ts";
-import { routeKey } from "#proto/model/route.ts";
+import { routeKey, routesOf } from "#proto/model/route.ts";
 import { plainCapability } from "#specs/container/container.ts";
 import { seccompSetting } from "#specs/container/seccomp-profile.ts";
 import { isEncrypted } from "#specs/network/encrypted-network.ts";
@@ -89,16 +89,29 @@ const policyOpenings = (before: Protection, after: Protection): Opening[] => {
   return isAudited ? [...ofLists, lifts("policy", `the enforcement of the policy of ${name}`)] : ofLists;
 };
 
+const wildcardFor = (host: string): string => host.replace(/^[^.]+/, "*");
+
 /** Finds the route that gets the requests for a host and path. A wildcard only serves hosts without routes. */
 export const routeFinder = (routes: readonly Route[]): ((place: Route) => Route | undefined) => {
-  const byHost = Map.groupBy(
-    routes.toSorted((a, b) => b.path.length - a.path.length),
-    ({ host }) => host,
-  );
-  return ({ host, path }) =>
-    (byHost.get(host) ?? byHost.get(host.replace(/^[^.]+/, "*")))?.find((route) =>
-      `${path}/`.startsWith(`${route.path}/`),
-    );
+  const hosts = new Set(routes.map(({ host }) => host));
+  // Of two routes for one place, the first counts.
+  const byPlace = new Map(routes.toReversed().map((route) => [route.host + route.path, route]));
+  return ({ host, path }) => {
+    const parts = [hosts.has(host) ? host : wildcardFor(host), ...path.split("/").slice(1)];
+    return parts.flatMap((_, i) => byPlace.get(parts.slice(0, i + 1).join("/")) ?? []).at(-1);
+  };
+};
+
+/**
+ * The routes that all other services have for the hosts of these specs. They may belong to stacks that the caller can't
+ * see, so the result does not name them.
+ * @param own the ids of the services that the specs stand for
+ */
+export const routesBeside = (tx: ReadTx, specs: readonly ServiceSpec[], own: ReadonlySet<string>): ServiceSpec => {
+  const hosts = new Set(specs.flatMap(({ routes }) => routes.flatMap(({ host }) => [host, wildcardFor(host)])));
+  const others = new Set([...hosts].flatMap((host) => tx.servicesByHost(host)).filter(({ id }) => !own.has(id)));
+  const routes = [...others].flatMap(routesOf).filter(({ host }) => hosts.has(host));
+  return { ...ServiceSpec.fromPartial({ annotations: { name: "another service" } }), routes };
 };
 
 const sourcesOf = ({ allowFrom }: Route): PolicyRule[] => allowFrom.map((peer) => ({ peer, ports: [] }));
