@@ -130,6 +130,8 @@ export const routeOpenings = (before: readonly ServiceSpec[], after: readonly Se
     const loses = (option: string): Opening => ({ ...lifts("routes", `${option} of ${route}`), host: place.host });
     const added = grants(`${route} to ${owners.get(next)}`);
     if (old === undefined || old.redirect) return [added];
+    // A TLS route that stays keeps all its connections, because the proxy can't see their paths.
+    if (old.scheme === "tls" && next.scheme === "http" && findNext(old)?.scheme === "tls") return [added];
     const ofOptions = [
       former.get(old) !== owners.get(next) && added,
       old.scheme !== "http" && next.scheme === "http" && loses("HTTPS"),
