@@ -27,7 +27,9 @@ describe("the tunnels of a new cluster", function () {
     return runAt(routerOf(cluster), ...curl, ...json, `http://docker/v1.43${path}`);
   };
   const block = (host, port = 4793) =>
-    host.sh(`nft 'table inet test { chain test { type filter hook input priority 0; udp dport ${port} drop; }; }'`);
+    host.sh(
+      `nft 'table inet test { chain test { type filter hook input priority 0; iifname != "tswg0" udp dport ${port} drop; }; }'`,
+    );
   const heal = (host) => host.sh("nft delete table inet test");
   const untilClean = (host) =>
     eventually(`${host.name} has no tunnel`, 10_000, async () => {
