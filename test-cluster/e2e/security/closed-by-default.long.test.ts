@@ -52,7 +52,7 @@ describe("a cluster without policies", function () {
   const stranger = () => `${cluster.layout.name}-stranger`;
 
   before(async () => {
-    cluster = await startCluster("tswclosed", 157, 2, 1);
+    cluster = await startCluster("tswshut", 157, 2, 1);
     const [node1, node2] = cluster.layout.nodes;
     const ip = (netns, line) => execFileSync("ip", ["-n", netns, ...line.split(" ")]);
     execFileSync("ip", ["netns", "add", stranger()]);
