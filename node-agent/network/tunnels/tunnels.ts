@@ -127,11 +127,12 @@ export class Tunnels {
     const { clock, logger } = this.#options;
     const { self, others, relayId } = this.#mesh!;
     this.#cancelRound = clock.after(ROUND_MS, () => this.#round());
-    if (self.hasTunnel && !self.hasConnected) void this.#checkLink(self);
+    if (!this.#hasLink || (self.hasTunnel && !self.hasConnected)) void this.#checkLink(self);
     const due = new Set(this.#liveness.round(this.#pinger.read(), relayId));
     if (workingRelay(this.#mesh!, this.#liveness) !== relayId) void this.relayChanges.publish();
     try {
-      for (const { nodeId, address } of others)
+      // Before the link and its routes exist, a ping would take the default route.
+      for (const { nodeId, address } of this.#hasLink ? others : [])
         if (due.has(nodeId)) this.#pinger.send({ netnsPath: null, source: "" }, address, nodeId);
     } catch (error) {
       logger.warn("failed to ping other nodes in the tunnel", { error });
