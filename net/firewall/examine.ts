@@ -66,6 +66,7 @@ const examine = (netnsPath: string | null, desired: HostNetworks, withNotices: b
     script: existsSync("/usr/sbin/tswarm-firewall") ? "tswarm-firewall" : SCRIPT,
     dataPathPort: desired.node.dataPathPort,
     customLinks: [...new Set(gatewayLinks)].filter(isCustomLink),
+    dropped: results.filter(({ fate }) => fate.is === "dropped").map(({ probe }) => probe),
     subnetOf: (address) => subnetOf(address, routes.addresses),
   };
   return judge(results, context).filter(({ isNotice }) => withNotices || !isNotice);

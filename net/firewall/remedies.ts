@@ -18,6 +18,8 @@ export type RemedyContext = {
   readonly dataPathPort: number;
   /** The bridges with custom names. */
   readonly customLinks: readonly string[];
+  /** All probes that a firewall has dropped. */
+  readonly dropped: readonly Probe[];
   /** The subnet in which the other nodes probably are, if one of them has this address. */
   subnetOf(address: string): string;
 };
@@ -98,13 +100,20 @@ const forEachLink = (commands: readonly string[], { customLinks }: RemedyContext
   return `for link in ${links.map(shellWord).join(" ")}; do ${commands.join("; ")}; done`;
 };
 
-const scriptCommand = (probe: Probe, { script, dataPathPort, customLinks }: RemedyContext): string => {
-  const flags = customLinks.map((link) => ` --link ${shellWord(link)}`);
+const scriptFlags = (probe: Probe, dataPathPort: number): string[] => {
+  const flags: string[] = [];
   if (isOfTunnel(probe)) flags.push(probe.traffic === "vpn" ? " --vpn" : " --tunnels");
   else if (probe.traffic === "overlay" && probe.port === dataPathPort) flags.push(" --trusted-network");
   if (probe.traffic === "overlay" || isOfTunnel(probe)) flags.push(` --data-path-port ${dataPathPort}`);
   if (probe.traffic === "manager" && probe.port !== MANAGER_PORT) flags.push(` --manager-port ${probe.port}`);
-  return `${shellWord(script)} add${flags.join("")}`;
+  return flags;
+};
+
+/** One command serves all findings of a host. */
+const scriptCommand = ({ script, dataPathPort, customLinks, dropped }: RemedyContext): string => {
+  const links = customLinks.map((link) => ` --link ${shellWord(link)}`);
+  const flags = new Set(dropped.flatMap((probe) => scriptFlags(probe, dataPathPort)));
+  return `${shellWord(script)} add${[...links, ...flags].join("")}`;
 };
 
 /** What to do on the node so that the firewall accepts packets like this probe. */
@@ -118,12 +127,12 @@ export const remedyFor = (probe: Probe, drop: Drop, context: RemedyContext): str
     (rule === undefined || firewall === "firewalld" || rule.table === "filter");
   const sources =
     isFromNode(probe) && !isOfTunnel(probe) ? ` (its --from must include ${context.subnetOf(probe.source)})` : "";
-  const script = `run \`${scriptCommand(probe, context)}\`${sources}`;
+  const script = `run \`${scriptCommand(context)}\`${sources}`;
   if (firewall === "nftables" || (firewall === "Tailscale" && rule?.family === "inet"))
     return `run \`${nftCommand(probe, drop, context)}\`, and add the same to the file of these rules, such as /etc/nftables.conf`;
   if (firewall === "firewalld") {
     if (probe.traffic !== "node") return script;
-    return `run \`${scriptCommand(probe, context)} && firewall-cmd --permanent --zone tswarm --set-target ACCEPT && firewall-cmd --reload\``;
+    return `run \`${scriptCommand(context)} && firewall-cmd --permanent --zone tswarm --set-target ACCEPT && firewall-cmd --reload\``;
   }
   if (firewall === "ufw" && /^ufw6?-user-/.test(rule!.chain))
     return "delete the rule that denies them: see `ufw status numbered`";

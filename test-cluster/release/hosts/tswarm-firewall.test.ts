@@ -171,7 +171,7 @@ describe("tswarm-firewall", function () {
       await firewall(host, "update");
       expect(await openPaths(host)).to.deep.equal(NEEDED);
       const ports = (await host.sh("iptables-legacy -S")).match(/(?<=udp --dport )\d+/g);
-      expect(ports).to.deep.equal(["65534", "65535", "1", "2"]);
+      expect(ports).to.deep.equal(["65535", "1", "2"]);
     });
   });
 
