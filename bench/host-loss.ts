@@ -2,7 +2,7 @@
 // to it, until its node is down, and until all replicas run elsewhere. The host is taken off the switch and keeps its carrier.
 // "No managers" pauses all managers first. For comparison, "heartbeats only" raises the heartbeat period by 1 ms, so that the
 // leader does not listen to witnesses.
-// Usage, as root: node bench/host-loss.ts [--rounds 1]
+// Usage, as root: node bench/host-loss.ts [--rounds 1] [--trusted-network]
 import { spawn } from "node:child_process";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
@@ -117,9 +117,12 @@ const measureKinds = async (cluster: TestCluster): Promise<void> => {
   }
 };
 
-const { values } = parseArgs({ options: { rounds: { type: "string", default: "1" } } });
+const { values } = parseArgs({
+  options: { rounds: { type: "string", default: "1" }, "trusted-network": { type: "boolean" } },
+});
 const rounds = parseCount("rounds", values.rounds);
 
 // Each round has a new cluster, because a node that returns before it is down is exempt from early verdicts for minutes.
-for (let round = 0; round < rounds; round++) await withSite({ name: "tswhostloss", number: 24 }, measureKinds);
+for (let round = 0; round < rounds; round++)
+  await withSite({ name: "tswhostloss", number: 24 }, measureKinds, !values["trusted-network"]);
 for (const label of [...figures.keys()].sort()) printFigures(label.padEnd(64), figures.get(label)!, "s");

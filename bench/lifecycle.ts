@@ -37,6 +37,7 @@ const measureOperations = async ({ system, hosts, record }: Turn): Promise<void>
   const first = nodes[0]!;
   for (const node of nodes) record("daemon start → API answers", await system.start(hosts, node), "s");
   record("swarm init → node ready", await secondsFor(() => initCluster(first)), "s");
+  system.trustNetwork(first);
   for (const node of nodes.slice(1)) {
     const role = roleOf(hosts, node);
     const seconds = await secondsFor(() => joinCluster(node, first, role));

@@ -2,9 +2,10 @@
 // So both keep three copies on disk, and both use mutual TLS. Each number of agents and each datastore gets a new cluster.
 // The agents join and idle. Then services of 100 tasks are created, a fifth of them is updated, and the leader is killed.
 // All agents then reconnect at once, while commands are sent. The run fails if a node goes down or a task moves.
+// The cluster has tunnels unless `--trusted-network` is given. Only the managers' own agents ("real agents") have real links.
 // With `--until-idle` it ends after the idle phase. `--commit` measures the managers of that commit instead of the working tree.
 // Usage, as root: node bench/managers.ts [--agents 1000,…] [--services 100] [--datastores embedded,etcd] [--idle 15]
-//   [--until-idle] [--commit COMMIT] [--number 81]
+//   [--trusted-network] [--until-idle] [--commit COMMIT] [--number 81]
 import { parseArgs } from "node:util";
 import type { DatastoreKind } from "#test-cluster/harness/namespaces/datastore.ts";
 import { buildCommit, WORKING_TREE } from "#test-cluster/release/upgrade/builds.ts";
@@ -26,6 +27,7 @@ const { values } = parseArgs({
     datastores: { type: "string", default: "embedded,etcd" },
     idle: { type: "string", default: "15" },
     "until-idle": { type: "boolean", default: false },
+    "trusted-network": { type: "boolean", default: false },
     commit: { type: "string" },
     number: { type: "string", default: "81" },
   },
@@ -64,7 +66,15 @@ const benchChanges = async ({ cluster, controls, agents, meter }: IdleCluster): 
 for (const agents of sizes)
   for (const datastore of datastores) {
     console.log(`\n${agents} agents, ${datastore}, ${build.name}`);
-    const options = { build, agents, datastore, idleMs, identity, print: console.log };
+    const options = {
+      build,
+      agents,
+      datastore,
+      hasDefaults: !values["trusted-network"],
+      idleMs,
+      identity,
+      print: console.log,
+    };
     if (values["until-idle"]) await measureIdleLeader(options);
     else await withIdleAgents(options, benchChanges);
   }

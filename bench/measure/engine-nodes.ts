@@ -64,6 +64,7 @@ export const startCluster = async (system: Orchestrator, hosts: TestCluster): Pr
   const first = nodes[0]!;
   for (const node of nodes) await system.start(hosts, node);
   await initCluster(first);
+  system.trustNetwork(first);
   for (const node of nodes.slice(1)) await joinCluster(node, first, roleOf(hosts, node));
   const archive = readFileSync(testImages.find(({ name }) => name === IMAGE)!.archive);
   for (const node of nodes) {

@@ -1,7 +1,7 @@
 // The two systems that benchmarks compare. Once their daemons run, the same requests drive both.
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
+import { type TestCluster, tsctl } from "#test-cluster/harness/namespaces/cluster.ts";
 import type { NodeLayout } from "#test-cluster/harness/namespaces/layout.ts";
 import { startInNode } from "#test-cluster/harness/namespaces/namespace-hosts.ts";
 import { prepareDockerd } from "./dockerd.ts";
@@ -14,6 +14,8 @@ export type Orchestrator = {
   readonly name: string;
   /** Starts the daemon of a new host. Returns the seconds until its Engine API answers. */
   start(hosts: TestCluster, node: NodeLayout): Promise<number>;
+  /** Lets a new cluster of this node send its overlays unencrypted, so that both systems do the same work. */
+  trustNetwork(node: NodeLayout): void;
 };
 
 const untilAnswering = (node: NodeLayout): Promise<void> =>
@@ -22,10 +24,12 @@ const untilAnswering = (node: NodeLayout): Promise<void> =>
 export const TSWARM: Orchestrator = {
   name: "tswarm",
   start: (hosts, node) => secondsFor(() => hosts.startAgent(node.name).then(() => untilAnswering(node))),
+  trustNetwork: (node) => void tsctl(node, "cluster", "update", "--trusted-network"),
 };
 
 export const SWARM: Orchestrator = {
   name: "Swarm",
+  trustNetwork() {},
   async start(hosts, node) {
     const command = prepareDockerd(hosts, node.name);
     try {

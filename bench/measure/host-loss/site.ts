@@ -37,11 +37,12 @@ const weighAsProcesses = ({ layout }: TestCluster): void => {
 export const withSite = (
   identity: Pick<ClusterOptions, "name" | "number">,
   work: (cluster: TestCluster) => Promise<void>,
+  hasDefaults = true,
 ): Promise<void> => {
   const prepare = async (cluster: TestCluster): Promise<void> => {
     const { images } = await ensureImages();
     weighAsProcesses(cluster);
-    await formCluster(cluster, MANAGERS);
+    await formCluster(cluster, MANAGERS, [], { hasDefaults });
     loadImages(cluster, [images.find(({ name }) => name === IMAGE)!.archive]);
     command(cluster, "network create --driver overlay app");
     await work(cluster);

@@ -19,6 +19,8 @@ export type IdleOptions = {
   readonly build: Build;
   readonly agents: number;
   readonly datastore?: DatastoreKind;
+  /** Without it, the cluster has a trusted network. */
+  readonly hasDefaults?: boolean;
   readonly idleMs?: number;
   readonly identity?: Pick<ClusterOptions, "name" | "number">;
   /** Gets the lines of the meter's table. Default: they are dropped. */
@@ -36,12 +38,12 @@ export type IdleCluster = {
 
 /** Runs `bench` when the agents have joined a new cluster and idled, and removes the cluster. */
 export const withIdleAgents = (options: IdleOptions, bench: (idle: IdleCluster) => Promise<void>): Promise<void> => {
-  const { build, datastore = "embedded", idleMs = 15_000, print = () => {} } = options;
+  const { build, datastore = "embedded", hasDefaults = false, idleMs = 15_000, print = () => {} } = options;
   const run = async (hosts: TestCluster): Promise<void> => {
     const nodes = hosts.layout.nodes.slice(0, MANAGERS);
     const startAgent = (name: string): Promise<void> => hosts.startAgentOf(build.root, name);
     const cluster = { ...hosts, startAgent, layout: { ...hosts.layout, nodes } };
-    await formCluster(cluster, MANAGERS, [], { datastore });
+    await formCluster(cluster, MANAGERS, [], { datastore, hasDefaults });
     const channels = nodes.map(({ socket }) => openChannel(`unix:${socket}`));
     const controls = channels.map((channel) => createClient(ControlDefinition, channel));
     let agents: SimulatedAgents | undefined;

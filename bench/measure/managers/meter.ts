@@ -15,6 +15,7 @@ const COLUMNS = [
   "followers",
   "etcd",
   "agents",
+  "real agents",
   "MiB: leader",
   "followers",
   "etcd",
@@ -51,8 +52,11 @@ export const startMeter = (
   const etcdPids = etcd?.members.map(({ name }) => etcd.pid(name)) ?? [];
   const managerPids = (): number[] =>
     cluster.layout.nodes.map(({ name }) => cluster.managerPid(name)).filter((pid) => pid !== 0);
+  const realAgentPids = cluster.layout.nodes.map(({ name }) => cluster.agentPid(name));
   const cpuTimes = (): Map<number, number> =>
-    new Map([...managerPids(), ...etcdPids, ...agentPids()].map((pid) => [pid, cpuMicros(pid) / 1e6]));
+    new Map(
+      [...managerPids(), ...etcdPids, ...agentPids(), ...realAgentPids].map((pid) => [pid, cpuMicros(pid) / 1e6]),
+    );
 
   const findLeader = async (): Promise<{ pid: number; term: number }> => {
     let cause: unknown;
@@ -81,7 +85,7 @@ export const startMeter = (
       const groups = [[leader.pid], managerPids().filter((pid) => pid !== leader.pid), etcdPids];
       printRow(what, [
         ((ended - began) / 1000).toFixed(1),
-        ...[...groups, agentPids()].map((pids) => total(pids, used).toFixed(2)),
+        ...[...groups, agentPids(), realAgentPids].map((pids) => total(pids, used).toFixed(2)),
         ...groups.map((pids) => total(pids, memoryMibOf).toFixed(0)),
         String(leader.term),
         loadavg()[0]!.toFixed(1),

@@ -176,6 +176,7 @@ const prepareBalancer = async (hosts: TestCluster, { name }: NodeLayout): Promis
 const createMesh = async (system: Orchestrator, hosts: TestCluster, manager: NodeLayout, worker: NodeLayout) => {
   for (const node of [manager, worker]) await startDaemon(system, hosts, node);
   await initCluster(manager);
+  system.trustNetwork(manager);
   await joinCluster(worker, manager, "Worker");
   await loadImage(manager);
   const [near, far] = [nextPorts(), nextPorts()];

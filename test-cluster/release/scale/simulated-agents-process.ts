@@ -4,6 +4,7 @@
 // Usage: simulated-agents-process.ts TOKEN FIRST COUNT MANAGER…
 // Prints "ready" when all agents have a session. Ends with its standard input.
 // Each line of input is a time in ms since the epoch. The answer is the number of open sessions that began after it.
+import { randomBytes } from "node:crypto";
 import { createInterface } from "node:readline";
 import tls from "node:tls";
 import { TswarmError } from "#base/errors.ts";
@@ -41,6 +42,8 @@ const describe = (hostname: string): NodeDescription =>
     hostname,
     os: "linux",
     arch: "amd64",
+    capabilities: { wireguard: "" },
+    tunnel: { publicKey: randomBytes(32).toString("base64"), hasConnected: true },
     resources: { nanoCpus: 64e9, memoryBytes: 256e9 },
     images: [{ digest: `sha256:${"0".repeat(64)}`, names: [SIMULATED_IMAGE] }],
   });
@@ -64,8 +67,9 @@ const startAgent = async (index: number): Promise<Session> => {
   const [addr, hostname] = [addressOf(index), `simulated${index}`];
   const { keyPem, csrPem } = await createKeyAndRequest();
   const channel = dialManager(managers[0]!, anonymous);
+  const host = describe(hostname);
   const self = { nodeId: newId(systemRandom), hostname, addr, addrIsDefault: false };
-  const request = { csrPem: Buffer.from(csrPem), token, ...self };
+  const request = { csrPem: Buffer.from(csrPem), token, host, ...self };
   const answer = await retried(() => createClient(CaDefinition, channel).issueCertificate(request));
   channel.close();
   const credentials = clientCredentials(issuedIdentity(keyPem, answer));
@@ -88,7 +92,7 @@ const startAgent = async (index: number): Promise<Session> => {
     addr,
     managers: () => known,
     dial: (address, onConnected) => dialManager(address, credentials, onConnected),
-    description: async () => describe(hostname),
+    description: async () => host,
     statuses: () => [...statuses.values()],
     onAccepted: () => void viewedAt.delete(session),
     onAssignments({ put, remove, appliesTo }, applied) {
