@@ -18,6 +18,8 @@ export interface Tunnels {
   subnet: string;
   /** of the address that was allocated last */
   lastIndex: number;
+  /** that the links of all nodes allow. The cluster's spec may state another one */
+  mtu?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -35,6 +37,8 @@ export interface NodeTunnel {
   /** it connects the nodes that can't dial each other */
   isRelay: boolean;
   port: number;
+  /** as last reported. An agent that starts reports none at first */
+  underlayMtu?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -44,6 +48,8 @@ export interface TunnelReport {
   hasConnected: boolean;
   /** the ids of those that answer no ping in the tunnel */
   silentNodes: string[];
+  /** the smallest MTU of the links that carry the tunnel */
+  underlayMtu?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -108,6 +114,9 @@ export const Tunnels: MessageFns<Tunnels> = {
     if (message.lastIndex !== 0) {
       writer.uint32(16).uint32(message.lastIndex);
     }
+    if (message.mtu !== undefined) {
+      writer.uint32(24).uint32(message.mtu);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -148,6 +157,14 @@ export const Tunnels: MessageFns<Tunnels> = {
             message.lastIndex = reader.uint32();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.mtu = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -179,6 +196,7 @@ export const Tunnels: MessageFns<Tunnels> = {
     const message = createBaseTunnels();
     message.subnet = object.subnet ?? "";
     message.lastIndex = object.lastIndex ?? 0;
+    message.mtu = object.mtu ?? undefined;
     return message;
   },
 };
@@ -217,6 +235,9 @@ export const NodeTunnel: MessageFns<NodeTunnel> = {
     }
     if (message.port !== 0) {
       writer.uint32(56).uint32(message.port);
+    }
+    if (message.underlayMtu !== undefined) {
+      writer.uint32(64).uint32(message.underlayMtu);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -298,6 +319,14 @@ export const NodeTunnel: MessageFns<NodeTunnel> = {
             message.port = reader.uint32();
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.underlayMtu = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -334,6 +363,7 @@ export const NodeTunnel: MessageFns<NodeTunnel> = {
     message.lanAddr = object.lanAddr ?? "";
     message.isRelay = object.isRelay ?? false;
     message.port = object.port ?? 0;
+    message.underlayMtu = object.underlayMtu ?? undefined;
     return message;
   },
 };
@@ -352,6 +382,9 @@ export const TunnelReport: MessageFns<TunnelReport> = {
     }
     for (const v of message.silentNodes) {
       writer.uint32(26).string(v!);
+    }
+    if (message.underlayMtu !== undefined) {
+      writer.uint32(32).uint32(message.underlayMtu);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -401,6 +434,14 @@ export const TunnelReport: MessageFns<TunnelReport> = {
             message.silentNodes.push(reader.string());
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.underlayMtu = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -433,6 +474,7 @@ export const TunnelReport: MessageFns<TunnelReport> = {
     message.publicKey = object.publicKey ?? "";
     message.hasConnected = object.hasConnected ?? false;
     message.silentNodes = object.silentNodes?.map((e) => e) || [];
+    message.underlayMtu = object.underlayMtu ?? undefined;
     return message;
   },
 };

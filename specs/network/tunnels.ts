@@ -18,6 +18,8 @@ import { isInWideRoute } from "./route-conflicts.ts";
 export const TUNNEL_SUBNETS = { 4: "198.18.192.0/18", 6: "fd74:7377:6172:70::/64" } as const;
 /** The least leaves overlays the 1,280 bytes that IPv6 needs. */
 export const TUNNEL_MTU = { least: 1_330, leastWithIpv6: 1_350, usual: 1_420, most: 9_000 } as const;
+/** By the family of the outer packets: IP 20 or 40, UDP 8 and WireGuard 32 bytes. */
+const WIREGUARD_OVERHEAD_BYTES = { 4: 60, 6: 80 } as const;
 const LEAST_ADDRESSES = 256n;
 /** A kernel with this capability can load the filters of tunnels too. */
 const TC_FILTERS = "dns-filter";
@@ -39,10 +41,25 @@ export const withDefaultTunnels = (spec: ClusterSpec): ClusterSpec => ({
 
 export const tunnelPortOf = (spec: ClusterSpec | undefined): number => tunnelPort(spec?.dataPathPort || 4789);
 
+/**
+ * The MTU that the links of all nodes allow. Nodes that are down count too, so that it stays while they are away.
+ * It never exceeds the usual one, because the paths between links with jumbo frames may carry less.
+ */
+export const fittingTunnelMtu = (subnet: string, nodes: readonly Node[]): number => {
+  const members = nodes.filter(({ status }) => !status?.left);
+  const hasIpv6 = [subnet, ...members.map(publicAddressOf)].some((address) => address.includes(":"));
+  const overhead = WIREGUARD_OVERHEAD_BYTES[hasIpv6 ? 6 : 4];
+  const fitting = members.flatMap(({ tunnel }) => (tunnel?.underlayMtu ? tunnel.underlayMtu - overhead : []));
+  return Math.max(Math.min(TUNNEL_MTU.usual, ...fitting), TUNNEL_MTU.least);
+};
+
 export const tunnelSettingsOf = ({ tunnels, spec }: Cluster): TunnelSettings | undefined =>
   tunnels && {
     subnet: tunnels.subnet,
-    mtu: Math.max(spec?.tunnelMtu || TUNNEL_MTU.usual, familyOf(tunnels.subnet) === 6 ? TUNNEL_MTU.leastWithIpv6 : 0),
+    mtu: Math.max(
+      spec?.tunnelMtu || tunnels.mtu || TUNNEL_MTU.usual,
+      familyOf(tunnels.subnet) === 6 ? TUNNEL_MTU.leastWithIpv6 : 0,
+    ),
   };
 
 export const checkTunnelSettings = (issues: Issues, { tunnelSubnet, tunnelMtu }: ClusterSpec): void => {

@@ -20,5 +20,8 @@ export const joinOptions = (command: Command): Command =>
 
 export const tunnelSettingOptions = (command: Command): Command =>
   command
-    .option("--tunnel-mtu <bytes>", `MTU inside the tunnels (default ${TUNNEL_MTU.usual})`)
+    .option(
+      "--tunnel-mtu <bytes>",
+      `MTU inside the tunnels (default, or 0: what the nodes' links allow, up to ${TUNNEL_MTU.usual})`,
+    )
     .option("--tunnel-subnet <cidr>", `addresses of the nodes inside the tunnels (default: ${TUNNEL_SUBNETS[4]})`);

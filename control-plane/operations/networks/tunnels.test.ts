@@ -10,7 +10,7 @@ import {
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
 import { Cluster, NodeAvailability, NodeDescription, NodeRole, NodeState, Task } from "#proto/gen/types.ts";
 import { awaitsTunnel, dataPathAddress, dialledAddress, usesTunnel } from "#proto/model/tunnel.ts";
-import { managerAddressFor, tunnelPeerOf } from "#specs/network/tunnels.ts";
+import { managerAddressFor, tunnelPeerOf, tunnelSettingsOf } from "#specs/network/tunnels.ts";
 import { settleTunnels } from "./tunnels.ts";
 import { strandedClients } from "./vpn-clients.ts";
 
@@ -136,6 +136,44 @@ describe("the tunnels in the state", () => {
     world.run((tx) => tx.put("task", client));
     expect(strandedClients(world.state, node("server")).join()).to.include("tsctl vpn rm laptop");
     expect(strandedClients(world.state, node("boss"))).to.eql([]);
+  });
+
+  describe("have an MTU", () => {
+    const mtu = () => tunnelSettingsOf(world.state.cluster()).mtu;
+    beforeEach(() => update("server", { tunnel: true }));
+
+    it("that fits the smallest link, within the limits", () => {
+      expect(mtu()).to.equal(1420);
+      for (const [underlayMtu, expected] of [
+        [9001, 1420],
+        [1460, 1400],
+        [1280, 1330],
+        [1450, 1390],
+      ]) {
+        report("server", { underlayMtu });
+        report("boss", { underlayMtu: 1500 });
+        expect(mtu(), `${underlayMtu}`).to.equal(expected);
+      }
+      update("boss", { publicAddr: "2001:db8::1" });
+      expect(mtu()).to.equal(1370);
+    });
+
+    it("that stays while that node is down or starts, and grows when it is removed", () => {
+      add("third", "192.0.2.3");
+      report("third", { underlayMtu: 1450 });
+      write((tx, ctx) => setNodeState(tx, ctx, "third", NodeState.NODE_DOWN, ""));
+      expect(mtu()).to.equal(1390);
+      connect("third", "192.0.2.3");
+      expect(mtu()).to.equal(1390);
+      write((tx, ctx) => removeNode(tx, ctx, { ref: "third", force: true, members: [] }));
+      expect(mtu()).to.equal(1420);
+    });
+
+    it("that the user has stated", () => {
+      report("server", { underlayMtu: 1450 });
+      write((tx) => tx.put("cluster", { ...tx.cluster(), spec: { ...tx.cluster().spec, tunnelMtu: 1500 } }));
+      expect(mtu()).to.equal(1500);
+    });
   });
 
   it("let no node take the key of another", () => {

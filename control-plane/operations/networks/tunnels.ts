@@ -22,6 +22,7 @@ import { isAttached } from "#proto/model/task.ts";
 import { advertisedAddress, isBehindNat } from "#proto/model/tunnel.ts";
 import {
   cutOffFrom,
+  fittingTunnelMtu,
   harmfulTranslation,
   isExposed,
   OTHER_SUBNET,
@@ -211,7 +212,7 @@ const progressOf = (node: Node): Pick<NodeTunnel, "carriesOverlays" | "hasConnec
   return { hasConnected, carriesOverlays: node.tunnel!.carriesOverlays || hasConnected || hasNoOther };
 };
 
-/** Makes the links and the relay follow the nodes' specs and reports. Writes only what changes. */
+/** Makes the links, their MTU and the relay follow the nodes' specs and reports. Writes only what changes. */
 export const settleTunnels = (tx: Tx): void => {
   const cluster = tx.cluster();
   if (cluster === undefined) return;
@@ -221,7 +222,7 @@ export const settleTunnels = (tx: Tx): void => {
     if (cluster.tunnels) tx.put("cluster", { ...cluster, tunnels: undefined });
     return;
   }
-  const tunnels = { lastIndex: 0, ...cluster.tunnels, subnet: subnetOf(tx) };
+  const tunnels: Tunnels = { lastIndex: 0, ...cluster.tunnels, subnet: subnetOf(tx) };
   const addresses = new Set(nodes.map(({ tunnel }) => tunnel?.address));
   const keys = new Set(nodes.map(({ tunnel }) => tunnel?.publicKey));
   const settled = nodes.map((node) => {
@@ -232,7 +233,8 @@ export const settleTunnels = (tx: Tx): void => {
     // A node that reports the key of another one would take over its place on all links.
     const publicKey = reported && !keys.has(reported) ? reported : link.publicKey;
     keys.add(publicKey);
-    const placed = advertising({ ...node, tunnel: { ...link, publicKey } }, advertisedAddress(node));
+    const underlayMtu = node.description?.tunnel?.underlayMtu ?? link.underlayMtu;
+    const placed = advertising({ ...node, tunnel: { ...link, publicKey, underlayMtu } }, advertisedAddress(node));
     return { ...placed, tunnel: { ...placed.tunnel!, ...progressOf(placed) } };
   });
   const relayId = chooseRelay(settled);
@@ -240,5 +242,6 @@ export const settleTunnels = (tx: Tx): void => {
     node.tunnel.isRelay = node.id === relayId;
     if (!sameData(node, nodes[i])) tx.put("node", node);
   }
+  tunnels.mtu = fittingTunnelMtu(tunnels.subnet, settled);
   if (!sameData(tunnels, cluster.tunnels)) tx.put("cluster", { ...cluster, tunnels });
 };

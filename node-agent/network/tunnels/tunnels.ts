@@ -13,12 +13,14 @@ import { probePing } from "#net/probe/ping.ts";
 import type { View } from "#node-agent/cluster/session/view.ts";
 import type { Self } from "#node-agent/network/desired/desired-networks.ts";
 import type { TunnelPath, TunnelPeer, TunnelReport } from "#proto/gen/tunnel.ts";
-import { needsRelay } from "#proto/model/tunnel.ts";
+import { dialledAddress, needsRelay } from "#proto/model/tunnel.ts";
 import { dataPathIn, hasConnected, partnersOf, type TunnelMesh, tunnelMeshOf, workingRelay } from "./desired.ts";
 import { openKeyFile } from "./key-file.ts";
 import { Liveness } from "./liveness.ts";
+import { readUnderlayMtu } from "./underlay-mtu.ts";
 
 const ROUND_MS = 1_000;
+const ROUNDS_PER_MTU = 10;
 const PING_MS = 2_000;
 const CONNECT_MS = 30_000;
 
@@ -41,6 +43,9 @@ export class Tunnels {
   #key: WireGuardKey | undefined;
   #report: TunnelReport | undefined;
   #hasLink = false;
+  #outerAddress = "";
+  #underlayMtu: number | undefined;
+  #rounds = 0;
   #cancelRound: (() => void) | undefined;
 
   constructor(options: Options) {
@@ -53,6 +58,7 @@ export class Tunnels {
     const assigned = tunnelMeshOf(view, plain.nodeId);
     const mesh = assigned && { ...assigned, relayId: workingRelay(assigned, this.#liveness) };
     this.#mesh = mesh;
+    this.#outerAddress = plain.ownVtep;
     if (mesh === undefined) this.stop();
     else this.#key ??= openKeyFile(keyFile, logger);
     const keyed = mesh ? partnersOf(mesh).filter(({ publicKey }) => publicKey !== "") : [];
@@ -103,6 +109,8 @@ export class Tunnels {
     this.#cancelRound?.();
     this.#cancelRound = undefined;
     this.#hasLink = false;
+    this.#underlayMtu = undefined;
+    this.#rounds = 0;
     this.#pinger.close();
   }
 
@@ -137,7 +145,17 @@ export class Tunnels {
     } catch (error) {
       logger.warn("failed to ping other nodes in the tunnel", { error });
     }
+    if (this.#rounds++ % ROUNDS_PER_MTU === 0) this.#readMtu(this.#mesh!);
     this.#updateReport();
+  }
+
+  #readMtu({ self, others }: TunnelMesh): void {
+    const dialled = others.map((peer) => dialledAddress(self, peer)).filter((address) => address !== "");
+    try {
+      this.#underlayMtu = readUnderlayMtu(null, this.#outerAddress, dialled);
+    } catch (error) {
+      this.#options.logger.warn("failed to read the MTU of the links that carry the tunnel", { error });
+    }
   }
 
   async #checkLink({ port }: TunnelPeer): Promise<void> {
@@ -157,6 +175,7 @@ export class Tunnels {
       publicKey: this.#key!.publicKey,
       hasConnected: hasConnected(mesh, answers, this.#hasLink),
       silentNodes,
+      underlayMtu: this.#underlayMtu,
     };
     if (sameData(report, this.#report)) return;
     this.#report = report;
