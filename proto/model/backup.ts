@@ -29,6 +29,9 @@ export const STATE_FILE = "cluster.backup";
 export const KEEP_FORMER_PASSWORD =
   "Keep the former password while the repository has earlier snapshots of the state: they need it as --former-secret-file";
 
+/** The state of a repository whose secret can't be given to workers. */
+export const UNUSABLE_SECRET = "unusable";
+
 export const RETIRE_PASSWORD =
   'Workers may have seen the password of the backups before 0.5.0. When the upgrade is complete, retire it with `tsctl secret rotate`: see "The password of the backups" in the upgrade guide';
 

@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { changeSeries, updateSeries } from "#control-plane/volumes/series.ts";
 import { savedCluster, using } from "#control-plane/volumes/testing/saved-cluster.ts";
-import { BackupSnapshot, PortConfig } from "#proto/gen/types.ts";
+import { BackupSnapshot, NodeRole, PortConfig } from "#proto/gen/types.ts";
 import { excludingPolicy } from "#specs/backup-policy.ts";
 import { checkJobs } from "./check-job.ts";
 import { createCleanup } from "./cleanup-job.ts";
@@ -50,6 +50,16 @@ describe("checks of backups", () => {
     expect(problems([ofState()], "denied")).to.deep.equal(["/backups unreadable", "cache unknown", "data unknown"]);
     expect(problems([ofState(), ofData({ createdAt: 11 })])).to.deep.equal(["data outdated"]);
     expect(problems(undefined, "", SUNDAY)).to.deep.equal(["data outdated"]);
+  });
+
+  it("name a secret that would give the password to workers", () => {
+    const secret = c.state.fileByName("secret", "restic");
+    const data = Buffer.from("RESTIC_PASSWORD=x\nRESTIC_REST_PASSWORD=x");
+    c.run((tx) => tx.put("file", { ...secret, spec: { ...secret.spec, data } }));
+    expect(problems()).to.deep.equal(["/backups unusable"]);
+    expect(problems(undefined, "denied")).to.include("/backups unusable");
+    c.changeNode("n1", (node) => ({ ...node, spec: { ...node.spec, role: NodeRole.MANAGER } }));
+    expect(problems()).to.deep.equal([]);
   });
 
   it("don't promise a recovery of an earlier release, of a rewritten snapshot, or after a failed check", () => {

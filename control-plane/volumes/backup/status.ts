@@ -1,5 +1,6 @@
 // Answers "would a recovery work?" by comparing what services use with what the repository has.
 
+import { readResticSecret, reusedPassword } from "#base/restic-repository.ts";
 import { sealsWithUnlockKey } from "#control-plane/operations/cluster/backup-settings.ts";
 import { lossesOf } from "#control-plane/operations/volumes/volume-losses.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
@@ -8,7 +9,8 @@ import { type NeededImage, neededImages } from "#control-plane/volumes/needed-im
 import type { Listing } from "#control-plane/volumes/repository.ts";
 import { BackupStatus } from "#proto/gen/control.ts";
 import type { BackupSeries, BackupSnapshot } from "#proto/gen/types.ts";
-import { isFailing, lateAt, RETIRE_PASSWORD, STATE_SERIES } from "#proto/model/backup.ts";
+import { isFailing, lateAt, RETIRE_PASSWORD, STATE_SERIES, UNUSABLE_SECRET } from "#proto/model/backup.ts";
+import { isManager } from "#proto/model/node.ts";
 import { lastCheck, lastVerified } from "./damage.ts";
 import { deployedDigest } from "./deployed.ts";
 import { latestSnapshots } from "./latest.ts";
@@ -32,10 +34,21 @@ const failureText = ({ volume, failure }: BackupSeries): string =>
 
 const problem = (state: string, reason: string): Judged => ({ state, reason, isProblem: true });
 
+/** Versions before 0.5.0 have accepted a secret that repeats the password. Empty if workers can get theirs. */
+const secretProblem = (tx: ReadTx): string => {
+  const { repository: url, secret } = tx.cluster()!.spec!.backup!;
+  const variables = readResticSecret(tx.fileByName("secret", secret)?.spec?.data ?? Buffer.alloc(0));
+  const reuse = variables instanceof Map && reusedPassword({ url, variables: Object.fromEntries(variables) });
+  if (!reuse || [...tx.all("node")].every(isManager)) return "";
+  return `Workers can't save or restore volumes, because the secret ${reuse.reason}. ${reuse.remedy} with \`tsctl secret rotate ${secret} FILE\``;
+};
+
 const judgeRepository = (tx: ReadTx, { snapshots, incomplete }: Listing): Judged => {
   const { damage, error } = lastCheck(tx);
   if (tx.cluster()?.spec?.backup === undefined)
     return problem("missing", "Set one with `tsctl cluster update --backup-repository`");
+  const ofSecret = secretProblem(tx);
+  if (ofSecret !== "") return problem(UNUSABLE_SECRET, ofSecret);
   if (incomplete !== "") return problem("unreadable", incomplete);
   if (damage !== "") return problem("damaged", damage);
   if (error !== "") return problem("unreadable", `Its last check has failed: ${error}`);
