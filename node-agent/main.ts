@@ -26,6 +26,7 @@ import { createBuilders } from "#node-agent/build/builders.ts";
 import { hostOf } from "#node-agent/cluster/membership/advertise-address.ts";
 import { type ClusterNode, createClusterNode, type Member } from "#node-agent/cluster/membership/cluster-node.ts";
 import { createMembership, dispatcherOf } from "#node-agent/cluster/membership/current-membership.ts";
+import { testJoinedOverlays } from "#node-agent/cluster/membership/joined-overlays.ts";
 import { keepDataPathPort } from "#node-agent/cluster/session/data-path-port.ts";
 import { followViews, type ViewFollower } from "#node-agent/cluster/session/follow-views.ts";
 import { createManagerContact, type ManagerContact } from "#node-agent/cluster/session/manager-contact.ts";
@@ -428,6 +429,12 @@ const resumeNode = async (
   views.resume(node.info().state !== "inactive");
 };
 
+/** What a join waits for, so that it fails if the node's overlays would not work. */
+const joinChecks = ({ membership, logger }: Core, { tunnels }: Pick<NetworkParts, "tunnels">) => ({
+  tunnels,
+  testOverlays: () => testJoinedOverlays(() => dispatcherOf(membership).testOverlays({}), { clock: realClock, logger }),
+});
+
 const runAgent = async (config: AgentConfig): Promise<void> => {
   takeFolders(config);
   const logger = jsonLogger(writeTo(process.stderr), config.logLevel).with({ process: "agent" });
@@ -493,7 +500,7 @@ const runAgent = async (config: AgentConfig): Promise<void> => {
       onCopy: () => network.tunnels.yieldKey(),
     },
     onMember: (member) => networking.setSelf(selfOf(config, member)),
-    tunnels: network.tunnels,
+    ...joinChecks(core, network),
     onOtherHost: () => forgetKeys(network, vpn),
     onAccess: floating.setAccess,
     removeTasks: () => removeTasks(core, taskParts, networking),

@@ -140,6 +140,16 @@ describe("the test of other firewalls", () => {
     expect(problems()).to.deep.equal([]);
   });
 
+  it("tests the port of overlays before a host has any", () => {
+    const node = { ...DESIRED.node, managers: [], otherVteps: [PEER] };
+    const empty = { node, networks: [], containers: [], remotes: [], published: [] };
+    nft(chain("input", "policy drop"));
+    const found = examineFirewalls(host.netns.path, empty, false);
+    expect(expected(found)).to.deep.equal([OVERLAY]);
+    repair(found);
+    expect(examineFirewalls(host.netns.path, empty, false)).to.deep.equal([]);
+  });
+
   it("names Docker, ufw and Tailscale", () => {
     const objects = (): string[] => [...new Set(problems().map(({ object }) => object))];
     sh("iptables-nft -P FORWARD DROP; iptables-nft -N DOCKER-USER");

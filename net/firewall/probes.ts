@@ -151,13 +151,17 @@ const toPublishedPorts = ({ published }: HostNetworks, outsides: readonly Outsid
   });
 
 const fromNodes = ({ node, networks, remotes, encrypted = [] }: HostNetworks, routes: HostRoutes): Probe[] => {
-  const { vtep, dataPathPort, managers } = node;
+  const { vtep, dataPathPort, managers, tunnel, otherVteps = [] } = node;
   const overlays = networks.filter(({ driver }) => driverProperties(driver).spansNodes);
   const members = overlays.flatMap(({ mesh }) => mesh?.others ?? []);
-  const senders = new Set([...remotes, ...members].map((each) => each.vtep));
+  const present = [...remotes, ...members].map((each) => each.vtep);
+  // Any node may get an overlay later. One address stands for all in the tunnel.
+  const inTunnel = tunnel?.peers.slice(0, 1).map(({ allowedIps }) => splitPrefix(allowedIps[0]!).address) ?? [];
+  const senders = new Set([...inTunnel, ...present, ...otherVteps]);
   // An encrypted packet passes the input chains again after its decryption.
   const ports = new Set(overlays.map(({ options }) => overlayPort(dataPathPort, overlayOptions(options).cipher)));
-  const outer = node.tunnel?.outerAddress ?? vtep;
+  ports.add(dataPathPort);
+  const outer = tunnel?.outerAddress ?? vtep;
   const managerPort = managers.find(({ address }) => address === outer)?.port;
   const peers = [...new Set([...senders, ...managers.map(({ address }) => address)])];
   return peers

@@ -112,6 +112,8 @@ export type NodeDataPath = {
   readonly pathLimits?: PathLimits;
   /** The addresses from which other nodes may send plain VXLAN, besides their VTEPs. Absent: none. */
   readonly vxlanSenders?: readonly string[];
+  /** The VTEPs of the other nodes without a tunnel, also of those that share no network with this one. Absent: none. */
+  readonly otherVteps?: readonly string[];
   /** Absent in a cluster without tunnels. */
   readonly tunnel?: HostTunnel;
   /** Of the link that VPN clients dial. */

@@ -380,7 +380,12 @@ export const withoutInvalid = (
   const managers = validOf(node.managers, MANAGER, (manager) => ({ kind: "manager", object: manager.address }));
   return {
     valid: {
-      node: { ...node, managers, ...(node.vxlanSenders && { vxlanSenders: node.vxlanSenders.filter(isAddress) }) },
+      node: {
+        ...node,
+        managers,
+        ...(node.vxlanSenders && { vxlanSenders: node.vxlanSenders.filter(isAddress) }),
+        ...(node.otherVteps && { otherVteps: node.otherVteps.filter(isAddress) }),
+      },
       networks: [...networks.values()],
       containers,
       remotes,

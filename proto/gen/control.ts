@@ -1968,7 +1968,11 @@ export interface DoctorRequest {
     | boolean
     | undefined;
   /** only measure the tunnels. The node first tells the managers whether it can have one */
-  tunnels?: boolean | undefined;
+  tunnels?:
+    | boolean
+    | undefined;
+  /** only test whether firewalls drop the packets of overlays, also on a node without any */
+  overlays?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -22789,6 +22793,9 @@ export const DoctorRequest: MessageFns<DoctorRequest> = {
     if (message.tunnels !== undefined) {
       writer.uint32(40).bool(message.tunnels);
     }
+    if (message.overlays !== undefined) {
+      writer.uint32(48).bool(message.overlays);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -22853,6 +22860,14 @@ export const DoctorRequest: MessageFns<DoctorRequest> = {
             message.tunnels = reader.bool();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.overlays = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -22887,6 +22902,7 @@ export const DoctorRequest: MessageFns<DoctorRequest> = {
     message.watch = object.watch ?? false;
     message.notices = object.notices ?? undefined;
     message.tunnels = object.tunnels ?? undefined;
+    message.overlays = object.overlays ?? undefined;
     return message;
   },
 };

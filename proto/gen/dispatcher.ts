@@ -909,6 +909,10 @@ export interface ReportDenialResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+export interface TestOverlaysRequest {
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 /** The node keeps it only in memory, and only for one request. */
 export interface RepositoryAccess {
   url: string;
@@ -9561,6 +9565,69 @@ export const ReportDenialResponse: MessageFns<ReportDenialResponse> = {
   },
 };
 
+function createBaseTestOverlaysRequest(): TestOverlaysRequest {
+  return {};
+}
+
+export const TestOverlaysRequest: MessageFns<TestOverlaysRequest> = {
+  encode(message: TestOverlaysRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TestOverlaysRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTestOverlaysRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TestOverlaysRequest>): TestOverlaysRequest {
+    return TestOverlaysRequest.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<TestOverlaysRequest>): TestOverlaysRequest {
+    const message = createBaseTestOverlaysRequest();
+    return message;
+  },
+};
+
 function createBaseRepositoryAccess(): RepositoryAccess {
   return { url: "", variables: {} };
 }
@@ -10501,6 +10568,15 @@ export const DispatcherDefinition = {
       requestStream: false,
       responseType: ReportDenialResponse as typeof ReportDenialResponse,
       responseStream: false,
+      options: {},
+    },
+    /** The calling node has joined. It and the managers answer as to DoctorRequest.overlays. */
+    testOverlays: {
+      name: "TestOverlays",
+      requestType: TestOverlaysRequest as typeof TestOverlaysRequest,
+      requestStream: false,
+      responseType: DoctorResponse as typeof DoctorResponse,
+      responseStream: true,
       options: {},
     },
   },

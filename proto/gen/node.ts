@@ -11,6 +11,7 @@ import {
   CreateVolumeResponse,
   DiskRequest,
   DiskResponse,
+  DoctorResponse,
   ListVolumesRequest,
   ListVolumesResponse,
   RemoveVolumeRequest,
@@ -88,7 +89,11 @@ export interface JoinResponse {
     | boolean
     | undefined;
   /** the node has joined, but its tunnel does not work yet */
-  tunnelError?: string | undefined;
+  tunnelError?:
+    | string
+    | undefined;
+  /** of Dispatcher.TestOverlays */
+  overlayTests: DoctorResponse[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1142,7 +1147,7 @@ export const JoinRequest: MessageFns<JoinRequest> = {
 };
 
 function createBaseJoinResponse(): JoinResponse {
-  return { nodeId: "", clusterId: "", role: 0 };
+  return { nodeId: "", clusterId: "", role: 0, overlayTests: [] };
 }
 
 export const JoinResponse: MessageFns<JoinResponse> = {
@@ -1161,6 +1166,9 @@ export const JoinResponse: MessageFns<JoinResponse> = {
     }
     if (message.tunnelError !== undefined) {
       writer.uint32(42).string(message.tunnelError);
+    }
+    for (const v of message.overlayTests) {
+      DoctorResponse.encode(v!, writer.uint32(50).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1226,6 +1234,14 @@ export const JoinResponse: MessageFns<JoinResponse> = {
             message.tunnelError = reader.string();
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.overlayTests.push(DoctorResponse.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1260,6 +1276,7 @@ export const JoinResponse: MessageFns<JoinResponse> = {
     message.role = object.role ?? 0;
     message.tunnel = object.tunnel ?? undefined;
     message.tunnelError = object.tunnelError ?? undefined;
+    message.overlayTests = object.overlayTests?.map((e) => DoctorResponse.fromPartial(e)) || [];
     return message;
   },
 };

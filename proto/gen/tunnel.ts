@@ -81,7 +81,7 @@ export interface TunnelPeer {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** A node without a tunnel, and the addresses from which its VXLAN packets may arrive. In the views of all nodes. */
+/** A node without a tunnel, and the addresses from which its VXLAN packets may arrive. The first is its VTEP. In the views of all nodes. */
 export interface VxlanSender {
   nodeId: string;
   addresses: string[];

@@ -12,6 +12,7 @@ import {
 import { ClusterSpec, Node, NodeState } from "#proto/gen/types.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { turnTunnelsOff, turnTunnelsOn } from "#tsctl/cluster/switch-tunnels.ts";
+import { FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 /** Two nodes, of which the second may have a firewall that drops the overlays on one path. */
 const clusterWith = (tunnel: boolean, closed?: "plain" | "tunnel") => {
@@ -46,21 +47,37 @@ const clusterWith = (tunnel: boolean, closed?: "plain" | "tunnel") => {
     out: { write() {} },
   };
   const tunnels = (): boolean[] => [spec, ...nodes.map((node) => node.spec!)].map((each) => each.tunnel === true);
-  return { cli: cli as unknown as Cli, tunnels };
+  return { cli: cli as unknown as Cli, tunnels, control };
 };
 
 describe("switching the tunnels", () => {
   it("keeps them if a firewall drops plain VXLAN", async () => {
     const { cli, tunnels } = clusterWith(true, "plain");
-    expect(await turnTunnelsOff(cli).catch(String)).to.match(/firewall of node2 drops plain VXLAN/);
+    expect(await turnTunnelsOff(cli).catch(String)).to.match(
+      /firewall of node2 drops the packets of overlays.*so the tunnels stay/,
+    );
     expect(tunnels()).not.to.include(false);
   });
 
   it("keeps the former paths if a firewall drops the overlays in the tunnel", async () => {
     const { cli, tunnels } = clusterWith(false, "tunnel");
-    expect(await turnTunnelsOn(cli).catch(String)).to.match(/firewall of node2 drops the overlays in the tunnel/);
+    expect(await turnTunnelsOn(cli).catch(String)).to.match(/firewall of node2 drops .* keep their former paths/);
     expect(tunnels()).not.to.include(true);
   });
+
+  for (const [flag, closed] of [
+    ["--tunnel", "tunnel"],
+    ["--no-tunnel", "plain"],
+  ] as const)
+    it(`undoes node update ${flag} only if a firewall drops the overlays on the new path`, async () => {
+      const hadTunnel = flag === "--no-tunnel";
+      const update = ({ control }) => tsctl(new FakeCluster(), ["node", "update", flag, "node2"], { control });
+      const [blocked, open] = [clusterWith(hadTunnel, closed), clusterWith(hadTunnel)];
+      expect((await update(blocked)).err).to.match(/firewall of node2 drops .* keeps its former path/);
+      expect(blocked.tunnels()).not.to.include(!hadTunnel);
+      expect(await update(open)).to.include({ code: 0 });
+      expect(open.tunnels().at(-1)).to.equal(!hadTunnel);
+    });
 
   it("ignores a firewall that closes only the former path", async () => {
     const [plain, tunnelled] = [clusterWith(false, "plain"), clusterWith(true, "tunnel")];

@@ -3,18 +3,16 @@
 import { fieldError, type TswarmError } from "#base/errors.ts";
 import { someOf } from "#base/text/some-of.ts";
 import { retried, retryConflicts } from "#client/retry.ts";
-import { examineNodes } from "#client/streams.ts";
 import type { ClusterSpec, Node } from "#proto/gen/types.ts";
 import { isReady } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { isBehindNat } from "#proto/model/tunnel.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { changeNode } from "#tsctl/node/change.ts";
+import { requireOpenOverlays } from "#tsctl/node/open-overlays.ts";
 import { CONNECT_MS, hasWorkingTunnel, measureTunnels } from "#tsctl/node/tunnel.ts";
 
 const POLL_MS = 500;
-/** The leader collects changes before it sends them, so a question could overtake them. */
-const DELIVERY_MS = 500;
 const MAX_NAMES = 5;
 
 /** Whether no two nodes exchange plain text, now or after further ones have joined. */
@@ -50,7 +48,7 @@ const noAnswers = (waiting: readonly Node[], nodes: readonly Node[]): TswarmErro
     "unavailable",
     "--tunnel",
     `${nodeName(node)} gets no answer from ${others} on UDP port ${node.tunnel?.port}, so the nodes keep their former paths`,
-    "Open that port in the provider's firewall, and with `tswarm-firewall update --tunnels` on the hosts. Then repeat the command",
+    "Open that port in the provider's firewall, and on the hosts: in your own rules together with the link tswg0, or with `tswarm-firewall update --tunnels`. Then repeat the command",
   );
 };
 
@@ -64,29 +62,6 @@ const untilAllWork = async (cli: Cli): Promise<void> => {
   }
 };
 
-/** Names the nodes whose firewalls drop overlay packets. A node tests only the paths that it uses, so this follows the change. */
-const closedToOverlays = async (cli: Cli): Promise<string> => {
-  await cli.sleep(DELIVERY_MS);
-  const answers = await Array.fromAsync(examineNodes(await cli.control(), { node: "", repair: false, watch: false }));
-  const closed = answers.filter(({ findings }) =>
-    findings.some(({ kind, traffic, outcome }) => kind === "firewall" && traffic === "overlay" && outcome === "open"),
-  );
-  const names = closed.map(({ hostname }) => hostname);
-  return someOf(names, MAX_NAMES);
-};
-
-/** Pings in the tunnel don't prove this, because many firewalls admit them from anywhere, and VXLAN only from the LAN. */
-const requireOpenLinks = async (cli: Cli): Promise<void> => {
-  const closed = await closedToOverlays(cli);
-  if (closed === "") return;
-  throw fieldError(
-    "conflict",
-    "--tunnel",
-    `the firewall of ${closed} drops the overlays in the tunnel, so the nodes keep their former paths`,
-    "Run `tswarm-firewall update --tunnels` there, or accept the link tswg0 in your own rules. Then repeat the command",
-  );
-};
-
 /** Each node keeps its path until all others answer it in the tunnel. If one never does, or drops the overlays there, the change is undone. */
 export const turnTunnelsOn = async (cli: Cli): Promise<void> => {
   cli.out.write("Turning the tunnels on\n");
@@ -96,7 +71,7 @@ export const turnTunnelsOn = async (cli: Cli): Promise<void> => {
   try {
     await setForNodes(cli, plain, true);
     await untilAllWork(cli);
-    if (plain.length > 0) await requireOpenLinks(cli);
+    await requireOpenOverlays(cli, { field: "--tunnel", outcome: "the nodes keep their former paths" });
   } catch (error) {
     const ids = new Set(plain.map(({ id }) => id));
     const changed = (await readNodes(cli)).filter((node) => ids.has(node.id) && canLoseTunnel(node));
@@ -113,18 +88,12 @@ export const turnTunnelsOff = async (cli: Cli): Promise<void> => {
   const nodes = await readNodes(cli);
   const changed = nodes.filter(canLoseTunnel);
   await setForNodes(cli, changed, false);
-  const closed = changed.length > 0 ? await closedToOverlays(cli) : "";
-  if (closed !== "") {
+  const undo = async (): Promise<void> => {
     await setForNodes(cli, changed, true);
     if (isNewSetting) await setForNewNodes(cli, true);
-    const remedy = "Run `tswarm-firewall update --trusted-network` there, and repeat the command";
-    throw fieldError(
-      "conflict",
-      "--trusted-network",
-      `the firewall of ${closed} drops plain VXLAN, so the tunnels stay`,
-      remedy,
-    );
-  }
+  };
+  if (changed.length > 0)
+    await requireOpenOverlays(cli, { field: "--trusted-network", outcome: "the tunnels stay", undo });
   const kept = nodes.filter(isBehindNat).map(nodeName);
   if (kept.length > 0) cli.out.write(`Nodes behind NAT keep their tunnels: ${someOf(kept, MAX_NAMES)}\n`);
 };

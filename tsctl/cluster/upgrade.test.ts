@@ -8,6 +8,8 @@ import { fakeControl } from "#client/testing/fake-control.ts";
 import { CLUSTER, oldState } from "#control-plane/manager/recovery/testing/old-manager.ts";
 import { encodeBackup } from "#control-plane/store/backup-file/format.ts";
 import {
+  DoctorResponse,
+  GetBackupStatusResponse,
   GetClusterResponse,
   GetNodeResponse,
   GetUnlockKeyResponse,
@@ -143,6 +145,9 @@ class World {
   spec = ClusterSpec.fromPartial({});
   isTunnelPortOpen = true;
   isBackupPasswordExposed = false;
+  repositoryState = "ok";
+  /** What the agents of the new version find in their firewalls. */
+  findings: object[] = [];
   backup = BACKUP;
   /** The number of calls that fail from now on. */
   outage = 0;
@@ -167,8 +172,17 @@ class World {
       Object.assign(this.host(id).node, { spec, tunnel: spec!.tunnel ? link : undefined });
       return UpdateNodeResponse.fromPartial({});
     },
-    async *doctor() {},
+    getBackupStatus: async () =>
+      GetBackupStatusResponse.fromPartial({
+        items: [{ kind: "repository", state: this.repositoryState, reason: "Add another password" }],
+      }),
+    doctor: () => this.#doctor(),
   };
+
+  async *#doctor(): AsyncGenerator<DoctorResponse> {
+    if (this.host("w1").node.description!.engineVersion === NEW)
+      yield DoctorResponse.fromPartial({ hostname: "w1", findings: this.findings });
+  }
 
   host(id: string): Host {
     return this.hosts.find(({ node }) => node.id === id)!;
@@ -253,6 +267,23 @@ describe("tsctl cluster upgrade", () => {
     expect((await world.upgrade()).out).not.to.include("password");
     world.isBackupPasswordExposed = true;
     expect((await world.upgrade()).out).to.match(/All nodes have version.*The password of the backups/s);
+  });
+
+  it("fails at its end while workers can't use the secret of the backups", async () => {
+    Object.assign(world, { isBackupPasswordExposed: true, repositoryState: "unusable" });
+    for (const _ of ["upgrade", "repetition"]) {
+      const { code, out, err } = await world.upgrade();
+      expect([code, out, err].join()).to.match(/^1,.*All nodes have version.*Add another password/s);
+    }
+    world.repositoryState = "ok";
+    expect(await world.upgrade()).to.include({ code: 0 });
+  });
+
+  it("fails at its end if only the new agents find a firewall that drops the overlays in the tunnel", async () => {
+    world.findings = [{ kind: "firewall", traffic: "overlay", outcome: "open", action: "run `this`" }];
+    expect((await world.upgrade("--tunnel")).err).to.match(/firewall of w1 drops.*On w1, run `this`/s);
+    world.findings = [];
+    expect(await world.upgrade("--tunnel")).to.include({ code: 0 });
   });
 
   /** Expects that the command fails before it changes anything, and returns its error. */

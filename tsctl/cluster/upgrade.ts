@@ -1,8 +1,9 @@
 // Upgrades the hosts of a cluster over SSH, one after the other. upgrade-plan.ts makes the decisions.
 import { join } from "node:path";
 import { fieldError, type Issue, TswarmError } from "#base/errors.ts";
+import { retried } from "#client/retry.ts";
 import type { Node } from "#proto/gen/types.ts";
-import { RETIRE_PASSWORD } from "#proto/model/backup.ts";
+import { RETIRE_PASSWORD, UNUSABLE_SECRET } from "#proto/model/backup.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { readFlags } from "#specs/flags/amounts.ts";
 import { tunnelPortOf } from "#specs/network/tunnels.ts";
@@ -42,6 +43,7 @@ import { type PackageFile, packageOfHost, readPackage, readPackageData, sizeInMb
 import { isWayBack, refusedPackageIssues, refuseOldNodes } from "#tsctl/host/release-steps.ts";
 import { progressOf } from "#tsctl/host/steps.ts";
 import { prepareForTunnels } from "#tsctl/host/tunnels.ts";
+import { requireOpenOverlays } from "#tsctl/node/open-overlays.ts";
 import { collect } from "#tsctl/output/list.ts";
 import { layoutTable } from "#tsctl/output/table.ts";
 
@@ -291,12 +293,25 @@ const upgradeHosts = async (upgrade: Upgrade, target: Target, first: ClusterStat
   }
 };
 
-const printResult = ({ cli, skipped }: Upgrade, state: ClusterState, version: string): void => {
+/** Only an upgraded leader can tell, because tsctl can't read the secret. */
+const requireUsableSecret = async (cli: Cli): Promise<void> => {
+  const { items } = await retried(cli, async () => (await cli.control()).getBackupStatus({}));
+  const unusable = items.find(({ state }) => state === UNUSABLE_SECRET);
+  if (unusable) throw new TswarmError("conflict", `the backups need another password. ${unusable.reason}.`);
+};
+
+/** Prints the result, and makes the checks that need the new version. A repeated command makes them again. */
+const conclude = async ({ cli, options, skipped }: Upgrade, state: ClusterState, version: string): Promise<void> => {
   for (const { field, reason } of downNodeIssues(state, skipped)) cli.err.write(`Warning: ${field}: ${reason}.\n`);
   const behind = state.nodes.filter((node) => skipped.has(node.id) && versionOf(node) !== version).map(nodeName);
   const exception = behind.length > 0 ? `, except for the skipped ones: ${behind.join(", ")}` : "";
   cli.out.write(`All nodes have version ${version}${exception}.\n`);
-  if (state.quorum.cluster?.isBackupPasswordExposed) cli.out.write(`\n${RETIRE_PASSWORD}.\n`);
+  if (state.quorum.cluster?.isBackupPasswordExposed) {
+    cli.out.write(`\n${RETIRE_PASSWORD}.\n`);
+    await requireUsableSecret(cli);
+  }
+  // Agents of 0.4.0 test only the overlays that are in use.
+  if (options.tunnel) await requireOpenOverlays(cli, { field: "--tunnel", outcome: "they don't work there" });
 };
 
 const upgradeCluster = async (upgrade: Upgrade, first: ClusterState): Promise<void> => {
@@ -305,14 +320,14 @@ const upgradeCluster = async (upgrade: Upgrade, first: ClusterState): Promise<vo
     throw fieldError("invalid", "--skip", "all nodes are skipped", "Leave at least one to upgrade");
   const needsTunnels = options.tunnel === true && lacksTunnels(first);
   if (!needsTunnels && options.package.length === 0 && pendingNodes(first, skipped, cli.version()).length === 0)
-    return printResult(upgrade, first, cli.version());
+    return conclude(upgrade, first, cli.version());
   refuseOldNodes(first.nodes, REFUSED);
   stopFor(downNodeIssues(first, skipped), REFUSED);
   cli.out.write("Checking the cluster and its hosts\n");
   const target = await lockCluster(upgrade, first);
   const state = await checkAll(upgrade, target);
   const pending = pendingNodes(state, skipped, target.version);
-  if (pending.length === 0 && !needsTunnels) return printResult(upgrade, state, target.version);
+  if (pending.length === 0 && !needsTunnels) return conclude(upgrade, state, target.version);
   if (pending.length > 0) printPlan(upgrade, state, pending, target.version);
   const hasNewDefaults = bringsNewDefaults(target.version, pending);
   if (hasNewDefaults) requireNetworkChoice(upgrade, state);
@@ -333,7 +348,7 @@ const upgradeCluster = async (upgrade: Upgrade, first: ClusterState): Promise<vo
     cli.err.write("The upgrade is incomplete. To continue with the remaining nodes, repeat the command.\n");
     throw error;
   }
-  printResult(upgrade, state, target.version);
+  await conclude(upgrade, await readState(cli), target.version);
 };
 
 export const clusterUpgrade: Verb = (noun, cli) =>

@@ -26,6 +26,7 @@ import {
 } from "#tsctl/host/steps.ts";
 import { prepareForTunnels, prepareOtherNodes } from "#tsctl/host/tunnels.ts";
 import { changeNode } from "#tsctl/node/change.ts";
+import { requireOpenOverlays } from "#tsctl/node/open-overlays.ts";
 import { measureTunnels, untilTunnelWorks } from "#tsctl/node/tunnel.ts";
 
 type Options = InstallOptions &
@@ -35,6 +36,8 @@ type Options = InstallOptions &
     advertiseAddr?: string;
     dataPathPort?: string;
   };
+
+const INCOMPLETE = { field: "host", outcome: "containers on other nodes can't reach those there" } as const;
 
 /**
  * Whether tsctl connects to a cluster that new hosts should join. The test cluster of `make up` only counts if the user has
@@ -105,6 +108,8 @@ const addHost = async (
   const cluster = context && (await (await cli.control()).getCluster({})).view!.cluster!;
   const hasTunnels = cluster ? cluster.tunnels !== undefined || cluster.spec?.tunnel : spec.tunnel;
   if (options.tunnel && !hasTunnels) await prepareOtherNodes(cli, progress);
+  const advertiseAddr = options.advertiseAddr ?? (await ownAddress(remote));
+  if (options.firewall && !membership) await openFirewalls(remote, cluster?.spec ?? spec, advertiseAddr, progress);
   if (options.tunnel || hasTunnels) await prepareForTunnels(remote, progress, options);
   /** Gives a member the tunnel and the site of the flags. */
   const changeOver = async (nodeId: string): Promise<void> => {
@@ -114,7 +119,8 @@ const addHost = async (
     if (tunnel || site) await changeNode(via, nodeId, (before) => ({ ...before, tunnel, site }));
     // An earlier attempt may have left a tunnel that does not work.
     const stored = cluster?.tunnels && (await (await cli.control()).getNode({ ref: nodeId })).node?.node;
-    if (tunnel || stored?.spec?.tunnel) await untilTunnelWorks(via, nodeId, {});
+    if ((tunnel || stored?.spec?.tunnel) && !(await untilTunnelWorks(via, nodeId, {}))) return;
+    if (membership) await requireOpenOverlays(via, INCOMPLETE);
   };
   if (membership) {
     progress.step(`The host is already in a cluster, as node ${membership.nodeId}.`);
@@ -122,9 +128,10 @@ const addHost = async (
     await remember(membership.nodeId);
     return changeOver(membership.nodeId);
   }
-  const advertiseAddr = options.advertiseAddr ?? (await ownAddress(remote));
-  if (options.firewall) await openFirewalls(remote, cluster?.spec ?? spec, advertiseAddr, progress);
-  if (context) return remember(await joinCluster(cli, context, remote, options, advertiseAddr, progress));
+  if (context) {
+    await remember(await joinCluster(cli, context, remote, options, advertiseAddr, progress));
+    return requireOpenOverlays(cli, INCOMPLETE);
+  }
   const { nodeId } = await local.init({ advertiseAddr, listenAddr: "", name: "", spec });
   progress.step(`Created a cluster with the manager ${nodeId}.`);
   useHost(cli, host);

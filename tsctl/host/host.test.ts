@@ -7,7 +7,7 @@ import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import type { Control } from "#client/connection.ts";
 import { fakeControl } from "#client/testing/fake-control.ts";
-import { Volume } from "#proto/gen/control.ts";
+import { DoctorResponse, Volume } from "#proto/gen/control.ts";
 import type { InitRequest } from "#proto/gen/node.ts";
 import { Node, NodeAvailability, NodeRole, NodeState, Task, TaskState } from "#proto/gen/types.ts";
 import { CLUSTER_VERSION } from "#proto/versions.ts";
@@ -40,6 +40,7 @@ const managerOf = (name: string, id: string): Partial<Control> =>
     }),
     listNodes: async () => ({ nodes: [] }),
     updateNode: async () => ({ warnings: [] }),
+    async *doctor() {},
     getJoinTokens: async () => ({
       worker: "token",
       manager: "token",
@@ -182,13 +183,28 @@ describe("tsctl host", () => {
       );
     };
     expect(await firewallCalls()).to.deep.equal([
-      "tswarm-firewall update --tunnels",
       "tswarm-firewall update --data-path-port 4789 --manager-port 2377",
+      "tswarm-firewall update --tunnels",
     ]);
     expect(
       await firewallCalls("--trusted-network", "--data-path-port", "4800", "--advertise-addr", "192.0.2.1:2378"),
     ).to.deep.equal(["tswarm-firewall update --data-path-port 4800 --manager-port 2378 --trusted-network"]);
     expect(await firewallCalls("--no-firewall")).to.deep.equal(["--no-firewall", "tswarm-firewall remove"]);
+  });
+
+  it("add fails while a firewall drops the overlays, also when it is repeated", async () => {
+    const findings = [{ kind: "firewall", traffic: "overlay", outcome: "open", action: "run `this`" }];
+    const control = fakeControl({
+      ...managerOf("lab", "joined"),
+      async *doctor() {
+        yield DoctorResponse.fromPartial({ hostname: "node9", findings });
+      },
+    });
+    const host = new FakeHost(INSTALLED);
+    for (const _ of ["join", "repetition"]) {
+      const { code, err } = await add(host, { control, local: agentOf("joined") });
+      expect([code, err].join()).to.match(/^1,.*firewall of node9 drops.*On node9, run `this`/s);
+    }
   });
 
   it("add creates a cluster with tunnels, unless the network is trusted", async () => {

@@ -17,7 +17,7 @@ export const CONNECT_MS = 60_000;
 export const hasWorkingTunnel = ({ spec, tunnel }: Node): boolean =>
   spec?.tunnel === true && (tunnel === undefined || tunnel.hasConnected);
 
-/** Throws unless a node that has just joined has the tunnel that it needs. */
+/** Throws unless a node that has just joined has the tunnel that it needs, and firewalls pass its overlays. */
 export const requireTunnel = (flags: JoinFlags, joined: JoinResponse): void => {
   checkJoinedTunnel(joined);
   if (flags.tunnel && !joined.tunnel)
@@ -33,12 +33,12 @@ export const requireTunnel = (flags: JoinFlags, joined: JoinResponse): void => {
 export const measureTunnels = async (cli: Cli, node = ""): Promise<DoctorResponse[]> =>
   Array.fromAsync(examineNodes(await cli.control(), { node, repair: false, watch: false, tunnels: true }));
 
-/** Waits until a node that was given a tunnel uses it. */
+/** Waits until a node that was given a tunnel uses it. Returns false if the waiting has ended before. */
 export const untilTunnelWorks = async (
   cli: Cli,
   ref: string,
   { timeout = CONNECT_MS }: TimeoutOption,
-): Promise<void> => {
+): Promise<boolean> => {
   const resolved = await resolveSelf(cli, ref);
   const read = async (): Promise<Node> => (await (await cli.control()).getNode({ ref: resolved })).node!.node!;
   let node = await read();
@@ -47,7 +47,7 @@ export const untilTunnelWorks = async (
     const selectors = [{ table: "node", id: node.id }];
     for await (const _ of followChanges(cli, { selectors }, waiting.signal)) {
       node = await read();
-      if (hasWorkingTunnel(node)) return;
+      if (hasWorkingTunnel(node)) return true;
       if (!node.spec?.tunnel)
         throw fieldError(
           "conflict",
@@ -58,6 +58,7 @@ export const untilTunnelWorks = async (
     }
     const what = `answers to ${nodeName(node)} in the tunnel, which needs UDP port ${node.tunnel?.port}`;
     waiting.reportEarlyEnd(what, "tsctl net tunnels");
+    return false;
   } finally {
     waiting.stop();
   }

@@ -3,15 +3,18 @@ import { fieldError } from "#base/errors.ts";
 import type { NodeSpec } from "#proto/gen/types.ts";
 import { NODE_AVAILABILITIES, NODE_ROLES } from "#proto/model/node.ts";
 import { specName } from "#proto/model/object-names.ts";
+import { isBehindNat } from "#proto/model/tunnel.ts";
 import { readFlags } from "#specs/flags/amounts.ts";
 import { labelPairs } from "#specs/flags/pairs.ts";
 import type { Missing } from "#specs/settings/setting.ts";
-import type { Verb } from "#tsctl/cli.ts";
+import type { Cli, Verb } from "#tsctl/cli.ts";
 import { withoutLabels } from "#tsctl/flags/removals.ts";
 import { SITE_HELP } from "#tsctl/flags/tunnels.ts";
 import { changeNode } from "#tsctl/node/change.ts";
 import { followDrain } from "#tsctl/node/drain.ts";
 import { withMovedVolumes } from "#tsctl/node/move-volumes.ts";
+import { requireOpenOverlays } from "#tsctl/node/open-overlays.ts";
+import { readNode } from "#tsctl/node/self.ts";
 import { tryLocation } from "#tsctl/node/try-location.ts";
 import { measureTunnels, untilTunnelWorks } from "#tsctl/node/tunnel.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
@@ -58,6 +61,17 @@ const checkOptions = (options: Options): void => {
     throw fieldError("invalid", "--timeout", "it limits the time of --wait, which is missing", "Add --wait");
 };
 
+/** Waits until the node uses the path of the flag. Puts it back if a firewall drops the overlays there. */
+const confirmPath = async (cli: Cli, ref: string, options: Options, hadTunnel: boolean): Promise<void> => {
+  if (options.tunnel && !(await untilTunnelWorks(cli, ref, options))) return;
+  const undo = async (): Promise<void> => {
+    if (!isBehindNat((await readNode(cli, ref)).node))
+      await changeNode(cli, ref, (spec) => ({ ...spec, tunnel: hadTunnel }));
+  };
+  const field = options.tunnel ? "--tunnel" : "--no-tunnel";
+  await requireOpenOverlays(cli, { field, outcome: `${ref} keeps its former path`, undo });
+};
+
 export const nodeUpdate: Verb = (noun, cli) =>
   timeoutOption(noun.command("update"))
     .description("Change a node's availability, role, labels, site or tunnel")
@@ -94,7 +108,9 @@ export const nodeUpdate: Verb = (noun, cli) =>
     .action(async (ref: string, options: Options) => {
       checkOptions(options);
       const labels = labelPairs("--label-add", options.labelAdd);
+      let hadTunnel: boolean | undefined;
       const change = (spec: NodeSpec): NodeSpec => {
+        hadTunnel ??= spec.tunnel === true;
         const missing: Missing = new Set();
         const kept = withoutLabels(spec.annotations?.labels ?? {}, options.labelRm, missing);
         // Unlike other commands, this one fails if the label does not exist. Docker does the same.
@@ -126,7 +142,7 @@ export const nodeUpdate: Verb = (noun, cli) =>
       if (changed === undefined) return;
       await confirmLocation?.();
       cli.out.write(`${ref}\n`);
-      if (options.tunnel) await untilTunnelWorks(cli, ref, options);
+      if (options.tunnel !== undefined) await confirmPath(cli, ref, options, hadTunnel === true);
       if (options.availability === "drain") await followDrain(cli, ref, options);
       if (options.availability === "active" && changed)
         cli.err.write(`${ref} accepts new tasks. To move running tasks there: tsctl cluster rebalance\n`);

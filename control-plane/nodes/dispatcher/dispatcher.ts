@@ -23,6 +23,7 @@ import { createServiceImages } from "#control-plane/nodes/dispatcher/service-ima
 import type { Session } from "#control-plane/nodes/dispatcher/session.ts";
 import { createSessionBudgets } from "#control-plane/nodes/dispatcher/session-budgets.ts";
 import { shareBarriers } from "#control-plane/nodes/dispatcher/shared-barrier.ts";
+import { createTestOverlays } from "#control-plane/nodes/dispatcher/test-overlays.ts";
 import { ViewSender } from "#control-plane/nodes/dispatcher/view-sender.ts";
 import { createFaultExpiry, type FaultExpiry } from "#control-plane/nodes/faults/expiry.ts";
 import type { StateBatch, StateEvent } from "#control-plane/state/types.ts";
@@ -35,6 +36,8 @@ import { createRecordVolumes } from "./volume-records.ts";
 
 /** A node that shuts down waits this long at most until the others know where its tasks have moved. */
 const MOVED_VIEWS_MS = 2_000;
+/** The test of firewalls waits this long at most until nodes know the one that has joined. */
+const JOINED_VIEWS_MS = 5_000;
 
 export type DispatcherOptions = ConnectionOptions & {
   /** The connections that wait for their TLS handshake. */
@@ -232,6 +235,7 @@ export const createDispatcher = (options: DispatcherOptions): Dispatcher => {
       ...imageRecordHandlers(replicated, clock),
       recordVolumes: createRecordVolumes(replicated, clock),
       reportDenial: createReportDenial(replicated, clock),
+      testOverlays: createTestOverlays(state, broker, clock, (nodeId) => views.caughtUp(nodeId, JOINED_VIEWS_MS)),
       moveTasks: createMoveTasks(replicated, clock, () => views.allCaughtUp(MOVED_VIEWS_MS)),
     },
     start(formerLeader) {

@@ -210,8 +210,8 @@ export const senderItem = (state: ReadTx, nodeId: string): Assignment | undefine
   const { addr, sourceAddr } = node.status;
   const reported = node.description?.addresses ?? [];
   const held = reported.filter((prefix) => prefix === hostPrefix(withoutLength(prefix))).map(withoutLength);
-  const all = new Set([addr, sourceAddr || addr, ...held]);
-  const addresses = [...all].filter((address) => familyOf(address) === familyOf(addr)).sort();
+  const all = new Set([addr, ...[sourceAddr || addr, ...held].sort()]);
+  const addresses = [...all].filter((address) => familyOf(address) === familyOf(addr));
   return shared({ $case: "sender", value: { nodeId, addresses } });
 };
 

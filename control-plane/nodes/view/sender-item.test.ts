@@ -12,7 +12,7 @@ describe("the senders of VXLAN", () => {
     const description = { addresses: ["10.0.0.5/32", "10.0.0.0/24", "2001:db8::1/128"] };
     expect(sender({ status: { ...status, sourceAddr: "192.0.2.7" }, description })).to.eql({
       nodeId: "n1",
-      addresses: ["10.0.0.5", "192.0.2.1", "192.0.2.7"],
+      addresses: ["192.0.2.1", "10.0.0.5", "192.0.2.7"],
     });
   });
 

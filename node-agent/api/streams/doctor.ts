@@ -11,7 +11,7 @@ const MAX_UNREAD_BYTES = 8 << 20;
 
 /** Sends the current state. With `watch`, also sends each repair until `signal` is aborted. */
 export const examineNode = async (
-  { repair, watch, notices = false, tunnels: onlyTunnels }: DoctorRequest,
+  { repair, watch, notices = false, overlays, tunnels: onlyTunnels }: DoctorRequest,
   { nodeId, doctor, tunnels, describe }: StreamContext,
   out: Queue<AgentFrame>,
   signal: AbortSignal,
@@ -27,7 +27,7 @@ export const examineNode = async (
   }
   const stop = watch ? doctor.follow((findings) => send({ findings: [...findings] })) : () => {};
   try {
-    send(await doctor.examine({ repair, notices }));
+    send(await doctor.examine({ repair, notices, overlays }));
     if (watch) await untilAborted(signal);
   } finally {
     stop();

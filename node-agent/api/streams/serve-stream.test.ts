@@ -11,10 +11,13 @@ import { silentLogger } from "#base/log.ts";
 import { realClock } from "#base/node/system.ts";
 import { createQueue } from "#base/queue.ts";
 import { seededRandom } from "#base/testing/seeded-random.ts";
+import { checkJoinedTunnel } from "#client/joined-tunnel.ts";
 import { startTestManager, type TestManager } from "#control-plane/manager/testing/manager.ts";
 import { putNode } from "#control-plane/state/testing/reported-records.ts";
 import { serveStream } from "#node-agent/api/streams/serve-stream.ts";
 import type { Prober } from "#node-agent/api/streams/stream-context.ts";
+import { dispatcherOf } from "#node-agent/cluster/membership/current-membership.ts";
+import { testJoinedOverlays } from "#node-agent/cluster/membership/joined-overlays.ts";
 import { type Session, startSession } from "#node-agent/cluster/session/session.ts";
 import type { ExecHandle, Runtime } from "#node-agent/containers/runtime/runtime.ts";
 import type { Doctor } from "#node-agent/network/reconciler/doctor.ts";
@@ -36,6 +39,7 @@ import {
   StatsRequest,
 } from "#proto/gen/control.ts";
 import { DispatcherDefinition } from "#proto/gen/dispatcher.ts";
+import { JoinResponse } from "#proto/gen/node.ts";
 import { Node, NodeDescription, NodeState, Service, ServiceSpec, Task, TaskState } from "#proto/gen/types.ts";
 import { createClient, openChannel, type RpcClient } from "#proto/rpc/client.ts";
 import { clientCredentials } from "#proto/rpc/security.ts";
@@ -92,6 +96,7 @@ describe("logs and exec from client to container", () => {
   let failures: unknown[] = [];
   let opened: (() => void) | undefined;
   let killed: number;
+  let hasView = false;
   let handle: { stdin: PassThrough; stdout: PassThrough; stderr: PassThrough; exit: PromiseWithResolvers<number> };
 
   let exit: PromiseWithResolvers<void>;
@@ -136,7 +141,19 @@ describe("logs and exec from client to container", () => {
   const finding = (object: string): Finding => Finding.fromPartial({ kind: "link", object, problem: "missing" });
   let reportRepair: (findings: readonly Finding[]) => void = () => {};
   const doctor: Pick<Doctor, "examine" | "follow"> = {
-    examine: async ({ repair }) => ({ findings: repair ? [] : [finding("seen")], checked: 7, durationUs: 1 }),
+    async examine({ repair, overlays }) {
+      const closed = Finding.fromPartial({
+        kind: "firewall",
+        traffic: "overlay",
+        outcome: "open",
+        action: "run `this`",
+      });
+      return {
+        findings: repair ? [] : [finding("seen"), ...(overlays && hasView ? [closed] : [])],
+        checked: 7,
+        durationUs: 1,
+      };
+    },
     follow(callback) {
       reportRepair = callback;
       return () => void (reportRepair = () => {});
@@ -186,6 +203,7 @@ describe("logs and exec from client to container", () => {
     const credentials = clientCredentials(await manager.identity("w1", "worker"));
     startAgent = async (address) => {
       let accepted = false;
+      hasView = false;
       session = startSession({
         clock: realClock,
         random: seededRandom(2),
@@ -196,7 +214,10 @@ describe("logs and exec from client to container", () => {
         description: async () => NodeDescription.fromPartial({ hostname: "beta" }),
         statuses: () => [],
         onAccepted: () => void (accepted = true),
-        onAssignments: () => {},
+        onAssignments(_, applied) {
+          hasView = true;
+          applied();
+        },
         onManagers: () => {},
         onRemoved: () => {},
         onStream(request, channel: Client) {
@@ -756,6 +777,17 @@ describe("logs and exec from client to container", () => {
       expect(answers.get("host-w1")!.checked).to.equal(7);
       expect(answers.get("host-m1")!.error).to.match(/not connected/);
       await until("the agent is done", () => serving === 0);
+    });
+
+    it("fail a worker's join if a firewall drops overlays, once its session has begun", async () => {
+      session.stop();
+      const ask = () => dispatcherOf({ session: () => session }).testOverlays({});
+      const testing = testJoinedOverlays(ask, { clock: realClock, logger: silentLogger });
+      await startAgent(manager.address);
+      const joined = JoinResponse.fromPartial({ overlayTests: await testing });
+      expect(() => checkJoinedTunnel(joined)).to.throw(
+        /has joined, but the firewall of beta drops.*On beta, run `this`/s,
+      );
     });
 
     it("come from a single node, after a repair", async () => {

@@ -85,6 +85,8 @@ export type NodeOptions = {
     /** Waits for the first tunnel. Resolves with the reason if none works. */
     connected(): Promise<string | undefined>;
   };
+  /** Called after a join. */
+  readonly testOverlays?: () => Promise<JoinResponse["overlayTests"]>;
   /** Called before `onMember` if the disk is on another host than before. */
   readonly onOtherHost?: () => void;
   /** Stops all tasks and removes their resources. */
@@ -245,7 +247,9 @@ export const createClusterNode = (options: NodeOptions): ClusterNode => {
     init: (request) => initCluster(parts, channel.get, request),
     async join(request) {
       const joined = await enterOther(parts, channel.get, request);
-      return joined.tunnel ? { ...joined, tunnelError: await options.tunnels?.connected() } : joined;
+      const tunnelError = joined.tunnel ? await options.tunnels?.connected() : undefined;
+      if (tunnelError) return { ...joined, tunnelError };
+      return { ...joined, overlayTests: (await options.testOverlays?.()) ?? [] };
     },
     leave: (force) => leaveCluster(parts, force),
     restore: (pieces, loadImages) => restoreCluster(parts, pieces, loadImages),

@@ -103,7 +103,7 @@ const joinNewCluster = (parts: NodeParts, request: JoinRequest): Promise<JoinRes
     store.update({ identity, addresses: { ...addresses, managers: managerAddrs } });
     deleteJoinAttempt(paths.joinAttempt);
     if (identity.role === "manager") await startFirstManager(parts, identity, managerAddrs);
-    return { nodeId, clusterId, role, ...(answer.spec?.tunnel && { tunnel: true }) };
+    return { nodeId, clusterId, role, overlayTests: [], ...(answer.spec?.tunnel && { tunnel: true }) };
   });
 
 /** Explains why the manager at `address` can't be used. */
@@ -156,7 +156,7 @@ const redirect = async (parts: NodeParts, known: Identity, request: JoinRequest)
   for (const remote of request.remoteAddrs) {
     try {
       await redirectTo(parts, known, remote, caDigest);
-      return { nodeId: known.nodeId, clusterId: known.clusterId, role: roleOf(known) };
+      return { nodeId: known.nodeId, clusterId: known.clusterId, role: roleOf(known), overlayTests: [] };
     } catch (error) {
       failure = redirectError(remote, error);
     }

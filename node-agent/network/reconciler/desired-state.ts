@@ -92,13 +92,14 @@ export const createDesiredState = ({
       const attached = proxy ? new Map(newest).set(proxy.id, proxy) : newest;
       const withProxy = { ...present, tasks: attached, hasRestrictedPorts: restricted !== undefined };
       const networks = desiredNetworks(withProxy, self, new Set(attached.keys()));
-      const others = view.senders.values().filter(({ nodeId }) => nodeId !== self.nodeId);
-      const vxlanSenders = [...others.flatMap(({ addresses }) => addresses)];
+      const others = [...view.senders.values()].filter(({ nodeId }) => nodeId !== self.nodeId);
+      const vxlanSenders = others.flatMap(({ addresses }) => addresses);
+      const otherVteps = others.flatMap(({ addresses }) => addresses.slice(0, 1));
       const wanted = {
         ...networks,
         node: {
           ...networks.node,
-          ...(vxlanSenders.length > 0 && { vxlanSenders }),
+          ...(vxlanSenders.length > 0 && { vxlanSenders, otherVteps }),
           ...(inputs.pathLimits && { pathLimits: inputs.pathLimits }),
           ...(inputs.vpnKey && { vpnKey: inputs.vpnKey }),
         },

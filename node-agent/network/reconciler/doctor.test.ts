@@ -45,6 +45,7 @@ const setUp = () => {
     /** What only one inspection finds, for each of the next ones. */
     passing: [] as Difference[][],
     firewalls: [] as FirewallFinding[],
+    isWired: true,
   };
   const ports: number[] = [];
   const lan: LanProblem[] = [];
@@ -54,7 +55,8 @@ const setUp = () => {
   const doctor = startDoctor({
     clock,
     logger: silentLogger,
-    needsNetworking: () => true,
+    needsNetworking: () => kernel.isWired,
+    testIdleFirewalls: () => kernel.firewalls,
     settle: async () => {},
     async repair(namespaces) {
       repaired.push(namespaces === undefined ? "all" : [...namespaces]);
@@ -92,6 +94,19 @@ const setUp = () => {
 };
 
 describe("doctor of a node's networking", () => {
+  it("tests the firewalls for overlays, also on a node without networking", async () => {
+    const { doctor, kernel } = setUp();
+    const closed = { isNotice: false, object: "chain", expected: "", found: "", action: "" };
+    kernel.firewalls = [
+      { ...closed, traffic: "overlay" },
+      { ...closed, traffic: "outgoing" },
+    ];
+    for (kernel.isWired of [true, false]) {
+      const { findings } = await doctor.examine({ repair: false, overlays: true });
+      expect(findings.map(({ traffic, outcome }) => [traffic, outcome])).to.eql([["overlay", "open"]]);
+    }
+  });
+
   it("does not report what differs only because the cluster state has just changed", async () => {
     const { doctor, kernel } = setUp();
     kernel.differs = [difference()];

@@ -8,6 +8,7 @@ import { backoffMs } from "#base/backoff.ts";
 import type { Logger } from "#base/log.ts";
 import { createTopic } from "#base/topic.ts";
 import type { ApplyReport, InspectReport } from "#net/exec/host-networking.ts";
+import type { FirewallFinding } from "#net/firewall/examine.ts";
 import { renderDifference } from "#net/plan/differences.ts";
 import type { EncryptionStatus } from "#node-agent/network/encryption/status.ts";
 import {
@@ -15,9 +16,10 @@ import {
   type DriftLog,
   type DriftLogOptions,
   differenceKey,
+  driftOfFirewall,
   noticesOf,
 } from "#node-agent/network/reconciler/drift-log.ts";
-import type { DoctorResponse } from "#proto/gen/control.ts";
+import type { DoctorRequest, DoctorResponse } from "#proto/gen/control.ts";
 import type { Drift } from "#proto/model/drift.ts";
 
 /** A full pass takes the worker thread about 0.2 s with 100 containers. */
@@ -33,7 +35,7 @@ export type Doctor = {
   /** Schedules a repair of these namespaces, because other programs have changed something there. */
   disturbed(namespaces: readonly string[]): void;
   /** Reports current differences and recent repairs. With `repair`, repairs everything first. `notices` adds what is no fault. */
-  examine(request: { readonly repair: boolean; readonly notices?: boolean }): Promise<DoctorReport>;
+  examine(request: Pick<DoctorRequest, "repair" | "notices" | "overlays">): Promise<DoctorReport>;
   /** Calls `callback` after each repair, until the returned function is called. */
   follow(callback: (drift: readonly Drift[]) => void): () => void;
   /** The number of changes of other programs that were found and repaired since the start. */
@@ -54,6 +56,8 @@ export type DoctorOptions = DriftLogOptions & {
   /** Repairs the given namespaces, or all. */
   readonly repair: (namespaces?: ReadonlySet<string>) => Promise<ApplyReport>;
   readonly inspect: (withNotices: boolean) => Promise<InspectReport>;
+  /** For a node that needs no networking. */
+  readonly testIdleFirewalls: () => readonly FirewallFinding[];
   readonly encryption: () => EncryptionStatus;
 };
 
@@ -144,11 +148,20 @@ export const startDoctor = (options: DoctorOptions): Doctor => {
     return { ...second, differences: second.differences.filter((difference) => seen.has(differenceKey(difference))) };
   };
 
+  const testOverlays = async (): Promise<DoctorReport> => {
+    const isWired = options.needsNetworking();
+    if (isWired) await options.settle();
+    const firewalls = isWired ? (await options.inspect(false)).firewalls : options.testIdleFirewalls();
+    const findings = firewalls.filter(({ traffic }) => traffic === "overlay").map(driftOfFirewall);
+    return { findings, checked: 0, durationUs: 0 };
+  };
+
   return {
     disturbed,
     drift: log.drift,
     include: log.include,
-    async examine({ repair, notices = false }) {
+    async examine({ repair, notices = false, overlays }) {
+      if (overlays) return testOverlays();
       if (!options.needsNetworking()) return { findings: log.others(), checked: 0, durationUs: 0 };
       await options.settle();
       if (repair) await fullPass();

@@ -118,7 +118,7 @@ const driftOfPath = ({ scope, node, network, from, to, silent }: PathProblem): D
   action: `find out why: tsctl net why ${from} ${to}`,
 });
 
-const driftOfFirewall = ({ isNotice, traffic, object, expected, found, action }: FirewallFinding): Drift => ({
+export const driftOfFirewall = ({ isNotice, traffic, object, expected, found, action }: FirewallFinding): Drift => ({
   ...OPEN,
   kind: "firewall",
   object,

@@ -11,6 +11,7 @@ import type { EspCopies } from "#net/exec/esp-ports.ts";
 import { uptimeMs } from "#net/exec/fault-writer.ts";
 import { type ApplyReport, HostNetworking } from "#net/exec/host-networking.ts";
 import { hasEspStates } from "#net/exec/observe.ts";
+import { examineFirewalls } from "#net/firewall/examine.ts";
 import type { HostNetworks } from "#net/model/host-networks.ts";
 import { describeInvalid, type InvalidItem } from "#net/model/valid-networks.ts";
 import { emptyView } from "#node-agent/cluster/session/view.ts";
@@ -27,8 +28,8 @@ import { type Acknowledgements, createAcknowledgements } from "#node-agent/netwo
 import { type ApplyRunner, createApplyRunner } from "#node-agent/network/reconciler/apply-runner.ts";
 import { createConflictRetries } from "#node-agent/network/reconciler/conflict-retries.ts";
 import { describeObject } from "#node-agent/network/reconciler/describe-object.ts";
-import { createDesiredState } from "#node-agent/network/reconciler/desired-state.ts";
-import { type Doctor, startDoctor } from "#node-agent/network/reconciler/doctor.ts";
+import { createDesiredState, type DesiredState } from "#node-agent/network/reconciler/desired-state.ts";
+import { type Doctor, type DoctorOptions, startDoctor } from "#node-agent/network/reconciler/doctor.ts";
 import { watchHostAddresses } from "#node-agent/network/reconciler/host-addresses.ts";
 import { createIdleBridge, mayHaveDefaultBridge } from "#node-agent/network/reconciler/idle-bridge.ts";
 import { createPublishedPorts, type PublishedPorts } from "#node-agent/network/reconciler/published-ports.ts";
@@ -154,6 +155,17 @@ const hasView = ({ view }: NetworkingInputs): boolean => view !== emptyView;
 
 const hasTraffic = ({ tasks, view }: NetworkingInputs): boolean => tasks.size > 0 || concernsAllNodes(view);
 
+/** What the doctor reads without the networking thread. An idle node has none, and starting it would cost memory. */
+const kernelReaders = (
+  netnsPath: string | null,
+  inputs: NetworkingInputs,
+  desiredState: DesiredState,
+): Pick<DoctorOptions, "encryption" | "testIdleFirewalls"> => ({
+  encryption: () => readEncryptionStatus(netnsPath, desiredState.last(), encryptionPeers(inputs.view, inputs.self)),
+  testIdleFirewalls: () =>
+    hasView(inputs) ? examineFirewalls(netnsPath, desiredState.networks(inputs.view.services), false) : [],
+});
+
 export const startHostReconciler = (options: HostReconcilerOptions): HostReconciler => {
   const { logger, supervisor, pidOf, lan, canEncrypt, espCopies, policy, onChange: onPortErrors, ...place } = options;
   const inputs: NetworkingInputs = { view: emptyView, self: NOT_MEMBER, tasks: new Map(), disconnected: new Set() };
@@ -214,8 +226,7 @@ export const startHostReconciler = (options: HostReconcilerOptions): HostReconci
       retries.record(report.errors);
       return { ...report, errors: (await retries.settle(report)).errors };
     },
-    encryption: () =>
-      readEncryptionStatus(place.hostNetns ?? null, desiredState.last(), encryptionPeers(inputs.view, inputs.self)),
+    ...kernelReaders(place.hostNetns ?? null, inputs, desiredState),
     inspect: (withNotices) => enforcer.inspect(desiredState.networks(applyRunner.services()), withNotices),
     portProblems: ports.problems,
     lanProblems: lan.problems,

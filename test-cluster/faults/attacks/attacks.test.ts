@@ -118,6 +118,7 @@ describe("unauthorized calls", () => {
       "Dispatcher/RecordVolumes",
       "Dispatcher/MoveTasks",
       "Dispatcher/ReportDenial",
+      "Dispatcher/TestOverlays",
     ];
     const ofCa = ["Ca/GetRootCa", "Ca/GetTrustedCas", "Ca/IssueCertificate"];
     expect(paths).to.have.members([...ofCa, "Floating/Lease", ...ofDispatcher]);

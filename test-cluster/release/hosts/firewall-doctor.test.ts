@@ -48,7 +48,11 @@ describe("the doctor beside ufw and firewalld", function () {
     hosts = [hostOf(cluster, "node1"), hostOf(cluster, "node2")];
     await Promise.all([startUfw(hosts[0]), startFirewalld(hosts[1])]);
     await hosts[0].sh("ufw allow 2377/tcp");
-    await formCluster(cluster, 1);
+    // The node stays in the cluster.
+    const joining = await formCluster(cluster, 1).then(() => "", String);
+    expect(joining).to.match(
+      /has joined, but the firewall of node\d.*node\d drops the packets of overlays.*--trusted-network/s,
+    );
     run("network", "create", "--driver", "overlay", "app");
     const service = (name: string, node: string, ...flags: string[]): string =>
       run(

@@ -86,9 +86,10 @@ describe("the Debian package and hosts over SSH", () => {
     sh("nft 'table inet firewall { chain input { type filter hook input priority 0; udp dport 4789 drop; }; }'");
     const added = tsctl("host", "add", "--role", "manager", ADDRESS[1]!);
     expect(added.text).to.contain("joined the cluster as a manager");
-    expect(added.text).to.contain(`UDP port 4789 of ${ADDRESS[1]} can't be reached from ${ADDRESS[0]}`);
-    expect(added.text).not.to.contain(`UDP port 4789 of ${ADDRESS[0]}`);
-    expect(sh("nft list tables")).not.to.contain("tswarm-host-check");
+    expect(added.text).to.match(/firewall of node2 drops the packets of overlays.*iifname "tswg0" accept/s);
+    expect(added.code).to.equal(1);
+    sh("nft delete table inet firewall");
+    expect(tsctl("host", "add", "--role", "manager", ADDRESS[1]!).code).to.equal(0);
     expect(tsctl("node", "ls", "-q").text.trim().split("\n")).to.have.length(2);
   });
 
