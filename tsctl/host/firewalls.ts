@@ -6,9 +6,12 @@ import type { RemoteHost } from "#tsctl/cli.ts";
 
 export type Progress = { step(line: string): void; warn(line: string): void };
 
-const run = async (remote: RemoteHost, words: string, { step, warn }: Progress): Promise<void> => {
+const PROGRAM = "/usr/sbin/tswarm-firewall";
+const SETTINGS = "/etc/default/tswarm-firewall";
+
+const run = async (remote: RemoteHost, script: string, { step, warn }: Progress): Promise<void> => {
   try {
-    await remote.run(`/usr/sbin/tswarm-firewall ${words}`, { onLine: step });
+    await remote.run(script, { onLine: step });
   } catch (error) {
     if (!(error instanceof TswarmError)) throw error;
     warn(`failed to change the host's firewall: ${error.message.replace(/\.$/, "")}`);
@@ -28,12 +31,15 @@ export const openFirewalls = (
 ): Promise<void> => {
   const managerPort = /^(?:\[.*\]|[^:]*):(\d+)$/.exec(advertiseAddr)?.[1] ?? MANAGER_PORT;
   const ports = `--data-path-port ${dataPathPort || 4789} --manager-port ${managerPort}`;
-  return run(remote, `update ${ports}${tunnel ? "" : " --trusted-network"}`, progress);
+  return run(remote, `${PROGRAM} update ${ports}${tunnel ? "" : " --trusted-network"}`, progress);
 };
 
-export const openForTunnels = (remote: RemoteHost, progress: Progress): Promise<void> =>
-  run(remote, "update --tunnels", progress);
+/** A host without rules of ours gets none. They would open the managers' port to everybody, and its own may be stricter. */
+export const openForTunnels = (remote: RemoteHost, progress: Progress): Promise<void> => {
+  const untouched = "echo The host has no firewall rules of tswarm, and gets none.";
+  return run(remote, `if [ -e ${SETTINGS} ]; then ${PROGRAM} update --tunnels; else ${untouched}; fi`, progress);
+};
 
 /** Removes tswarm's rules, and keeps upgrades from adding them. */
 export const closeFirewalls = (remote: RemoteHost, progress: Progress): Promise<void> =>
-  run(remote, "remove", progress);
+  run(remote, `${PROGRAM} remove`, progress);

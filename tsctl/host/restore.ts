@@ -104,9 +104,9 @@ const enter = async (first: Host, host: Host, options: Options): Promise<string>
   const { cli } = first;
   const progress = progressOf(cli);
   const { spec, tunnels } = (await (await cli.control()).getCluster({})).view!.cluster!;
-  if (tunnels || spec!.tunnel) await prepareForTunnels(host.remote, progress, options);
   const address = options.advertiseAddr ?? (await ownAddress(host.remote));
   if (options.firewall) await openFirewalls(host.remote, spec!, address, progress);
+  if (tunnels || spec!.tunnel) await prepareForTunnels(host.remote, progress, options);
   const member = await membershipOf(await host.cli.local());
   const nodeId =
     member?.nodeId ?? (await joinCluster(cli, { host: first.url }, host.remote, { role: "worker" }, address, progress));

@@ -36,10 +36,9 @@ export const prepareOtherNodes = async (cli: Cli, progress: Progress): Promise<v
       await prepareForTunnels(remote, progress).finally(() => remote.close());
     } catch (error) {
       if (!(error instanceof TswarmError)) throw error;
-      const commands = "apt-get install wireguard-tools && tswarm-firewall update --tunnels";
-      progress.warn(
-        `failed to prepare ${name} for tunnels: ${error.message.replace(/\.$/, "")}. Run there: ${commands}`,
-      );
+      const remedy =
+        "Install wireguard-tools there. If it has the firewall rules of tswarm, run `tswarm-firewall update --tunnels`";
+      progress.warn(`failed to prepare ${name} for tunnels: ${error.message.replace(/\.$/, "")}. ${remedy}`);
     }
   }
   await measureTunnels(cli);
