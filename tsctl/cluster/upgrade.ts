@@ -280,13 +280,14 @@ const upgradeHost = async (upgrade: Upgrade, target: Target, node: Node, host: N
   return state;
 };
 
-const upgradeHosts = async (upgrade: Upgrade, target: Target, first: ClusterState): Promise<void> => {
+/** Returns the state of the cluster after the last host. */
+const upgradeHosts = async (upgrade: Upgrade, target: Target, first: ClusterState): Promise<ClusterState> => {
   const { cli, hosts, skipped } = upgrade;
   // The order is determined again after each host, because the leader may have changed.
   for (let state = first; ;) {
     const pending = pendingNodes(state, skipped, target.version);
     const node = pending[0];
-    if (node === undefined) return;
+    if (node === undefined) return state;
     const total = includedNodes(state, skipped).length;
     cli.out.write(`[${total - pending.length + 1}/${total}] ${nodeName(node)} (${roleOf(node, state)})\n`);
     state = await hosts.on(node, (host) => upgradeHost(upgrade, target, node, host));
@@ -342,13 +343,11 @@ const upgradeCluster = async (upgrade: Upgrade, first: ClusterState): Promise<vo
   await saveBackup(cli, backup, options.keyFile);
   if (needsTunnels) await addTunnels(upgrade, state);
   if (changes.length > 0) await onFirstLocked(upgrade, state, (host) => recordAcceptance(host, changes));
-  try {
-    await upgradeHosts(upgrade, target, state);
-  } catch (error) {
+  const upgraded = await upgradeHosts(upgrade, target, state).catch((error) => {
     cli.err.write("The upgrade is incomplete. To continue with the remaining nodes, repeat the command.\n");
     throw error;
-  }
-  await conclude(upgrade, await readState(cli), target.version);
+  });
+  await conclude(upgrade, upgraded, target.version);
 };
 
 export const clusterUpgrade: Verb = (noun, cli) =>
