@@ -2,9 +2,11 @@ import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import { ResticError } from "#base/linux/restic-process.ts";
 import { ResticMessages } from "#base/restic-messages.ts";
-import { sealsWithUnlockKey } from "#control-plane/operations/cluster/backup-settings.ts";
+import { noteBackupSettings, sealsWithUnlockKey } from "#control-plane/operations/cluster/backup-settings.ts";
+import { updateCluster } from "#control-plane/operations/cluster/cluster.ts";
+import { createFile } from "#control-plane/operations/secrets/files.ts";
 import { RestoreVolumeRequest } from "#proto/gen/control.ts";
-import { BackupSnapshot, NodeRole } from "#proto/gen/types.ts";
+import { BackupSnapshot, NodeRole, SharedFileSpec } from "#proto/gen/types.ts";
 import { CLUSTER_VERSION, PREVIOUS_VERSION } from "#proto/versions.ts";
 import { beginRestore } from "./restore/begin.ts";
 import { requestBackups, updateSeries } from "./series.ts";
@@ -111,7 +113,30 @@ describe("a rotation of the repository's secret", () => {
 
   it("retires nothing while a manager of the previous release may lead", () => {
     const c = exposed(PREVIOUS_VERSION);
-    c.rotate("restic", "RESTIC_PASSWORD=y");
+    const { warnings } = c.rotate("restic", "RESTIC_PASSWORD=y");
     expect(sealsWithUnlockKey(c.state)).to.equal(true);
+    expect(warnings.join()).to.contain("Change it again").and.not.to.contain("saved with the new password");
+  });
+
+  it("is the same as a change to a secret with another password", () => {
+    const c = exposed(CLUSTER_VERSION);
+    const outcome = (name: string, text: string) => {
+      const file = SharedFileSpec.fromPartial({ annotations: { name }, secret: true, data: Buffer.from(text) });
+      c.run((tx) => createFile(tx, c.ctx, { spec: file }));
+      const { spec, meta } = c.state.cluster();
+      const changed = {
+        ...spec,
+        heartbeatMs: 5_000,
+        certValidityMs: 86_400_000,
+        backup: { ...spec.backup, secret: name },
+      };
+      c.run((tx) => {
+        updateCluster(tx, c.ctx, { version: meta.version, spec: changed, freshKey: "" });
+        noteBackupSettings(tx, spec.backup);
+      });
+      return [c.state.get("backup", "cluster").requested, sealsWithUnlockKey(c.state)];
+    };
+    expect(outcome("same", "RESTIC_PASSWORD=x")).to.deep.equal([0, true]);
+    expect(outcome("other", "RESTIC_PASSWORD=y")).to.deep.equal([1, false]);
   });
 });

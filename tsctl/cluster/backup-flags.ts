@@ -4,7 +4,7 @@ import type { Command } from "commander";
 import { fieldError } from "#base/errors.ts";
 import { isFolder } from "#base/restic-repository.ts";
 import type { BackupSettings } from "#proto/gen/types.ts";
-import { DEFAULT_SCHEDULE, KEEP_FORMER_PASSWORD } from "#proto/model/backup.ts";
+import { DEFAULT_SCHEDULE } from "#proto/model/backup.ts";
 import { DEFAULT_CHECK_SCHEDULE } from "#proto/model/backup-checks.ts";
 import { readFlags } from "#specs/flags/amounts.ts";
 import { readSwitch } from "#tsctl/cluster/route-flags.ts";
@@ -76,11 +76,8 @@ export const backupWarnings = (
   settings: BackupSettings | undefined,
   flags: BackupFlags,
 ): string[] => {
-  if (settings === undefined) return [];
-  const { repository, secret } = settings;
-  if (before?.repository === repository && before.secret !== secret)
-    return [`if secret ${secret} has another password, run \`tsctl backup now\`. ${KEEP_FORMER_PASSWORD}`];
-  if (flags.backupRepository === undefined) return [];
+  if (settings === undefined || flags.backupRepository === undefined) return [];
+  const { repository } = settings;
   return [
     ...(before && before.repository !== repository ? [`the snapshots in ${before.repository} are no longer used`] : []),
     ...(isFolder(repository)

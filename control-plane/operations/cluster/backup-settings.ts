@@ -57,20 +57,37 @@ export const sealsWithUnlockKey = (tx: ReadTx): boolean => {
   return isBackupPasswordExposed && unlockKey !== "";
 };
 
-/** Must be called before a secret gets this data. If that changes the repository's password, it requests a backup of the state. Returns warnings. */
-export const noteBackupRotation = (tx: Tx, secret: SharedFile, data: Buffer): string[] => {
-  if (!isBackupSecret(tx, secret)) return [];
-  const before = repositoryOf(tx);
-  if (passwordOf(before) === passwordOf(repositoryWith(before.url, data, "data"))) return [];
+const CHANGE_AGAIN =
+  "the upgrade is not complete, so workers may see the new password too. Change it again when all nodes are upgraded";
+
+/** Another password retires an exposed one, and requests a backup of the state. Returns warnings. */
+const notePassword = (tx: Tx, before: Repository, after: Repository): string[] => {
+  if (passwordOf(before) === passwordOf(after)) return [];
   const cluster = tx.cluster()!;
   // A leader of the previous release would send the new password to workers too.
   if (cluster.isBackupPasswordExposed && !isUpgrading(tx))
     tx.put("cluster", { ...cluster, isBackupPasswordExposed: undefined });
+  const warnings = tx.cluster()!.isBackupPasswordExposed ? [CHANGE_AGAIN] : [];
   const series = tx.get("backup", STATE_SERIES);
-  if (series === undefined) return [];
+  if (series === undefined || before.url !== after.url) return warnings;
   const failure = series.failure && { ...series.failure, attempts: 0, retryAt: 0 };
   tx.put("backup", { ...series, requested: series.requested + 1, failure });
-  return [`the state is now saved with the new password. ${KEEP_FORMER_PASSWORD}`];
+  if (sealsWithUnlockKey(tx)) return warnings;
+  return [`the state is now saved with the new password. ${KEEP_FORMER_PASSWORD}`, ...warnings];
+};
+
+/** Must be called before a secret gets this data. Returns warnings. */
+export const noteBackupRotation = (tx: Tx, secret: SharedFile, data: Buffer): string[] => {
+  if (!isBackupSecret(tx, secret)) return [];
+  const before = repositoryOf(tx);
+  return notePassword(tx, before, repositoryWith(before.url, data, "data"));
+};
+
+/** Must be called after the cluster's settings have changed. Returns warnings. */
+export const noteBackupSettings = (tx: Tx, before: BackupSettings | undefined): string[] => {
+  const after = tx.cluster()!.spec!.backup;
+  if (before === undefined || after === undefined || before.secret === after.secret) return [];
+  return notePassword(tx, repositoryOf(tx, before), repositoryOf(tx, after));
 };
 
 /** Throws `conflict` if the settings name the secret. */

@@ -8,6 +8,7 @@ import { rotateCa, viewCa } from "#control-plane/api/control/ca.ts";
 import { refuseOlderClient } from "#control-plane/api/control/older-clients.ts";
 import { withoutSecrets } from "#control-plane/api/control/without-secrets.ts";
 import { issuingCa } from "#control-plane/nodes/identity/issuing-ca.ts";
+import { noteBackupSettings } from "#control-plane/operations/cluster/backup-settings.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { variableWarnings } from "#control-plane/operations/services/variable-warnings.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
@@ -58,11 +59,12 @@ export const clusterHandlers = (
       const isNew = spec?.backup && (await read((tx) => prepareRepository(tx, spec.backup)));
       const { cluster, unlockKey, warnings } = await writeAlone(call, (tx, ctx) => {
         refuseOlderClient(tx, call);
+        const before = tx.cluster()?.spec?.backup;
         const updated = ops.updateCluster(tx, ctx, { version, spec, freshKey });
         return {
           cluster: updated,
           unlockKey: updated.unlockKey === freshKey ? freshKey : "",
-          warnings: variableWarnings(tx),
+          warnings: [...variableWarnings(tx), ...noteBackupSettings(tx, before)],
         };
       });
       return {
