@@ -2,6 +2,7 @@
 import { versionOf, withObject } from "#engine-api/http/objects.ts";
 import { filtersOf } from "#engine-api/http/query.ts";
 import type { Route } from "#engine-api/http/route.ts";
+import { noteListedConfigs } from "#engine-api/routes/stack-removal.ts";
 import { fileFromDocker, fileToDocker } from "#engine-api/translate/files.ts";
 import { apiFilters } from "#specs/filters.ts";
 
@@ -11,7 +12,9 @@ const routesOf = (kind: "secret" | "config"): readonly Route[] => {
     {
       method: "GET",
       path: `/${kind}s`,
-      async handle({ query }, { control }) {
+      async handle(call, { control }) {
+        const { query } = call;
+        if (!secret) noteListedConfigs(call);
         const { names = [], ...others } = Object.fromEntries(filtersOf(query, ["id", "label", "name", "names"]));
         const { files } = await control.listFiles({ secret, filters: apiFilters(new Map(Object.entries(others))) });
         // Docker's filter `names` compares whole names.

@@ -7,6 +7,7 @@ import type { Api, Call, Route } from "#engine-api/http/route.ts";
 import { takeMustResolve } from "#engine-api/routes/distribution.ts";
 import { requireExternalVolumes } from "#engine-api/routes/external-volumes.ts";
 import { jsonList } from "#engine-api/routes/json-list.ts";
+import { noteListedServices, removeService } from "#engine-api/routes/stack-removal.ts";
 import { checkServiceBody } from "#engine-api/translate/container/ignored-settings.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { registryAuth } from "#engine-api/translate/image/registry-auth.ts";
@@ -92,11 +93,14 @@ export const serviceRoutes: readonly Route[] = [
   {
     method: "GET",
     path: "/services",
-    async handle({ query }, api) {
+    async handle(call, api) {
+      const { query } = call;
       const { runtime, ...given } = Object.fromEntries(filtersOf(query, ["id", "label", "mode", "name", "runtime"]));
       if (runtime?.includes("container") === false) return { body: [] };
       const filters = apiFilters(new Map(Object.entries(given)));
       const [{ services }, networks] = await Promise.all([api.control.listServices({ filters }), networksById(api)]);
+      const ids = services.map(({ service }) => service!.id);
+      noteListedServices(call, ids);
       const hasStatus = flagOf(query, "status");
       return jsonList(services, (view) => ({
         ...serviceToDocker(withoutFormerUpdate(view.service!), networks),
@@ -167,9 +171,9 @@ export const serviceRoutes: readonly Route[] = [
   {
     method: "DELETE",
     path: "/services/{id}",
-    async handle({ params }, api) {
-      const { id } = await findService(api, params.id!);
-      await api.control.removeService({ ref: id });
+    async handle(call, api) {
+      const { id } = await findService(api, call.params.id!);
+      await removeService(call, api, id);
       return { status: 200 };
     },
   },

@@ -806,13 +806,29 @@ export interface FindImageResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** Further services or stacks, which are removed in the same transaction. Their routes take over no requests. */
+export interface RemovedTogether {
+  refs: string[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 export interface RemoveServiceRequest {
   ref: string;
+  /** an open route may take over the requests of a restricted one */
+  allowOpening?: boolean | undefined;
+  together?:
+    | RemovedTogether
+    | undefined;
+  /** a label of the service takes the place of `allow_opening` */
+  isFromDocker?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface RemoveServiceResponse {
   id: string;
+  warnings: string[];
+  /** of `together` */
+  otherIds: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1378,11 +1394,15 @@ export interface RollBackStackResponse {
 
 export interface RemoveStackRequest {
   name: string;
+  /** an open route may take over the requests of a restricted one */
+  allowOpening?: boolean | undefined;
+  together?: RemovedTogether | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface RemoveStackResponse {
   actions: StackAction[];
+  warnings: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -9588,6 +9608,81 @@ export const FindImageResponse: MessageFns<FindImageResponse> = {
   },
 };
 
+function createBaseRemovedTogether(): RemovedTogether {
+  return { refs: [] };
+}
+
+export const RemovedTogether: MessageFns<RemovedTogether> = {
+  encode(message: RemovedTogether, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.refs) {
+      writer.uint32(10).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemovedTogether {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemovedTogether();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.refs.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RemovedTogether>): RemovedTogether {
+    return RemovedTogether.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RemovedTogether>): RemovedTogether {
+    const message = createBaseRemovedTogether();
+    message.refs = object.refs?.map((e) => e) || [];
+    return message;
+  },
+};
+
 function createBaseRemoveServiceRequest(): RemoveServiceRequest {
   return { ref: "" };
 }
@@ -9596,6 +9691,15 @@ export const RemoveServiceRequest: MessageFns<RemoveServiceRequest> = {
   encode(message: RemoveServiceRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.ref !== "") {
       writer.uint32(10).string(message.ref);
+    }
+    if (message.allowOpening !== undefined) {
+      writer.uint32(880).bool(message.allowOpening);
+    }
+    if (message.together !== undefined) {
+      RemovedTogether.encode(message.together, writer.uint32(890).fork()).join();
+    }
+    if (message.isFromDocker !== undefined) {
+      writer.uint32(896).bool(message.isFromDocker);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -9629,6 +9733,30 @@ export const RemoveServiceRequest: MessageFns<RemoveServiceRequest> = {
             message.ref = reader.string();
             continue;
           }
+          case 110: {
+            if (tag !== 880) {
+              break;
+            }
+
+            message.allowOpening = reader.bool();
+            continue;
+          }
+          case 111: {
+            if (tag !== 890) {
+              break;
+            }
+
+            message.together = RemovedTogether.decode(reader, reader.uint32());
+            continue;
+          }
+          case 112: {
+            if (tag !== 896) {
+              break;
+            }
+
+            message.isFromDocker = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9659,18 +9787,29 @@ export const RemoveServiceRequest: MessageFns<RemoveServiceRequest> = {
   fromPartial(object: DeepPartial<RemoveServiceRequest>): RemoveServiceRequest {
     const message = createBaseRemoveServiceRequest();
     message.ref = object.ref ?? "";
+    message.allowOpening = object.allowOpening ?? undefined;
+    message.together = (object.together !== undefined && object.together !== null)
+      ? RemovedTogether.fromPartial(object.together)
+      : undefined;
+    message.isFromDocker = object.isFromDocker ?? undefined;
     return message;
   },
 };
 
 function createBaseRemoveServiceResponse(): RemoveServiceResponse {
-  return { id: "" };
+  return { id: "", warnings: [], otherIds: [] };
 }
 
 export const RemoveServiceResponse: MessageFns<RemoveServiceResponse> = {
   encode(message: RemoveServiceResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.id !== "") {
       writer.uint32(10).string(message.id);
+    }
+    for (const v of message.warnings) {
+      writer.uint32(882).string(v!);
+    }
+    for (const v of message.otherIds) {
+      writer.uint32(890).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -9704,6 +9843,22 @@ export const RemoveServiceResponse: MessageFns<RemoveServiceResponse> = {
             message.id = reader.string();
             continue;
           }
+          case 110: {
+            if (tag !== 882) {
+              break;
+            }
+
+            message.warnings.push(reader.string());
+            continue;
+          }
+          case 111: {
+            if (tag !== 890) {
+              break;
+            }
+
+            message.otherIds.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9734,6 +9889,8 @@ export const RemoveServiceResponse: MessageFns<RemoveServiceResponse> = {
   fromPartial(object: DeepPartial<RemoveServiceResponse>): RemoveServiceResponse {
     const message = createBaseRemoveServiceResponse();
     message.id = object.id ?? "";
+    message.warnings = object.warnings?.map((e) => e) || [];
+    message.otherIds = object.otherIds?.map((e) => e) || [];
     return message;
   },
 };
@@ -16276,6 +16433,12 @@ export const RemoveStackRequest: MessageFns<RemoveStackRequest> = {
     if (message.name !== "") {
       writer.uint32(10).string(message.name);
     }
+    if (message.allowOpening !== undefined) {
+      writer.uint32(880).bool(message.allowOpening);
+    }
+    if (message.together !== undefined) {
+      RemovedTogether.encode(message.together, writer.uint32(890).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -16308,6 +16471,22 @@ export const RemoveStackRequest: MessageFns<RemoveStackRequest> = {
             message.name = reader.string();
             continue;
           }
+          case 110: {
+            if (tag !== 880) {
+              break;
+            }
+
+            message.allowOpening = reader.bool();
+            continue;
+          }
+          case 111: {
+            if (tag !== 890) {
+              break;
+            }
+
+            message.together = RemovedTogether.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -16338,18 +16517,25 @@ export const RemoveStackRequest: MessageFns<RemoveStackRequest> = {
   fromPartial(object: DeepPartial<RemoveStackRequest>): RemoveStackRequest {
     const message = createBaseRemoveStackRequest();
     message.name = object.name ?? "";
+    message.allowOpening = object.allowOpening ?? undefined;
+    message.together = (object.together !== undefined && object.together !== null)
+      ? RemovedTogether.fromPartial(object.together)
+      : undefined;
     return message;
   },
 };
 
 function createBaseRemoveStackResponse(): RemoveStackResponse {
-  return { actions: [] };
+  return { actions: [], warnings: [] };
 }
 
 export const RemoveStackResponse: MessageFns<RemoveStackResponse> = {
   encode(message: RemoveStackResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.actions) {
       StackAction.encode(v!, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.warnings) {
+      writer.uint32(882).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -16383,6 +16569,14 @@ export const RemoveStackResponse: MessageFns<RemoveStackResponse> = {
             message.actions.push(StackAction.decode(reader, reader.uint32()));
             continue;
           }
+          case 110: {
+            if (tag !== 882) {
+              break;
+            }
+
+            message.warnings.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -16413,6 +16607,7 @@ export const RemoveStackResponse: MessageFns<RemoveStackResponse> = {
   fromPartial(object: DeepPartial<RemoveStackResponse>): RemoveStackResponse {
     const message = createBaseRemoveStackResponse();
     message.actions = object.actions?.map((e) => StackAction.fromPartial(e)) || [];
+    message.warnings = object.warnings?.map((e) => e) || [];
     return message;
   },
 };

@@ -6,6 +6,9 @@ import { renderError } from "#tsctl/output/errors.ts";
 /** Errors that concern only one object. Others, such as a lost connection, would occur for the next object too. */
 const OBJECT_ERRORS: ReadonlySet<ErrorCode> = new Set(["invalid", "not_found", "conflict"]);
 
+export const isObjectError = (error: unknown): error is TswarmError =>
+  error instanceof TswarmError && OBJECT_ERRORS.has(error.code);
+
 /**
  * Calls `act` for each name. As in Docker, an error of one object does not prevent the others from being processed.
  * Errors are printed to stderr at the end, and the exit code is 1.
@@ -21,7 +24,7 @@ export const forEachName = async (
   try {
     for (const name of names)
       await act(name).catch((error) => {
-        if (!(error instanceof TswarmError) || !OBJECT_ERRORS.has(error.code)) throw error;
+        if (!isObjectError(error)) throw error;
         refused.push(error);
       });
   } finally {

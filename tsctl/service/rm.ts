@@ -1,5 +1,8 @@
 import type { Verb } from "#tsctl/cli.ts";
+import { removingTogether } from "#tsctl/connection/remove-together.ts";
 import { waitUntilRemoved } from "#tsctl/connection/wait-until-removed.ts";
+import { allowOpeningOption, type OpeningFlag } from "#tsctl/flags/allow-opening.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 import { changeEach } from "#tsctl/output/each.ts";
 import { type TimeoutOption, timeoutOption } from "#tsctl/waiting.ts";
 
@@ -9,11 +12,16 @@ export const serviceRm: Verb = (noun, cli) =>
     .description("Remove services and wait until their tasks have stopped")
     .argument("<service...>", "name, id or unique prefix of an id")
     .option("-d, --detach", "return immediately instead of waiting")
-    .action(async (refs: string[], options: TimeoutOption & { detach?: true }) => {
+    .addOption(allowOpeningOption())
+    .action(async (refs: string[], options: TimeoutOption & OpeningFlag & { detach?: true }) => {
       const control = await cli.control();
       const removed: string[] = [];
-      await changeEach(cli, refs, async (ref) => {
-        removed.push((await control.removeService({ ref })).id);
+      const { allowOpening } = options;
+      const remove = removingTogether(refs, async (ref, together) => {
+        const { id, otherIds = [], warnings = [] } = await control.removeService({ ref, together, allowOpening });
+        removed.push(id, ...otherIds);
+        warn(cli, ...warnings);
       });
+      await changeEach(cli, refs, remove);
       if (!options.detach) await waitUntilRemoved(cli, "service", removed, options);
     });

@@ -2,12 +2,15 @@ import { Option } from "commander";
 import { fieldError, undefinedIfMissing } from "#base/errors.ts";
 import type { StackAction } from "#proto/gen/control.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
+import { removingTogether } from "#tsctl/connection/remove-together.ts";
 import { waitUntilRemoved } from "#tsctl/connection/wait-until-removed.ts";
+import { allowOpeningOption, type OpeningFlag } from "#tsctl/flags/allow-opening.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 import { forEachName } from "#tsctl/output/each.ts";
 import { describeAction } from "#tsctl/stack/describe-action.ts";
 import { type TimeoutOption, timeoutOption } from "#tsctl/waiting.ts";
 
-type Options = TimeoutOption & { detach?: true; volumes?: boolean; images?: boolean };
+type Options = TimeoutOption & OpeningFlag & { detach?: true; volumes?: boolean; images?: boolean };
 
 const removeData = async (cli: Cli, name: string, { volumes = false, images = false }: Options): Promise<void> => {
   const { actions, warnings, errors } = await (await cli.control()).removeStackData({ name, volumes, images });
@@ -28,6 +31,7 @@ export const stackRm: Verb = (noun, cli) =>
     .addOption(
       new Option("--images", "also remove the images that were built for them, on all nodes").conflicts("detach"),
     )
+    .addOption(allowOpeningOption())
     .addHelpText(
       "after",
       "\nExternal volumes stay, and so does what other services or containers use.\nRotated secrets stay as long as the volumes.\nWith --volumes or --images, a stack that does not exist is no error, so the command can be repeated.",
@@ -37,14 +41,21 @@ export const stackRm: Verb = (noun, cli) =>
       const gone: string[] = [];
       const control = await cli.control();
       const removed: StackAction[] = [];
-      await forEachName(cli, names, async (name) => {
-        const removal = control.removeStack({ name });
-        const { actions = [] } = (await (withData ? undefinedIfMissing(removal) : removal)) ?? {};
-        gone.push(name);
+      const remove = removingTogether(names, async (name, together) => {
+        const { actions, warnings = [] } = await control.removeStack({
+          name,
+          together,
+          allowOpening: options.allowOpening,
+        });
+        warn(cli, ...warnings);
         for (const action of actions) {
           cli.out.write(describeAction(action));
           removed.push(action);
         }
+      });
+      await forEachName(cli, names, async (name) => {
+        await (withData ? undefinedIfMissing(remove(name)) : remove(name));
+        gone.push(name);
       });
       // The managers delete secrets and configs together with the last service that uses them.
       const idsOf = (wanted: string) => removed.filter(({ kind }) => kind === wanted).map(({ id }) => id);

@@ -60,7 +60,10 @@ export const STACKS = {
     return next(request);
   },
   removeStackData: inOwnStack,
-  removeStack: inOwnStack,
+  async removeStack(request, next, asking) {
+    for (const name of request.together?.refs ?? []) requireStack(asking, name);
+    return inOwnStack(request, next, asking);
+  },
 } satisfies Limits<ControlDefinition>;
 
 export const SERVICES = {
@@ -74,8 +77,10 @@ export const SERVICES = {
     return next({ ...request, id });
   },
   promoteService: async (request, next, asking) => next({ ...request, id: ownService(asking, request.id).id }),
-  removeService: async ({ ref }, next, asking) =>
-    next({ ref: idToRemove(asking, "service", ref, (state) => resolveService(state, ref)) }),
+  async removeService(request, next, asking) {
+    const idOf = (ref: string): string => idToRemove(asking, "service", ref, (state) => resolveService(state, ref));
+    return next({ ...request, ref: idOf(request.ref), together: { refs: (request.together?.refs ?? []).map(idOf) } });
+  },
   runInService: async (request, next, asking) => next({ ...request, service: ownService(asking, request.service).id }),
   async removeContainer(request, next, asking) {
     const { ref } = request;

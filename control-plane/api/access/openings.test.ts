@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { twoStacks } from "#control-plane/api/access/testing/two-stacks.ts";
+import { errorOf, twoStacks } from "#control-plane/api/access/testing/two-stacks.ts";
 import { haltOrRollBack } from "#control-plane/orchestrator/rollout/failure.ts";
 import { Task, TaskState } from "#proto/gen/types.ts";
 import { parseStack } from "#specs/stack/testing/parse-stack.ts";
@@ -122,6 +122,20 @@ describe("openings beyond the spec of one service", () => {
       await deploy({ db: routes(ADMIN) });
       const warnings = await deploy({ db: routes(ADMIN), web: routes("path: /admin/api") });
       expect(warnings).to.contain("removes allow_from of route a.org/admin/api");
+    });
+
+    it("lets a deployer remove its own routes whatever other stacks have, and nothing else", async () => {
+      await deploy({ web: routes("") }, { name: "billing" });
+      const removals = [
+        ["removeService", { ref: "shop_db" }, "billing_web"],
+        ["removeStack", { name: "shop" }, "billing"],
+      ] as const;
+      for (const [method, request, foreign] of removals) {
+        await deploy({ db: routes(ADMIN) });
+        const error = await errorOf(cluster.call("ci", method, { ...request, together: { refs: [foreign] } }));
+        expect(error?.code).to.be.oneOf(["forbidden", "not_found"]);
+        expect(await warningsOf(method, request, "ci")).to.equal("refused: removes allow_from of route a.org/admin");
+      }
     });
 
     it("is silent if it moves with its restriction", async () => {

@@ -91,6 +91,13 @@ export const watchOpenings = (tx: ReadTx, watched: Watched): ((created?: Service
   };
 };
 
+/** What other routes take over when these services go. Call it before their removal. */
+export const removalOpenings = (tx: ReadTx, services: readonly Service[]): Opening[] => {
+  const specs = specsOf(services.filter(isPresent));
+  const others = routesBeside(tx, specs, new Set(services.map(({ id }) => id)));
+  return routeOpenings([...specs, others], [others]);
+};
+
 const openingsOfFailure = (tx: ReadTx, service: Service): Opening[] => {
   const isAsked = failureActionOf(service) === FailureAction.FAILURE_ROLLBACK;
   const rollsBack = isAsked || isCanaryDue(service) || hasCanary(service);

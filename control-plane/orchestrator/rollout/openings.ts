@@ -1,4 +1,4 @@
-// Names what becomes more open when a spec replaces another one. Updates, deployments and all rollbacks ask here.
+// Names what becomes more open when a spec replaces another one. Updates, deployments, removals and rollbacks ask here.
 
 import { firstOf } from "#base/errors.ts";
 import { getsUserNamespace } from "#control-plane/scheduler/user-namespaces.ts";
@@ -119,11 +119,19 @@ const sourcesOf = ({ allowFrom }: Route): PolicyRule[] => allowFrom.map((peer) =
 const ownersOf = (specs: readonly ServiceSpec[]): Map<Route, string> =>
   new Map(specs.flatMap((spec) => spec.routes.map((route) => [route, specName(spec)])));
 
+/** The paths that a wildcard begins to serve for the hosts that lose their last route. */
+const placesOfWildcards = (before: readonly Route[], after: readonly Route[]): Route[] => {
+  const byHost = Map.groupBy(after, ({ host }) => host);
+  const lost = new Set(before.map(({ host }) => host)).difference(byHost);
+  return [...lost].flatMap((host) => (byHost.get(wildcardFor(host)) ?? []).map((route) => ({ ...route, host })));
+};
+
 /** The removal of a restricted route opens its path if a shorter path or a wildcard takes over. */
 export const routeOpenings = (before: readonly ServiceSpec[], after: readonly ServiceSpec[]): Opening[] => {
   const [former, owners] = [ownersOf(before), ownersOf(after)];
-  const [findOld, findNext] = [routeFinder([...former.keys()]), routeFinder([...owners.keys()])];
-  return [...owners.keys(), ...former.keys()].flatMap((place) => {
+  const [oldRoutes, nextRoutes] = [[...former.keys()], [...owners.keys()]];
+  const [findOld, findNext] = [routeFinder(oldRoutes), routeFinder(nextRoutes)];
+  return [...nextRoutes, ...oldRoutes, ...placesOfWildcards(oldRoutes, nextRoutes)].flatMap((place) => {
     const [old, next] = [findOld(place), findNext(place)];
     const route = `route ${routeKey(place)}`;
     if (next === undefined || next.redirect) return [];

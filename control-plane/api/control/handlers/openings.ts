@@ -4,7 +4,7 @@ import { liftedBy, type Opening, openingWarnings } from "#control-plane/orchestr
 import type { Tx } from "#control-plane/state/types.ts";
 import type { Service } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
-import { type Change, openingRefusal } from "#proto/model/opening.ts";
+import { type Change, openingRefusal, REMOVE_OTHER_FIRST } from "#proto/model/opening.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 import { limitsOf } from "./limits.ts";
 
@@ -53,6 +53,11 @@ export const checkOpenings = (
 
 const labelOf = (service: Service | undefined): string | undefined => service?.spec?.annotations?.labels[ALLOW_LABEL];
 
+const labelFor = (facts: readonly unknown[], openings: readonly Opening[]): string => {
+  const text = JSON.stringify([...facts, liftedBy(openings).toSorted()]);
+  return createHash("sha256").update(text).digest("hex").slice(0, LABEL_DIGITS);
+};
+
 /**
  * A label stays in the service and in its file, so its value must allow only one change. It is a digest of the restrictions,
  * and of the value before it.
@@ -63,11 +68,21 @@ export const permissionByLabel = (
   after: Service,
   openings: readonly Opening[],
 ): Permission => {
-  const facts = JSON.stringify([before?.id, labelOf(before), liftedBy(openings).toSorted()]);
-  const value = createHash("sha256").update(facts).digest("hex").slice(0, LABEL_DIGITS);
+  const value = labelFor([before?.id, labelOf(before)], openings);
   const flag = before ? "--label-add" : "--label";
   const remedy = `If you mean that, give ${objectName(after)} the label ${ALLOW_LABEL}=${value}, with ${flag} or in deploy.labels`;
   return { allowOpening: labelOf(after) === value, remedy };
+};
+
+/** A removal carries no label, so an update sets it before, on any of the services that go together. */
+export const dockerRemovalPermission = (services: readonly Service[], openings: readonly Opening[]): Permission => {
+  const wantedBy = ({ id }: Service): string => labelFor(["removal", id], openings);
+  const first = services[0]!;
+  const command = `docker service update -d --label-add ${ALLOW_LABEL}=${wantedBy(first)} ${objectName(first)}`;
+  return {
+    allowOpening: services.some((service) => labelOf(service) === wantedBy(service)),
+    remedy: `${REMOVE_OTHER_FIRST}. If you mean that, run \`${command}\`, and repeat the removal`,
+  };
 };
 
 /** Docker's rollbacks take no label. */

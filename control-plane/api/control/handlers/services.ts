@@ -10,7 +10,7 @@ import { followSpecVersions } from "#control-plane/api/control/spec-versions.ts"
 import type { Broker } from "#control-plane/nodes/dispatcher/broker.ts";
 import { allowMissingImages } from "#control-plane/operations/images/images.ts";
 import * as ops from "#control-plane/operations/index.ts";
-import { automaticRollbackWarnings, watchOpenings } from "#control-plane/operations/openings/watch.ts";
+import { automaticRollbackWarnings, removalOpenings, watchOpenings } from "#control-plane/operations/openings/watch.ts";
 import { watchResets } from "#control-plane/operations/policy/resets.ts";
 import { rollbackWarnings } from "#control-plane/operations/services/rollback.ts";
 import { rollbackRefusal } from "#control-plane/operations/services/rollback-refusal.ts";
@@ -31,7 +31,7 @@ import { isRecovering } from "#proto/model/task.ts";
 import { withDigests } from "#proto/model/used-images.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 import { limitsOf } from "./limits.ts";
-import { checkOpenings, dockerRollbackPermission, permissionByLabel } from "./openings.ts";
+import { checkOpenings, dockerRemovalPermission, dockerRollbackPermission, permissionByLabel } from "./openings.ts";
 import type { ControlHandlers, StateAccess } from "./state-access.ts";
 
 const isRunning = (task: Task): boolean =>
@@ -165,9 +165,13 @@ export const serviceHandlers = (
     promoteService: async (request, call) => ({
       service: withVersion(await write(call, (tx, ctx) => promoteService(tx, ctx, request))),
     }),
-    async removeService({ ref }, call) {
-      const written = await write(call, (tx, ctx) => ops.removeService(tx, ctx, { ref }));
-      return { id: written.id };
-    },
+    removeService: (request, call) =>
+      write(call, (tx, ctx) => {
+        const services = [request.ref, ...(request.together?.refs ?? [])].map((ref) => ops.resolveService(tx, ref));
+        const found = removalOpenings(tx, services);
+        const [id, ...otherIds] = services.map((service) => ops.removeService(tx, ctx, { ref: service.id }).id);
+        const permission = request.isFromDocker ? dockerRemovalPermission(services, found) : request;
+        return { id: id!, otherIds, warnings: checkOpenings(tx, call, "removal", found, permission) };
+      }),
   } satisfies ControlHandlers;
 };

@@ -13,7 +13,7 @@ import { backupWarnings } from "#control-plane/operations/cluster/backup-setting
 import { checkRestoredImages } from "#control-plane/operations/images/given-digest.ts";
 import { imageWarnings, type RegistryAnswers } from "#control-plane/operations/images/images.ts";
 import * as ops from "#control-plane/operations/index.ts";
-import { automaticRollbackWarnings, watchOpenings } from "#control-plane/operations/openings/watch.ts";
+import { automaticRollbackWarnings, removalOpenings, watchOpenings } from "#control-plane/operations/openings/watch.ts";
 import { enforcementWarnings } from "#control-plane/operations/policy/enforceable.ts";
 import { watchResets } from "#control-plane/operations/policy/resets.ts";
 import { policyWarnings } from "#control-plane/operations/policy/warnings.ts";
@@ -37,7 +37,13 @@ import { liftedBy, openingTexts, partialOf } from "#control-plane/orchestrator/r
 import { createRoom } from "#control-plane/scheduler/replacement.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { MAX_PROPOSAL_BYTES } from "#control-plane/store/log/limits.ts";
-import { type DeployStackRequest, type DeployStackResponse, ResolveImage } from "#proto/gen/control.ts";
+import {
+  type DeployStackRequest,
+  type DeployStackResponse,
+  type RemoveStackResponse,
+  ResolveImage,
+  type StackAction,
+} from "#proto/gen/control.ts";
 import { PullPolicy, type Release, type Service, type ServiceSpec } from "#proto/gen/types.ts";
 import { familiarName } from "#proto/model/image.ts";
 import { specName } from "#proto/model/object-names.ts";
@@ -48,7 +54,7 @@ import type { RpcContext } from "#proto/rpc/server.ts";
 import { withValue } from "#specs/settings/spec-path.ts";
 import { limitsOf } from "./limits.ts";
 import { newSubnetWarnings } from "./networks.ts";
-import { refuseLifted, warningsFor } from "./openings.ts";
+import { checkOpenings, refuseLifted, warningsFor } from "./openings.ts";
 import type { ControlHandlers, StateAccess } from "./state-access.ts";
 
 /** What a command needs besides the deployment and its release. */
@@ -206,9 +212,17 @@ export const stackHandlers = (
       return writeInSteps(call, attempt, { isPlan });
     },
     rollBackStack: (request, call) => writeInSteps(call, (tx, ctx) => ops.rollBackStack(tx, ctx, request)),
-    removeStack: async ({ name }, call) => ({
+    removeStack(request, call) {
+      const names = [...new Set([request.name, ...(request.together?.refs ?? [])])];
+      const remove = function* (tx: Tx, ctx: WriteContext): Steps<RemoveStackResponse> {
+        const services = names.flatMap((name) => tx.servicesOfStack(name));
+        const found = removalOpenings(tx, services);
+        let actions: StackAction[] = [];
+        for (const name of names) actions = actions.concat(yield* ops.removeStack(tx, ctx, { name }));
+        return { actions, warnings: checkOpenings(tx, call, "removal", found, request) };
+      };
       // All removed objects together may be larger than any request that has created them.
-      actions: await writeInSteps(call, (tx, ctx) => ops.removeStack(tx, ctx, { name }), { isDivisible: true }),
-    }),
+      return writeInSteps(call, remove, { isDivisible: true });
+    },
   } satisfies ControlHandlers;
 };
