@@ -35,6 +35,8 @@ type Options = {
 export class Tunnels {
   /** Published when `follow` would return another data path for the same view. */
   readonly relayChanges: Topic = createTopic();
+  /** The link's UDP port. It stays when the tunnel ends, because the socket outlasts that for a moment. */
+  port: number | undefined;
   readonly #options: Options;
   readonly #liveness = new Liveness();
   readonly #pinger = createPinger();
@@ -58,6 +60,7 @@ export class Tunnels {
     const assigned = tunnelMeshOf(view, plain.nodeId);
     const mesh = assigned && { ...assigned, relayId: workingRelay(assigned, this.#liveness) };
     this.#mesh = mesh;
+    this.port = mesh?.self.port ?? this.port;
     this.#outerAddress = plain.ownVtep;
     if (mesh === undefined) this.stop();
     else this.#key ??= openKeyFile(keyFile, logger);

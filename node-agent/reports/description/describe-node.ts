@@ -104,7 +104,7 @@ export const describeNode = ({
       ...(apparmor !== undefined && { apparmor }),
     },
     hostPorts: hostPorts(containers).filter(
-      ({ port, protocol }) => protocol !== PortProtocol.UDP || port !== host.desired().node.tunnel?.port,
+      ({ port, protocol }) => protocol !== PortProtocol.UDP || port !== tunnels.port,
     ),
     tunnel: tunnels.report(),
     portErrors: [...host.ports.errors()],

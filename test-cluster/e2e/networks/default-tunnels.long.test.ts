@@ -111,7 +111,9 @@ describe("the tunnels of a new cluster", function () {
     using echoes = startEchoes(cluster, "node1", "node3");
     await block(third, 4789);
     const refusal = refused(cluster, "node1", "cluster", "update", "--trusted-network");
-    expect(refusal).to.match(/firewall of node3 drops the packets of overlays.*On node3, run .*udp dport 4789 accept/s);
+    expect(refusal, refusal).to.match(
+      /firewall of node3 drops the packets of overlays.*On node3, run .*udp dport 4789 accept/s,
+    );
     await echoes.continues();
     await heal(third);
   });
