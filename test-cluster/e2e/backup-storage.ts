@@ -7,7 +7,7 @@ import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
 import { startInNode } from "#test-cluster/harness/namespaces/namespace-hosts.ts";
 import { run } from "#test-cluster/harness/namespaces/system.ts";
 
-const PASSWORD = "correct horse";
+export const PASSWORD = "correct horse";
 
 export type Storage = {
   readonly url: string;
