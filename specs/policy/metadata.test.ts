@@ -27,6 +27,7 @@ describe("a metadata service", () => {
     ["its name", to(IPV4, allowing(NAME)), "denied"],
     ["mode audit", to(IPV4, allowing("db", PolicyMode.POLICY_AUDIT)), "denied"],
     ["another service's address", to(IPV4, allowing(IPV6)), "denied"],
+    ["Oracle's boot volume", to("169.254.0.2", undefined, 3260), "denied"],
     ["its address", to(IPV4, allowing(IPV4)), "allowed"],
     ["its address as a prefix", to(IPV6, allowing(`${IPV6}/128`)), "allowed"],
     ["DNS", to(IPV4, undefined, 53), "allowed"],

@@ -25,9 +25,11 @@ export const METADATA_ADDRESSES: readonly string[] = [
   // Scaleway
   "169.254.42.42",
   "fd00:42::42",
+  // Oracle serves the node's boot volume here by iSCSI. The rule that keeps it for root misses forwarded packets.
+  "169.254.0.2",
 ];
 
-/** These services speak HTTP. Clouds also serve DNS, NTP and DHCP at their addresses, which must keep working. */
+/** These services use TCP. Clouds also serve DNS, NTP and DHCP at their addresses, which must keep working. */
 export const isMetadataService = (address: string, { protocol, port }: ServerPort): boolean =>
   protocol === "tcp" && port !== 53 && isAddress(address) && METADATA_ADDRESSES.includes(canonicalAddress(address));
 
