@@ -87,7 +87,10 @@ const desired = (side: Side): HostNetworks => ({
   ],
   remotes: TASKS[1 - side]!.map((n) => remote(ingress, n, NODES[1 - side]![0])),
   nodeAddresses: NODES.flat(),
-  metadata: { addresses: STAND_IN, openTo: { a3: STAND_IN, b3: STAND_IN, l3: STAND_IN, i3: [STAND_IN[0]!] } },
+  metadata: {
+    addresses: ["198.51.100.192/28", STAND_IN[1]!],
+    openTo: { a3: STAND_IN, b3: STAND_IN, l3: STAND_IN, i3: [STAND_IN[0]!] },
+  },
   published: [
     published(8000, onIngress(6)),
     published(8001, onIngress(6), []),

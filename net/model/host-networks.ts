@@ -28,7 +28,7 @@ export type HostNetworks = {
   readonly hostAddresses?: readonly string[] | undefined;
 };
 
-/** The addresses of clouds that are closed to containers. `openTo`: the exceptions, by task id. */
+/** The addresses and subnets of clouds that are closed to containers. `openTo`: the exceptions, by task id. */
 export type MetadataServices = {
   readonly addresses: readonly string[];
   readonly openTo: Readonly<Record<string, readonly string[]>>;

@@ -1,7 +1,6 @@
 // These tests send no packet.
 import { readFileSync } from "node:fs";
 import { expect } from "chai";
-import { canonicalAddress } from "#net/model/cidr.ts";
 import { Policy, PolicyMode, Workload } from "#proto/gen/policy.ts";
 import { denialText } from "./denial.ts";
 import { METADATA_ADDRESSES } from "./metadata.ts";
@@ -28,6 +27,9 @@ describe("a metadata service", () => {
     ["mode audit", to(IPV4, allowing("db", PolicyMode.POLICY_AUDIT)), "denied"],
     ["another service's address", to(IPV4, allowing(IPV6)), "denied"],
     ["Oracle's boot volume", to("169.254.0.2", undefined, 3260), "denied"],
+    ["Oracle's block volumes", to("169.254.2.7", undefined, 3260), "denied"],
+    ["the whole range of those", to("169.254.2.7", allowing("169.254.2.0/24"), 3260), "denied"],
+    ["one of those", to("169.254.2.7", allowing("169.254.2.7"), 3260), "allowed"],
     ["its address", to(IPV4, allowing(IPV4)), "allowed"],
     ["its address as a prefix", to(IPV6, allowing(`${IPV6}/128`)), "allowed"],
     ["DNS", to(IPV4, undefined, 53), "allowed"],
@@ -42,9 +44,6 @@ describe("a metadata service", () => {
 
   it("is in the manual", () => {
     const page = readFileSync(new URL("../../docs/reference/policy.md", import.meta.url), "utf8");
-    for (const address of METADATA_ADDRESSES)
-      expect(page)
-        .to.contain(`\`${canonicalAddress(address)}\``)
-        .and.contain(address);
+    for (const address of METADATA_ADDRESSES) expect(page).to.contain(`\`${address}\``);
   });
 });

@@ -1,5 +1,5 @@
 // The meaning of network policies: rules only allow, and a connection needs the consent of both ends.
-import { contains } from "#net/model/cidr.ts";
+import { canonicalAddress, contains } from "#net/model/cidr.ts";
 import { isPrivate } from "#net/model/private-addresses.ts";
 import { PolicyMode, type PolicyRule, type Workload } from "#proto/gen/policy.ts";
 import { COMPOSE_SERVICE_LABEL } from "#proto/model/object-names.ts";
@@ -106,7 +106,7 @@ const closedMetadata = (connection: Connection): Consent[] | undefined => {
   if (from.kind !== "workload" || to.kind === "workload" || !isMetadataService(to.address ?? "", connection))
     return undefined;
   const { workload } = from;
-  if (namedAddresses(workload.policy, [to.address!]).length > 0) return undefined;
+  if (namedAddresses(workload.policy).includes(canonicalAddress(to.address!))) return undefined;
   return [{ workload, direction: "allowTo", closure: "metadata" }];
 };
 

@@ -136,7 +136,7 @@ const workloadsWith =
   ];
 
 const reachingMetadata = (policy: Policy | undefined): string[] => {
-  if (namedAddresses(policy, METADATA_ADDRESSES).length > 0) return [];
+  if (namedAddresses(policy).length > 0) return [];
   if (policy?.allowTo === undefined || policy.mode === PolicyMode.POLICY_AUDIT) return ["no enforced allow_to"];
   return policy.allowTo.rules.filter(coversMetadata).map(({ peer }) => peer);
 };

@@ -26,7 +26,7 @@ import { specsOf } from "#proto/model/revision.ts";
 import { DEFAULT_CAPABILITIES } from "#specs/container/capabilities.ts";
 import { plainCapability } from "#specs/container/container.ts";
 import { parsePortGrant, RANDOM_PORTS, SETTING_GRANTS, type SettingGrant } from "#specs/grants.ts";
-import { METADATA_ADDRESSES, namesAddress } from "#specs/policy/metadata.ts";
+import { addressNamedBy } from "#specs/policy/metadata.ts";
 import { needsGrant, needsRole, needsStack, needsVolume } from "./refusal.ts";
 import type { Scope } from "./scope.ts";
 
@@ -74,9 +74,7 @@ export const unchanged =
     before !== undefined && read(before) === value ? undefined : needsRole(scope, "change this setting");
 
 export const destination: Rule<string> = (peer, { scope }) =>
-  METADATA_ADDRESSES.some((address) => attempt(() => namesAddress({ peer }, address)))
-    ? unlessGranted(scope, "metadata")
-    : undefined;
+  attempt(() => addressNamedBy({ peer })) ? unlessGranted(scope, "metadata") : undefined;
 
 export const capability: Rule<string> = (written, { scope }) => {
   const name = plainCapability(written);

@@ -24,7 +24,8 @@ export const metadataChains = (
 ): Chain[] => {
   if (metadata === undefined || links.length === 0) return [];
   const allowed = attachments.filter(({ container }) => container.taskId in metadata.openTo);
-  const exceptions = metadata.addresses.flatMap((address, i) => {
+  const named = new Set(Object.values(metadata.openTo).flat());
+  const exceptions = [...named].sort().flatMap((address, i) => {
     const family = familyOf(address);
     const sources = allowed
       .filter(({ container }) => metadata.openTo[container.taskId]!.includes(address))
@@ -55,8 +56,7 @@ export const lanMetadataChains = (
   networks: readonly HostNetwork[],
 ): Chain[] => {
   if (metadata === undefined || !networks.some(({ driver }) => DRIVERS[driver].needsParent)) return [];
-  const closed = metadata.addresses.filter((address) => !metadata.openTo[taskId]?.includes(address));
-  return [
-    { name: CHAIN, hook: "filter hook output priority 0", rules: refusals(closed, "tcp flags & (syn | ack) == syn") },
-  ];
+  const exceptions = (metadata.openTo[taskId] ?? []).map((address) => `${ipOf(address)} daddr ${address} accept`);
+  const rules = [...exceptions, ...refusals(metadata.addresses, "tcp flags & (syn | ack) == syn")];
+  return [{ name: CHAIN, hook: "filter hook output priority 0", rules }];
 };
