@@ -1,5 +1,5 @@
 // Two servers and two homes. Measures the pause of an open TCP connection between the homes, when one gets another public address,
-// and when the relay is lost.
+// and when the relay is lost. It also measures how soon `tsctl status` names that loss.
 // Usage, as root: node bench/tunnels.ts [rounds = 5]
 
 import { eventually, list } from "#test-cluster/e2e/fixture.ts";
@@ -13,6 +13,7 @@ import type { Host } from "#test-cluster/release/hosts/host.ts";
 import { parseCount } from "./measure/arguments.ts";
 import { withHosts } from "./measure/cluster.ts";
 import { printFigures } from "./measure/figures.ts";
+import { secondsFor, until } from "./measure/timing.ts";
 
 const ROUNDS = parseCount("rounds", process.argv[2] ?? "5", 1);
 /** The agents may report only so often, and the session of a home needs a while to return. */
@@ -46,7 +47,23 @@ const measure = async (cluster: TestCluster): Promise<void> => {
     "s",
   );
   const cut = "nft 'table inet cut { chain in { type filter hook input priority 0; udp dport 4793 drop; }; }'";
+  const untilNamed: number[] = [];
+  const isNamed = async (): Promise<boolean> => {
+    try {
+      tsctl(manager, "status");
+      return false;
+    } catch (error) {
+      return /lost its tunnel|connects no nodes/.test((error as { stdout: string }).stdout);
+    }
+  };
+  const loseRelay = async (_: number, relay: Host): Promise<void> => {
+    await relay.sh(cut);
+    untilNamed.push(await secondsFor(() => until("status names the loss", isNamed)));
+  };
   printFigures("pause after the loss of the relay", await pauses((_, relay) => relay.sh(cut)), "s");
+  // In rounds of their own, because asking delays the echoes.
+  await pauses(loseRelay);
+  printFigures("until status names it", untilNamed, "s");
 };
 
 await withHosts(4, measure, { name: "tswtunnelbench", number: 235 });
