@@ -206,11 +206,11 @@ export const testUpgrade = async (cluster: MixedCluster, from: Build, way: Way, 
   await fillCluster(cluster, from, isFormat2);
   await untilHealthy(old);
   const routes = await routesOf(context);
+  // As `cluster upgrade --tunnel` begins.
+  if (descendsFrom(from.name, RELEASE_0_4)) await tsctl("cluster update --tunnel");
   const format3 = descendsFrom(from.name, FORMAT_3) ? await addFormat3(cluster, old) : undefined;
   routes.push(...(format3?.routes ?? []));
   const restore = await prepareRestore(context);
-  // As `cluster upgrade --tunnel` begins.
-  if (descendsFrom(from.name, RELEASE_0_4)) await tsctl("cluster update --tunnel");
   const objects = await storedObjects(context);
   const processes = liveContainers(cluster.hosts);
 
