@@ -11,7 +11,7 @@ const allowing = (peer: string, port?: number, mode = PolicyMode.POLICY_ENFORCE)
 };
 const from = (address: string, policy?: Policy, change: Partial<Connection> = {}): Connection => ({
   from: { kind: "outside", address },
-  to: { kind: "workload", workload: Workload.fromPartial({ name: "db", policy }) },
+  to: { kind: "workload", workload: Workload.fromPartial({ name: "db", policy, networks: ["back"] }) },
   ...{ protocol: "tcp", port: 5432, isPublished: true, ...change },
 });
 const STRANGER = "203.0.113.9";
@@ -37,11 +37,13 @@ describe("the published port of a database", () => {
     expect(clients(allowing("outside"))).to.deep.equal(["0.0.0.0/0", "::/0"]);
   });
 
-  it("has a remedy for tsctl and for Docker's clients", () => {
+  it("has a remedy for tsctl and for Docker's clients, which keeps the clients in the cluster", () => {
     const { reason, remedy } = denialText(from(STRANGER), verdictOf(from(STRANGER)), () => true);
     expect(reason).to.contain("PostgreSQL");
-    expect(remedy).to.contain(`tsctl service update --allow-from-add ${STRANGER},port=5432 db`);
-    expect(remedy).to.contain(`org.tswarm.policy.allow-from=${STRANGER},port=5432`);
+    expect(remedy).to.contain(
+      `tsctl service update --allow-from-add ${STRANGER},port=5432 --allow-from-add network:back --allow-from-add nodes db`,
+    );
+    expect(remedy).to.contain(`org.tswarm.policy.allow-from=${STRANGER},port=5432; network:back; nodes`);
   });
 
   it("is in the manual", () => {

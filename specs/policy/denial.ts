@@ -29,7 +29,7 @@ const policyText = ({ workload: { name, denyingNetworks }, direction }: Consent)
 
 const CLOSURES: Readonly<Record<Closure, (connection: Connection) => string>> = {
   database: (to) =>
-    `port ${to.port}/${to.protocol} is that of ${databaseAt(to)}, so it admits only private addresses, nodes and VPN clients`,
+    `port ${to.port}/${to.protocol} is that of ${databaseAt(to)}, so it admits only private addresses, nodes, containers and VPN clients`,
   metadata: ({ to }) =>
     `${to.address} is a cloud's metadata service, which is closed unless allow_to names this address`,
 };

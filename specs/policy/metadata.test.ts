@@ -39,7 +39,7 @@ describe("a metadata service", () => {
 
   it("has a remedy with its address, also if the client has used a name", () => {
     const { remedy } = denialText(to(IPV4), verdictOf(to(IPV4)), () => true);
-    expect(remedy).to.contain(`--allow-to-add ${IPV4},port=80 web`);
+    expect(remedy).to.contain(`--allow-to-add ${IPV4},port=80 --allow-to-add nodes --allow-to-add outside web`);
   });
 
   it("is in the manual", () => {

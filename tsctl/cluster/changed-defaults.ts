@@ -208,7 +208,7 @@ const RULES: readonly Rule[] = [
     find: secretsOfMigrations,
   },
   {
-    change: "These published ports of databases admit only private addresses, nodes and VPN clients",
+    change: "These published ports of databases admit only private addresses, nodes, containers and VPN clients",
     keep: "list all clients in allow_from, those on the internet by their CIDR or as outside",
     find: workloadsWith((policy, ports) =>
       narrowedPorts(policy, ports).map(({ port, protocol }) => `${port}/${protocol}`),

@@ -79,7 +79,10 @@ export const turnTunnelsOn = async (cli: Cli): Promise<void> => {
     if (isNewSetting) await setForNewNodes(cli, false);
     throw error;
   }
-  cli.out.write("All nodes have a tunnel.\n");
+  const absent = someOf((await readNodes(cli)).filter((node) => !hasWorkingTunnel(node)).map(nodeName), MAX_NAMES);
+  cli.out.write(
+    absent ? `These nodes get their tunnel when they are ready: ${absent}\n` : "All nodes have a tunnel.\n",
+  );
 };
 
 /** If a firewall drops plain VXLAN, the change is undone. */

@@ -70,7 +70,7 @@ export const permissionByLabel = (
 ): Permission => {
   const value = labelFor([before?.id, labelOf(before)], openings);
   const flag = before ? "--label-add" : "--label";
-  const remedy = `If you mean that, give ${objectName(after)} the label ${ALLOW_LABEL}=${value}, with ${flag} or in deploy.labels`;
+  const remedy = `If you mean that, repeat this change with the label ${ALLOW_LABEL}=${value} for ${objectName(after)}: in deploy.labels of its stack file, or with ${flag} in the same command`;
   return { allowOpening: labelOf(after) === value, remedy };
 };
 

@@ -222,7 +222,7 @@ const CHAINS: Readonly<Record<string, (dropped: Dropped) => Promise<Problem | un
     firewallRule.report(
       because(
         dropped,
-        "the port of a database admits only private addresses, nodes and VPN clients",
+        "the port of a database admits only private addresses, nodes, containers and VPN clients",
         `Add ${dropped.packet.source} to the server's allow_from`,
       ),
     ),
