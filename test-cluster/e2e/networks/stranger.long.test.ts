@@ -130,7 +130,7 @@ for (const hasTunnels of [false, true])
         for (const address of [host.ipv4, ipv6]) {
           const scan = await stranger(`python3 ${ROOT}/test-cluster/e2e/security/scan-ports.py ${address}`);
           const open = scan.trim().split("\n").map(Number);
-          const own = host === first ? [2377, ...(address === ipv6 ? [] : [STORAGE_PORT])] : [];
+          const own = address === first.ipv4 ? [2377, STORAGE_PORT] : [];
           expect(open, address).to.have.members([80, 443, 8080, ...own]);
         }
         // Open UDP ports send no answer, so the host lists them. The first test sends frames to that of VXLAN.
