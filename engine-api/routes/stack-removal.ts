@@ -32,8 +32,12 @@ export const noteListedConfigs = ({ request, query }: Call): void => {
 };
 
 export const removeService = async ({ request }: Call, { control }: Api, id: string): Promise<void> => {
-  const remove = (ref: string, refs: string[] = []) =>
-    control.removeService({ ref, together: { refs }, isFromDocker: true });
+  // A leader of the previous release refuses no removal, and knows no further fields.
+  const remove = (ref: string, refs: string[] = []): Promise<unknown> =>
+    control.removeService({ ref, together: refs.length > 0 ? { refs } : undefined }).catch((error) => {
+      if (!isOpeningRefusal(error)) throw error;
+      return control.removeService({ ref, together: { refs }, isFromDocker: true });
+    });
   const removal = removals.get(request.socket);
   const isOfWholeStack = removal?.isRecognised && removal.remaining.delete(id);
   if (!isOfWholeStack) return void (await remove(id));

@@ -1,4 +1,5 @@
 import { expect } from "chai";
+import { TswarmError } from "#base/errors.ts";
 import type { Control } from "#client/connection.ts";
 import { fakeControl } from "#client/testing/fake-control.ts";
 import {
@@ -63,6 +64,16 @@ describe("switching the tunnels", () => {
     const { cli, tunnels } = clusterWith(false, "tunnel");
     expect(await turnTunnelsOn(cli).catch(String)).to.match(/firewall of node2 drops .* keep their former paths/);
     expect(tunnels()).not.to.include(true);
+  });
+
+  it("tests the overlays under a leader of the previous release too", async () => {
+    const { cli, control } = clusterWith(false, "tunnel");
+    const { doctor } = control;
+    control.doctor = async function* (request) {
+      if (request.overlays) throw new TswarmError("unsupported", "the server does not know this field");
+      yield* doctor(request);
+    };
+    expect(await turnTunnelsOn(cli).catch(String)).to.match(/firewall of node2 drops/);
   });
 
   for (const [flag, closed] of [

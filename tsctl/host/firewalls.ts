@@ -31,7 +31,9 @@ export const openFirewalls = (
 ): Promise<void> => {
   const managerPort = /^(?:\[.*\]|[^:]*):(\d+)$/.exec(advertiseAddr)?.[1] ?? MANAGER_PORT;
   const ports = `--data-path-port ${dataPathPort || 4789} --manager-port ${managerPort}`;
-  return run(remote, `${PROGRAM} update ${ports}${tunnel ? "" : " --trusted-network"}`, progress);
+  // The previous release lacks the flag, and always opens that port.
+  const plain = tunnel ? "" : ` $(grep -om1 -e --trusted-network ${PROGRAM})`;
+  return run(remote, `${PROGRAM} update ${ports}${plain}`, progress);
 };
 
 /** A host without rules of ours gets none. They would open the managers' port to everybody, and its own may be stricter. */

@@ -188,7 +188,9 @@ describe("tsctl host", () => {
     ]);
     expect(
       await firewallCalls("--trusted-network", "--data-path-port", "4800", "--advertise-addr", "192.0.2.1:2378"),
-    ).to.deep.equal(["tswarm-firewall update --data-path-port 4800 --manager-port 2378 --trusted-network"]);
+    ).to.deep.equal([
+      "tswarm-firewall update --data-path-port 4800 --manager-port 2378 $(grep -om1 -e --trusted-network /usr/sbin/tswarm-firewall)",
+    ]);
     expect(await firewallCalls("--no-firewall")).to.deep.equal(["--no-firewall", "tswarm-firewall remove"]);
   });
 
