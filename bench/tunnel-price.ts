@@ -29,7 +29,7 @@ type Path = readonly [from: End, to: End];
 const measure = async (cluster: TestCluster): Promise<void> => {
   const at = (line: string): string => tsctl(cluster.node("node1"), ...line.split(" "));
   const inside = ({ node, pid }: End, script: string): string =>
-    cluster.onHost(node, "nsenter", `-nt${pid}`, "sh", "-ec", script);
+    cluster.onHost(node, "nsenter", "-n", `-t${pid}`, "sh", "-ec", script);
 
   const container = (node: string): End => ({ node, ...containerOf(cluster, node) });
 
@@ -45,9 +45,9 @@ const measure = async (cluster: TestCluster): Promise<void> => {
     const [{ mtu }] = JSON.parse(inside(container(node), "ip -j link show eth0"));
     const [bridge, pid] = [createNamespace(node), createNamespace(node)];
     const script = `ip link add vx netns ${bridge} mtu ${mtu} type vxlan id 1 dstport 4790 remote ${tunnel.address}
-      nsenter -nt${bridge} sh -ec 'sysctl -qe net.bridge.bridge-nf-call-iptables=0; ip link add br0 up type bridge
+      nsenter -n -t${bridge} sh -ec 'sysctl -qe net.bridge.bridge-nf-call-iptables=0; ip link add br0 up type bridge
         ip link set vx master br0 up; ip link add port master br0 mtu ${mtu} up type veth peer name eth0 netns ${pid}'
-      nsenter -nt${pid} sh -ec 'ip link set eth0 mtu ${mtu} up; ip addr add ${address}/24 dev eth0'`;
+      nsenter -n -t${pid} sh -ec 'ip link set eth0 mtu ${mtu} up; ip addr add ${address}/24 dev eth0'`;
     cluster.onHost(node, "sh", "-ec", script);
     return { node, pid, address };
   };
@@ -80,7 +80,10 @@ const measure = async (cluster: TestCluster): Promise<void> => {
   console.log(/^ +wireguard /m.test(link) ? "The kernel's WireGuard" : "wireguard-go");
 
   const manual: Path = [byHand("node1", "node2", "10.99.0.1"), byHand("node2", "node1", "10.99.0.2")];
-  const ratios = Array.from({ length: TURNS_PER_ROUND * ROUNDS }, () => megabits(overlay) / megabits(manual));
+  // The order changes with each turn, because the second one could profit from the first.
+  const ratios = Array.from({ length: TURNS_PER_ROUND * ROUNDS }, (_, turn) =>
+    turn % 2 === 0 ? megabits(overlay) / megabits(manual) : 1 / (megabits(manual) / megabits(overlay)),
+  );
   printFigures("throughput ÷ VXLAN by hand in the tunnel", mediansOfParts(ratios), "×");
 
   const figures = [

@@ -100,13 +100,23 @@ describe("tsctl cluster upgrade", () => {
     expect(await run(1, "cluster", "upgrade", "--package", "part.deb")).to.contain("part.deb is incomplete");
     await tsctl("secret", "create", "password", join(dir, "key.pub"));
     expect(await run(1, "cluster", "upgrade")).to.match(/Add --tunnel .* UDP port 7793, or --trusted-network/);
-    expect(await run(1, "cluster", "upgrade", "--tunnel")).to.contain("the cluster has secrets");
+    expect(await run(1, "cluster", "upgrade", "--tunnel", "--accept-changes")).to.contain("the cluster has secrets");
     for (const flags of [
       ["--key-file", "missing/key"],
       ["--key-file", "backup.key", "--backup-dir", "missing"],
     ])
-      expect(await run(1, "cluster", "upgrade", "--tunnel", "--dry-run", ...flags)).to.contain("missing/");
-    const plan = await tsctl("cluster", "upgrade", "--tunnel", "--dry-run", "--key-file", "backup.key");
+      expect(await run(1, "cluster", "upgrade", "--tunnel", "--accept-changes", "--dry-run", ...flags)).to.contain(
+        "missing/",
+      );
+    const plan = await tsctl(
+      "cluster",
+      "upgrade",
+      "--tunnel",
+      "--accept-changes",
+      "--dry-run",
+      "--key-file",
+      "backup.key",
+    );
     expect(plan).to.match(/node4 +worker +0\.4\.0\S* +worker\n(.* manager .*\n){2}.* leader /);
     expect([backups(), existsSync(join(dir, "backup.key"))]).to.deep.equal([[], false]);
     expect(agentStarts()).to.deep.equal([1, 1, 1, 1]);
