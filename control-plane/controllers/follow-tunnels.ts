@@ -10,6 +10,8 @@ import type { Node } from "#proto/gen/types.ts";
 
 /** Many nodes report a lost one at about the same time. */
 const COLLECT_MS = 100;
+/** A pass reads all nodes. In a large cluster the next one waits longer, so that they take a small share of the time. */
+const COLLECT_MS_PER_NODE = 0.5;
 const RETRY_MS = 1_000;
 
 const inputsOf = (node: Node | undefined): unknown => [node?.spec, node?.status, node?.description?.tunnel];
@@ -35,7 +37,8 @@ export const followTunnels = ({ replicated, clock, logger }: Options): LeaderCom
   return {
     start() {
       unwatch = replicated.state.watch(({ events }) => {
-        if (replicated.state.cluster()?.tunnels && events.some(isRelevant)) schedule(COLLECT_MS);
+        if (replicated.state.cluster()?.tunnels && events.some(isRelevant))
+          schedule(Math.max(COLLECT_MS, COLLECT_MS_PER_NODE * replicated.state.count("node")));
       });
       schedule(0);
     },

@@ -7,7 +7,7 @@ import { IdleSlots } from "#control-plane/orchestrator/idle-slots.ts";
 import { affectedServices } from "#control-plane/orchestrator/orchestrate.ts";
 import { affectsNodes, Candidates } from "#control-plane/scheduler/candidates.ts";
 import type { ReadTx, StateBatch, StateEvent } from "#control-plane/state/types.ts";
-import type { Service, Task } from "#proto/gen/types.ts";
+import type { Cluster, Service, Task } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { hasExited, isUnhealthy, isUnplaced, observed } from "#proto/model/task.ts";
 import { liveSettings } from "#specs/policy/live-settings.ts";
@@ -65,6 +65,10 @@ const isRelevant = (before: Task, after: Task): boolean =>
   !sameData(before.spec?.container?.secrets, after.spec?.container?.secrets) ||
   before.attachments.length !== after.attachments.length;
 
+/** Each node that joins takes an address in the tunnel. */
+const changesOnlyTunnels = (cluster: Cluster, previous: Cluster | undefined): boolean =>
+  sameData({ ...cluster, meta: previous?.meta, tunnels: previous?.tunnels }, previous);
+
 export class WorkQueue {
   /** The orchestrator's cache, kept between passes. */
   readonly idleSlots = new IdleSlots();
@@ -103,7 +107,7 @@ export class WorkQueue {
       // Waiting tasks may need less of a node now.
       if (event.table === "service" && !sameData(liveSettings(event.object), liveSettings(event.previous)))
         this.#retryAll();
-      if (event.table === "cluster") this.#everything = true;
+      if (event.table === "cluster") this.#everything ||= !changesOnlyTunnels(event.object, event.previous);
       else if (event.table === "service") this.#serviceChanged(event.object, event.action === "remove");
       else if (event.table === "network") this.#capacityChanged = true;
       else if (event.table === "task") this.#taskChanged(event);

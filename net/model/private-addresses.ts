@@ -1,4 +1,4 @@
-import { contains } from "#net/model/cidr.ts";
+import { familyOf, parseAddress, splitPrefix } from "#net/model/cidr.ts";
 
 /** The internet does not route these. */
 export const PRIVATE_RANGES: readonly string[] = [
@@ -13,4 +13,15 @@ export const PRIVATE_RANGES: readonly string[] = [
   "fe80::/10",
 ];
 
-export const isPrivate = (address: string): boolean => PRIVATE_RANGES.some((range) => contains(range, address));
+/** The leader asks this for all nodes, so the ranges are parsed once. */
+const PARSED = PRIVATE_RANGES.map((range) => {
+  const { address, length } = splitPrefix(range);
+  const family = familyOf(address);
+  const hostBits = BigInt((family === 4 ? 32 : 128) - length);
+  return { family, hostBits, network: parseAddress(address) >> hostBits };
+});
+
+export const isPrivate = (address: string): boolean => {
+  const [own, value] = [familyOf(address), parseAddress(address)];
+  return PARSED.some(({ family, hostBits, network }) => family === own && value >> hostBits === network);
+};

@@ -56,6 +56,14 @@ describe("the tunnels in the state", () => {
     add("server", "192.0.2.2");
   });
 
+  it("give a node its address when it joins, and leave the relay to the next pass", () => {
+    addHome("a");
+    world.run((tx) => tx.put("node", { ...node("server"), tunnel: { ...node("server").tunnel, isRelay: false } }));
+    const joiner = { id: "b", hostname: "b", role: NodeRole.WORKER, addr: "192.0.2.3", tunnel: true };
+    world.run((tx) => registerNode(tx, world.ctx, joiner));
+    expect([node("b").tunnel.address, relay()]).to.eql(["198.18.192.4", ""]);
+  });
+
   it("give nodes behind NAT addresses of their own, which a leader in their LAN keeps", () => {
     for (const id of ["a", "b"]) addHome(id);
     connect("a", "192.168.1.10");

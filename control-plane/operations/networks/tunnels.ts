@@ -212,6 +212,26 @@ const progressOf = (node: Node): Pick<NodeTunnel, "carriesOverlays" | "hasConnec
   return { hasConnected, carriesOverlays: node.tunnel!.carriesOverlays || hasConnected || hasNoOther };
 };
 
+type LinkedNode = Node & { tunnel: NodeTunnel };
+
+/** Returns a function that gives a node the link that its spec and its report call for. It may advance `tunnels.lastIndex`. */
+const linker = (cluster: Cluster, tunnels: Tunnels, nodes: readonly Node[]): ((node: Node) => LinkedNode) => {
+  const addresses = new Set(nodes.map(({ tunnel }) => tunnel?.address));
+  const keys = new Set(nodes.map(({ tunnel }) => tunnel?.publicKey));
+  return (node) => {
+    const link =
+      node.tunnel ??
+      NodeTunnel.fromPartial({ address: allocate(tunnels, addresses), port: tunnelPortOf(cluster.spec) });
+    const reported = node.description?.tunnel?.publicKey;
+    // A node that reports the key of another one would take over its place on all links.
+    const publicKey = reported && !keys.has(reported) ? reported : link.publicKey;
+    keys.add(publicKey);
+    const underlayMtu = node.description?.tunnel?.underlayMtu ?? link.underlayMtu;
+    const placed = advertising({ ...node, tunnel: { ...link, publicKey, underlayMtu } }, advertisedAddress(node));
+    return { ...placed, tunnel: { ...placed.tunnel!, ...progressOf(placed) } };
+  };
+};
+
 /** Makes the links, their MTU and the relay follow the nodes' specs and reports. Writes only what changes. */
 export const settleTunnels = (tx: Tx): void => {
   const cluster = tx.cluster();
@@ -223,20 +243,7 @@ export const settleTunnels = (tx: Tx): void => {
     return;
   }
   const tunnels: Tunnels = { lastIndex: 0, ...cluster.tunnels, subnet: subnetOf(tx) };
-  const addresses = new Set(nodes.map(({ tunnel }) => tunnel?.address));
-  const keys = new Set(nodes.map(({ tunnel }) => tunnel?.publicKey));
-  const settled = nodes.map((node) => {
-    const link =
-      node.tunnel ??
-      NodeTunnel.fromPartial({ address: allocate(tunnels, addresses), port: tunnelPortOf(cluster.spec) });
-    const reported = node.description?.tunnel?.publicKey;
-    // A node that reports the key of another one would take over its place on all links.
-    const publicKey = reported && !keys.has(reported) ? reported : link.publicKey;
-    keys.add(publicKey);
-    const underlayMtu = node.description?.tunnel?.underlayMtu ?? link.underlayMtu;
-    const placed = advertising({ ...node, tunnel: { ...link, publicKey, underlayMtu } }, advertisedAddress(node));
-    return { ...placed, tunnel: { ...placed.tunnel!, ...progressOf(placed) } };
-  });
+  const settled = nodes.map(linker(cluster, tunnels, nodes));
   const relayId = chooseRelay(settled);
   for (const [i, node] of settled.entries()) {
     node.tunnel.isRelay = node.id === relayId;
@@ -244,4 +251,13 @@ export const settleTunnels = (tx: Tx): void => {
   }
   tunnels.mtu = fittingTunnelMtu(tunnels.subnet, settled);
   if (!sameData(tunnels, cluster.tunnels)) tx.put("cluster", { ...cluster, tunnels });
+};
+
+/** Gives a node that joins its link. Once the cluster has tunnels, that changes no other node. */
+export const linkNewNode = (tx: Tx, node: Node): void => {
+  const cluster = tx.cluster();
+  if (cluster?.tunnels === undefined) return void settleTunnels(tx);
+  const tunnels = { ...cluster.tunnels };
+  tx.put("node", linker(cluster, tunnels, [...tx.all("node")])(node));
+  tx.put("cluster", { ...cluster, tunnels });
 };

@@ -6,6 +6,7 @@ import { rekeyAfterRemoval } from "#control-plane/operations/networks/encryption
 import {
   advertising,
   checkTunnelChange,
+  linkNewNode,
   settleTunnels,
   translatedSource,
 } from "#control-plane/operations/networks/tunnels.ts";
@@ -49,10 +50,10 @@ export type RegisterNode = {
 } & Pick<NodeSpec, "tunnel" | "site">;
 
 /** Stores a node, and gives it a WireGuard link if it needs one. */
-const storeWithTunnel = (tx: Tx, node: Node): Node => {
+const storeWithTunnel = (tx: Tx, node: Node, settle: (tx: Tx, node: Node) => void = settleTunnels): Node => {
   const stored = store(tx, "node", node);
   if (!node.spec?.tunnel && tx.cluster()?.tunnels === undefined) return stored;
-  settleTunnels(tx);
+  settle(tx, stored);
   return tx.get("node", node.id)!;
 };
 
@@ -69,12 +70,16 @@ export const registerNode = (tx: Tx, ctx: WriteContext, input: RegisterNode): No
   // is down.
   const { hostname } = claimHostname(tx, input.id, "", input.hostname);
   const tunnel = input.tunnel || tx.cluster()?.spec?.tunnel;
-  return storeWithTunnel(tx, {
-    ...base,
-    spec: checkNodeSpec({ ...base.spec!, tunnel: tunnel || base.spec?.tunnel, site: input.site ?? base.spec?.site }),
-    description: { ...NodeDescription.fromPartial({}), ...base.description, hostname },
-    status: { ...NodeStatus.fromPartial({}), ...base.status, addr: input.addr, sourceAddr: input.sourceAddr },
-  });
+  return storeWithTunnel(
+    tx,
+    {
+      ...base,
+      spec: checkNodeSpec({ ...base.spec!, tunnel: tunnel || base.spec?.tunnel, site: input.site ?? base.spec?.site }),
+      description: { ...NodeDescription.fromPartial({}), ...base.description, hostname },
+      status: { ...NodeStatus.fromPartial({}), ...base.status, addr: input.addr, sourceAddr: input.sourceAddr },
+    },
+    linkNewNode,
+  );
 };
 
 /**
