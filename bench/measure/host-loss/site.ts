@@ -37,7 +37,7 @@ const weighAsProcesses = ({ layout }: TestCluster): void => {
 export const withSite = (
   identity: Pick<ClusterOptions, "name" | "number">,
   work: (cluster: TestCluster) => Promise<void>,
-  hasDefaults = true,
+  hasDefaults = false,
 ): Promise<void> => {
   const prepare = async (cluster: TestCluster): Promise<void> => {
     const { images } = await ensureImages();

@@ -245,7 +245,7 @@ const FEATURES = [
     `node-agent/network/tunnels/** net/*/wireguard*.ts net/plan/overlay/tunnel.ts
      control-plane/operations/networks/tunnels.ts specs/network/tunnels.ts diagnosis/findings/kinds/tunnels.ts
      control-plane/controllers/follow-tunnels.ts tsctl/cluster/switch-tunnels.ts`,
-    "e2e/networks/{tunnels,default-tunnels}.long release/hosts/{homes,tunnel-addresses} vm/release/machines/tunnels",
+    "e2e/networks/{tunnels,default-tunnels}.long release/hosts/{homes,tunnel-addresses} vm/{release/machines,node-agent/network}/tunnels",
   ),
   area(
     "net/plan/overlay/{tunnel,vxlan-senders}.ts net/kernel/tunnel-programs.ts node-agent/storage/volumes/direct-link.ts",
