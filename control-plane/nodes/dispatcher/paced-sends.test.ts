@@ -23,7 +23,7 @@ const setup = (busyMs: number, bytes: number) => {
     return bytes;
   });
   const names = (): string => sent.map(({ session }) => session).join("");
-  return { pass: manual.pass, send, sent, names };
+  return { clock, pass: manual.pass, send, sent, names };
 };
 
 describe("paced sends", () => {
@@ -55,6 +55,21 @@ describe("paced sends", () => {
     expect(names()).to.have.length(23);
     await pass(1);
     expect(names()).to.have.length(24);
+  });
+
+  it("pause after a round of several turns, although changes keep coming", async () => {
+    const { clock, pass, send, names } = setup(20, 3 << 20);
+    const change = (times: number): void => {
+      for (const session of "abcd") send(session);
+      if (times > 1) clock.after(0, () => change(times - 1));
+    };
+    send("a");
+    clock.after(10, () => change(10));
+    for (const session of "bcd") send(session);
+    await pass(300);
+    expect(names()).to.equal("abcd");
+    await pass(100);
+    expect(names()).to.equal("abcdabcd");
   });
 
   it("leave pauses to others between large messages", async () => {

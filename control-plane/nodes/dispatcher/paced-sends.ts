@@ -13,25 +13,35 @@ const MAX_PAUSE_MS = 500;
 const MAX_BYTES_PER_TURN = 4 << 20;
 const MESSAGE_BYTES = 32 << 10;
 
+type Pace = {
+  /** The first changes after a pause are sent at once. */
+  readonly isUrgent?: boolean;
+  readonly maxPauseMs?: number;
+};
+
 /**
  * Returns a function that lets a session get a message. Until then, further calls for the same session have no effect.
  * @param send creates the message and returns its size, or undefined if there is nothing to send
- * @param isUrgent the first changes after a pause are sent at once
  */
 export const createPacedSends = <S>(
   clock: Clock,
   send: (session: S) => number | undefined,
-  isUrgent = false,
+  { isUrgent = false, maxPauseMs = MAX_PAUSE_MS }: Pace = {},
 ): ((session: S) => void) => {
   const waiting = new Set<S>();
+  /** A round is planned or under way. */
+  let hasRound = false;
   let pauseEnds = 0;
   const urgentDelayMs = createCollectDelay(clock);
 
-  const sendAll = (began: number): void => {
-    let bytes = 0;
+  /** @param left how many of the waiting sessions belong to this round. With those that come later, it might never end */
+  const sendRound = (began: number, left: number): void => {
+    let [bytes, sent] = [0, 0];
     for (const session of waiting) {
-      if (bytes > MAX_BYTES_PER_TURN) return void clock.after(0, () => sendAll(began));
+      if (sent === left) break;
+      if (bytes > MAX_BYTES_PER_TURN) return void clock.after(0, () => sendRound(began, left - sent));
       waiting.delete(session);
+      sent++;
       const size = send(session);
       if (size !== undefined) bytes += size + MESSAGE_BYTES;
     }
@@ -39,16 +49,20 @@ export const createPacedSends = <S>(
     clock.after(0, () => {
       const now = clock.monotonic();
       pauseEnds = now + 4 * (now - began);
+      hasRound = false;
+      if (waiting.size > 0) planRound();
     });
   };
 
+  const planRound = (): void => {
+    hasRound = true;
+    const collectMs = isUrgent ? urgentDelayMs() : COLLECT_MS;
+    const pauseMs = Math.min(pauseEnds - clock.monotonic(), maxPauseMs);
+    clock.after(Math.max(pauseMs, collectMs), () => sendRound(clock.monotonic(), waiting.size));
+  };
+
   return (session) => {
-    if (waiting.size === 0) {
-      const now = clock.monotonic();
-      const collectMs = isUrgent ? urgentDelayMs() : COLLECT_MS;
-      const pauseMs = Math.min(pauseEnds - now, MAX_PAUSE_MS);
-      clock.after(Math.max(pauseMs, collectMs), () => sendAll(clock.monotonic()));
-    }
     waiting.add(session);
+    if (!hasRound) planRound();
   };
 };

@@ -13,6 +13,8 @@ import type { Assignments, ManagerMessage } from "#proto/gen/dispatcher.ts";
 
 /** Items of networks are encoded for the first node that gets them. That takes as long as copying this many bytes. */
 const ITEM_BYTES = 6 << 10;
+/** Among thousands of nodes, a round takes seconds. With shorter pauses, joins would leave the leader no time. */
+const MAX_MEMBERS_PAUSE_MS = 10_000;
 
 type Subscriber = {
   readonly session: Session;
@@ -29,13 +31,17 @@ export class ViewSender {
   readonly #sendOwnChanges: (subscriber: Subscriber) => void;
   /** Each task changes its networks for many nodes. Changes for a single node don't wait for their messages. */
   readonly #sendNetworkChanges: (subscriber: Subscriber) => void;
+  /** Each join concerns all nodes. One that needs the new node gets it earlier, with the change of their common network. */
+  readonly #sendMemberChanges: (subscriber: Subscriber) => void;
   #active: { readonly views: NodeViews; readonly leaving: LeavingTasks } | undefined;
   #lastTurn = Promise.resolve();
 
   constructor(clock: Clock) {
     this.#clock = clock;
-    this.#sendOwnChanges = createPacedSends(clock, (subscriber) => this.#sendUnsent(subscriber), true);
-    this.#sendNetworkChanges = createPacedSends(clock, (subscriber) => this.#sendUnsent(subscriber));
+    const send = (subscriber: Subscriber): number | undefined => this.#sendUnsent(subscriber);
+    this.#sendOwnChanges = createPacedSends(clock, send, { isUrgent: true });
+    this.#sendNetworkChanges = createPacedSends(clock, send);
+    this.#sendMemberChanges = createPacedSends(clock, send, { maxPauseMs: MAX_MEMBERS_PAUSE_MS });
   }
 
   start(state: ReplicatedState["state"], faultRemainingMs: RemainingMs): void {
@@ -95,6 +101,7 @@ export class ViewSender {
     if (subscriber === undefined) return Promise.resolve(false);
     if (subscriber.applied >= subscriber.view.newest) return Promise.resolve(true);
     const sequence = subscriber.view.newest;
+    this.#sendNetworkChanges(subscriber);
     return new Promise((resolve) => {
       const cancel = this.#clock.after(limitMs, () => waiter.done(false));
       const waiter = {
@@ -132,6 +139,7 @@ export class ViewSender {
     if (!subscriber) return;
     subscriber.view.change(changes);
     if (changes.put.length + changes.remove.length > 0) this.#sendOwnChanges(subscriber);
+    else if (this.#active?.views.lacksOnlyMembers(nodeId)) this.#sendMemberChanges(subscriber);
     else this.#sendNetworkChanges(subscriber);
   }
 

@@ -67,6 +67,8 @@ export type NodeViews = {
   readNetworks(nodeId: string): NetworkItems[];
   /** The number of items that `readNetworks` would be the first to return, counting repeated changes of an item. */
   newItems(nodeId: string): number;
+  /** Whether `readNetworks` would only return tunnels and addresses of nodes. */
+  lacksOnlyMembers(nodeId: string): boolean;
 };
 
 /** What is in the view of a node. */
@@ -337,6 +339,11 @@ export const createNodeViews = (state: ReadTx, faultRemainingMs: RemainingMs = (
     return items;
   };
 
+  const lacksOnlyMembers = (nodeId: string): boolean => {
+    const unread = subscribed.get(nodeId)?.unread;
+    return unread?.size === 1 && unread.has(TUNNEL_TABLE);
+  };
+
   /** After a snapshot was restored, the changes are unknown. All views are computed again and sent completely. */
   const resubscribeAll = (): Map<string, ViewChanges> => {
     const old = [...subscribed];
@@ -356,7 +363,7 @@ export const createNodeViews = (state: ReadTx, faultRemainingMs: RemainingMs = (
     );
   };
 
-  return { subscribe, unsubscribe, update, buildNetworks, readNetworks, newItems };
+  return { subscribe, unsubscribe, update, buildNetworks, readNetworks, newItems, lacksOnlyMembers };
 };
 
 const touchNetwork = (touched: Touched, id: string): TouchedNetwork => {
