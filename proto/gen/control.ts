@@ -814,7 +814,7 @@ export interface RemovedTogether {
 
 export interface RemoveServiceRequest {
   ref: string;
-  /** an open route may take over the requests of a restricted one */
+  /** a route that admits others may take over the requests of a restricted one */
   allowOpening?: boolean | undefined;
   together?:
     | RemovedTogether
@@ -826,7 +826,6 @@ export interface RemoveServiceRequest {
 
 export interface RemoveServiceResponse {
   id: string;
-  warnings: string[];
   /** of `together` */
   otherIds: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -1394,7 +1393,7 @@ export interface RollBackStackResponse {
 
 export interface RemoveStackRequest {
   name: string;
-  /** an open route may take over the requests of a restricted one */
+  /** a route that admits others may take over the requests of a restricted one */
   allowOpening?: boolean | undefined;
   together?: RemovedTogether | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -1402,7 +1401,6 @@ export interface RemoveStackRequest {
 
 export interface RemoveStackResponse {
   actions: StackAction[];
-  warnings: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -9797,16 +9795,13 @@ export const RemoveServiceRequest: MessageFns<RemoveServiceRequest> = {
 };
 
 function createBaseRemoveServiceResponse(): RemoveServiceResponse {
-  return { id: "", warnings: [], otherIds: [] };
+  return { id: "", otherIds: [] };
 }
 
 export const RemoveServiceResponse: MessageFns<RemoveServiceResponse> = {
   encode(message: RemoveServiceResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.id !== "") {
       writer.uint32(10).string(message.id);
-    }
-    for (const v of message.warnings) {
-      writer.uint32(882).string(v!);
     }
     for (const v of message.otherIds) {
       writer.uint32(890).string(v!);
@@ -9841,14 +9836,6 @@ export const RemoveServiceResponse: MessageFns<RemoveServiceResponse> = {
             }
 
             message.id = reader.string();
-            continue;
-          }
-          case 110: {
-            if (tag !== 882) {
-              break;
-            }
-
-            message.warnings.push(reader.string());
             continue;
           }
           case 111: {
@@ -9889,7 +9876,6 @@ export const RemoveServiceResponse: MessageFns<RemoveServiceResponse> = {
   fromPartial(object: DeepPartial<RemoveServiceResponse>): RemoveServiceResponse {
     const message = createBaseRemoveServiceResponse();
     message.id = object.id ?? "";
-    message.warnings = object.warnings?.map((e) => e) || [];
     message.otherIds = object.otherIds?.map((e) => e) || [];
     return message;
   },
@@ -16526,16 +16512,13 @@ export const RemoveStackRequest: MessageFns<RemoveStackRequest> = {
 };
 
 function createBaseRemoveStackResponse(): RemoveStackResponse {
-  return { actions: [], warnings: [] };
+  return { actions: [] };
 }
 
 export const RemoveStackResponse: MessageFns<RemoveStackResponse> = {
   encode(message: RemoveStackResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.actions) {
       StackAction.encode(v!, writer.uint32(10).fork()).join();
-    }
-    for (const v of message.warnings) {
-      writer.uint32(882).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -16569,14 +16552,6 @@ export const RemoveStackResponse: MessageFns<RemoveStackResponse> = {
             message.actions.push(StackAction.decode(reader, reader.uint32()));
             continue;
           }
-          case 110: {
-            if (tag !== 882) {
-              break;
-            }
-
-            message.warnings.push(reader.string());
-            continue;
-          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -16607,7 +16582,6 @@ export const RemoveStackResponse: MessageFns<RemoveStackResponse> = {
   fromPartial(object: DeepPartial<RemoveStackResponse>): RemoveStackResponse {
     const message = createBaseRemoveStackResponse();
     message.actions = object.actions?.map((e) => StackAction.fromPartial(e)) || [];
-    message.warnings = object.warnings?.map((e) => e) || [];
     return message;
   },
 };

@@ -95,9 +95,30 @@ describe("a removal that hands a restricted path to another route", () => {
     expect([code, out, left()]).to.eql([1, "s_db\n", ["s_admin", "s_web"]]);
   });
 
-  it("warns if that route admits more addresses", async () => {
-    await ok(deploy("s", { admin, web: [{ ...open("a.org"), allow_from: ["10.0.0.0/8"] }] }));
-    expect(await ok("service rm -d s_admin")).to.contain("adds 10.0.0.0/8 to allow_from of route a.org/admin");
+  for (const [host, path] of [
+    ["x.a.test", "/admin"],
+    ["*.a.test", ""],
+  ] as const)
+    it(`needs it if the route ${host} admits more addresses`, async () => {
+      const wider = [{ ...open(host), allow_from: ["10.0.0.0/8"] }];
+      await ok(deploy("t", { web: wider }));
+      await ok(deploy("s", { admin: [shut("x.a.test", path || undefined)], db: [] }));
+      for (const line of ["service rm -d s_admin", "stack rm -d s", deploy("s", { db: [] })])
+        await refused(line, `removes allow_from of route x.a.test${path}`);
+    });
+
+  it("needs it if that route admits other users", async () => {
+    for (const name of ["staff", "admins"]) {
+      files[name] = `${name}:$5$salt$${"a".repeat(43)}\n`;
+      await ok(`secret create ${name} ${name}`);
+    }
+    const create = (name: string, options: string) =>
+      ok(`service create -d --name ${name} -p host=a.org,port=80,${options} localhost/web:1`);
+    await create("web", "basic-auth=staff");
+    await create("admin", "path=/admin,basic-auth=admins");
+    await create("wiki", "path=/wiki,basic-auth=staff");
+    await refused("service rm -d admin", "removes basic_auth of route a.org/admin");
+    await ok("service rm -d wiki");
   });
 
   describe("by docker", () => {

@@ -2,7 +2,6 @@ import type { Verb } from "#tsctl/cli.ts";
 import { removingTogether } from "#tsctl/connection/remove-together.ts";
 import { waitUntilRemoved } from "#tsctl/connection/wait-until-removed.ts";
 import { allowOpeningOption, type OpeningFlag } from "#tsctl/flags/allow-opening.ts";
-import { warn } from "#tsctl/output/control-characters.ts";
 import { changeEach } from "#tsctl/output/each.ts";
 import { type TimeoutOption, timeoutOption } from "#tsctl/waiting.ts";
 
@@ -18,9 +17,8 @@ export const serviceRm: Verb = (noun, cli) =>
       const removed: string[] = [];
       const { allowOpening } = options;
       const remove = removingTogether(refs, async (ref, together) => {
-        const { id, otherIds = [], warnings = [] } = await control.removeService({ ref, together, allowOpening });
+        const { id, otherIds = [] } = await control.removeService({ ref, together, allowOpening });
         removed.push(id, ...otherIds);
-        warn(cli, ...warnings);
       });
       await changeEach(cli, refs, remove);
       if (!options.detach) await waitUntilRemoved(cli, "service", removed, options);

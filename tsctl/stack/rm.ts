@@ -5,7 +5,6 @@ import type { Cli, Verb } from "#tsctl/cli.ts";
 import { removingTogether } from "#tsctl/connection/remove-together.ts";
 import { waitUntilRemoved } from "#tsctl/connection/wait-until-removed.ts";
 import { allowOpeningOption, type OpeningFlag } from "#tsctl/flags/allow-opening.ts";
-import { warn } from "#tsctl/output/control-characters.ts";
 import { forEachName } from "#tsctl/output/each.ts";
 import { describeAction } from "#tsctl/stack/describe-action.ts";
 import { type TimeoutOption, timeoutOption } from "#tsctl/waiting.ts";
@@ -42,12 +41,7 @@ export const stackRm: Verb = (noun, cli) =>
       const control = await cli.control();
       const removed: StackAction[] = [];
       const remove = removingTogether(names, async (name, together) => {
-        const { actions, warnings = [] } = await control.removeStack({
-          name,
-          together,
-          allowOpening: options.allowOpening,
-        });
-        warn(cli, ...warnings);
+        const { actions } = await control.removeStack({ name, together, allowOpening: options.allowOpening });
         for (const action of actions) {
           cli.out.write(describeAction(action));
           removed.push(action);

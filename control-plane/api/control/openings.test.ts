@@ -22,6 +22,7 @@ const policy = (text: string): string => `x-policy: { ${text} }`;
 const from = (...rules: string[]): string => policy(`allow_from: [${rules.map((rule) => `{ from: ${rule} }`)}]`);
 const routes = (...list: string[]): string => `x-ports: [${list.map((more) => `{ host: a.org, port: 80, ${more} }`)}]`;
 const ADMIN = "path: /admin, allow_from: [10.0.0.0/24]";
+const OFFICE = "allow_from: [10.0.0.0/16]";
 
 /** A service before and after, and the restriction that goes. */
 const LIFTED: readonly (readonly [string, string, string])[] = [
@@ -33,6 +34,8 @@ const LIFTED: readonly (readonly [string, string, string])[] = [
   ["networks: [inner]", "networks: [inner, default]", "the limit of s_web to internal networks"],
   [routes(ADMIN), routes("path: /admin"), "allow_from of route a.org/admin"],
   [routes("", ADMIN), routes(""), "allow_from of route a.org/admin"],
+  [routes(OFFICE, ADMIN), routes(OFFICE), "allow_from of route a.org/admin"],
+  [routes(ADMIN), routes(OFFICE), "allow_from of route a.org/admin"],
   [routes(ADMIN), routes(ADMIN, "path: /admin/x"), "allow_from of route a.org/admin/x"],
   [routes(""), routes("protocol: http"), "HTTPS of route a.org"],
   ['ports: ["127.0.0.1:81:80"]', 'ports: ["81:80"]', "host_ip 127.0.0.1 of port 80 of s_web"],
@@ -54,6 +57,7 @@ const OPENINGS: readonly (readonly [string, string, string, string])[] = [
   [from("10.0.0.0/24"), from("10.0.0.0/8"), "all", 'adds "10.0.0.0/8"'],
   ["", "networks: [inner, default]", "rollback", "adds network s_inner to s_web"],
   [routes(ADMIN), routes(ADMIN.replace("24", "16")), "all", "adds 10.0.0.0/16 to allow_from of route"],
+  [routes(ADMIN), routes(ADMIN, `path: /admin/x, ${OFFICE}`), "all", "adds 10.0.0.0/16 to allow_from of route"],
   ["", routes(""), "rollback", "adds route a.org"],
   ["", 'ports: ["81:80"]', "rollback", "adds a published port for 80 to s_web"],
   ["userns_mode: auto", "", "all", "removes the user namespace of s_web"],
@@ -73,6 +77,7 @@ const NO_OPENINGS: readonly (readonly [string, string])[] = [
   [policy("allow_to: [], mode: audit"), ""],
   [`networks: [shut], ${from("nodes")}`, "networks: [shut]"],
   [routes("", ADMIN), routes(ADMIN)],
+  [routes("allow_from: [10.0.0.1]", ADMIN), routes("allow_from: [10.0.0.1]")],
   ['ports: ["81:80"]', 'ports: ["127.0.0.1:81:80"]'],
   ["cap_drop: [NET_RAW]", "cap_drop: [ALL]"],
 ];

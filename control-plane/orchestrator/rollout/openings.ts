@@ -140,18 +140,21 @@ export const routeOpenings = (before: readonly ServiceSpec[], after: readonly Se
     if (old === undefined || old.redirect) return [added];
     // A TLS route that stays keeps all its connections, because the proxy can't see their paths.
     if (old.scheme === "tls" && next.scheme === "http" && findNext(old)?.scheme === "tls") return [added];
+    // If a route for another place takes over, nobody has chosen its users and addresses for this one.
+    const isChosen = routeKey(next) === routeKey(place);
+    const hasOtherUsers = Boolean(old.basicAuth) && old.basicAuth !== next.basicAuth;
     const ofOptions = [
       former.get(old) !== owners.get(next) && added,
       old.scheme !== "http" && next.scheme === "http" && loses("HTTPS"),
-      Boolean(old.basicAuth) && !next.basicAuth && loses("basic_auth"),
-      Boolean(old.basicAuth && next.basicAuth) &&
-        old.basicAuth !== next.basicAuth &&
-        grants(`the users of secret ${next.basicAuth} to ${route}`),
+      hasOtherUsers &&
+        (next.basicAuth && isChosen
+          ? grants(`the users of secret ${next.basicAuth} to ${route}`)
+          : loses("basic_auth")),
       !old.stripPath && Boolean(next.stripPath) && grants(`strip_path to ${route}`),
     ].filter((opening) => opening !== false);
     if (old.allowFrom.length === 0) return ofOptions;
-    if (next.allowFrom.length === 0) return [...ofOptions, loses("allow_from")];
     const wider = widerRules(sourcesOf(old), sourcesOf(next));
+    if (next.allowFrom.length === 0 || (wider.length > 0 && !isChosen)) return [...ofOptions, loses("allow_from")];
     return [...ofOptions, ...wider.map(({ peer }) => adds(`${peer} to allow_from of ${route}`))];
   });
 };

@@ -20,6 +20,7 @@ import { repeatFailedOfStack } from "#control-plane/operations/stacks/repeated-d
 import { refuseNewTwin } from "#control-plane/operations/stacks/second-writers.ts";
 import { skippedWarnings } from "#control-plane/orchestrator/rollout/awaited-changes.ts";
 import { skippedRunWarnings } from "#control-plane/orchestrator/rollout/migrations.ts";
+import { liftedBy } from "#control-plane/orchestrator/rollout/openings.ts";
 import { rolloutOf } from "#control-plane/orchestrator/rollout/progress.ts";
 import { isSuspended } from "#control-plane/orchestrator/slot.ts";
 import type { State, Tx, WriteContext } from "#control-plane/state/types.ts";
@@ -31,7 +32,13 @@ import { isRecovering } from "#proto/model/task.ts";
 import { withDigests } from "#proto/model/used-images.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 import { limitsOf } from "./limits.ts";
-import { checkOpenings, dockerRemovalPermission, dockerRollbackPermission, permissionByLabel } from "./openings.ts";
+import {
+  checkOpenings,
+  dockerRemovalPermission,
+  dockerRollbackPermission,
+  permissionByLabel,
+  refuseLifted,
+} from "./openings.ts";
 import type { ControlHandlers, StateAccess } from "./state-access.ts";
 
 const isRunning = (task: Task): boolean =>
@@ -171,7 +178,8 @@ export const serviceHandlers = (
         const found = removalOpenings(tx, services);
         const [id, ...otherIds] = services.map((service) => ops.removeService(tx, ctx, { ref: service.id }).id);
         const permission = request.isFromDocker ? dockerRemovalPermission(services, found) : request;
-        return { id: id!, otherIds, warnings: checkOpenings(tx, call, "removal", found, permission) };
+        refuseLifted(tx, call, "removal", liftedBy(found), permission);
+        return { id: id!, otherIds };
       }),
   } satisfies ControlHandlers;
 };

@@ -54,7 +54,7 @@ import type { RpcContext } from "#proto/rpc/server.ts";
 import { withValue } from "#specs/settings/spec-path.ts";
 import { limitsOf } from "./limits.ts";
 import { newSubnetWarnings } from "./networks.ts";
-import { checkOpenings, refuseLifted, warningsFor } from "./openings.ts";
+import { refuseLifted, warningsFor } from "./openings.ts";
 import type { ControlHandlers, StateAccess } from "./state-access.ts";
 
 /** What a command needs besides the deployment and its release. */
@@ -219,7 +219,8 @@ export const stackHandlers = (
         const found = removalOpenings(tx, services);
         let actions: StackAction[] = [];
         for (const name of names) actions = actions.concat(yield* ops.removeStack(tx, ctx, { name }));
-        return { actions, warnings: checkOpenings(tx, call, "removal", found, request) };
+        refuseLifted(tx, call, "removal", liftedBy(found), request);
+        return { actions };
       };
       // All removed objects together may be larger than any request that has created them.
       return writeInSteps(call, remove, { isDivisible: true });
