@@ -395,16 +395,17 @@ describe("the remedy", () => {
     });
 
     it("separates or shares the volumes of two stacks", async () => {
-      const file = (key, volume) =>
+      const file = (key, volume, labels = []) =>
         JSON.stringify({
-          services: { s: { image: IMAGE, command: [key], volumes: [`${key}:/d`] } },
+          services: { s: { image: IMAGE, command: [key], volumes: [`${key}:/d`], deploy: { labels } } },
           volumes: { [key]: volume },
         });
       const sources = () => cluster.running("a_b_s").map(({ spec }) => spec.container.mounts[0].source);
       await tsctl("stack deploy -c - a", file("b_data", {}));
       const text = await refused("stack deploy -c - a_b", "another name", file("data", {}));
       const keys = Object.fromEntries([...text.matchAll(/(external|name): (\w+)/g)].map((match) => match.slice(1)));
-      await tsctl("stack deploy -c - a_b", file("data", keys));
+      const twin = await refused("stack deploy -c - a_b", "both would write", file("data", keys));
+      await tsctl("stack deploy -c - a_b", file("data", keys, [/tswarm\.data-of=\w+/.exec(twin)[0]]));
       expect(sources()).to.deep.equal(["a_b_data"]);
       const other = file("data", { name: "other" });
       await follow(await refused("stack deploy -c - a_b", "", other), "volume create");

@@ -151,7 +151,8 @@ const CONTROL_PLANE = [
   ),
   area(
     `control-plane/volumes/** control-plane/operations/volumes/{stack-volumes,volume-warnings}.ts
-     control-plane/api/control/volumes.ts diagnosis/findings/{placement,stranded-volumes}.ts tsctl/volume/**`,
+     control-plane/api/control/volumes.ts diagnosis/findings/{placement,stranded-volumes}.ts tsctl/volume/**
+     control-plane/operations/stacks/second-writers.ts`,
     "e2e/data/volume-remedies.long",
   ),
   area(
