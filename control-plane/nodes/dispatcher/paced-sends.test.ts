@@ -3,7 +3,7 @@ import { createManualClock } from "#base/testing/manual-clock.ts";
 import { createPacedSends } from "./paced-sends.ts";
 
 /** @param busyMs how long a message keeps the leader busy */
-const setup = (busyMs: number, bytes: number) => {
+const setup = (busyMs: number, bytes: number, pace = {}) => {
   const manual = createManualClock();
   let busy = 0;
   let turn = 0;
@@ -17,11 +17,15 @@ const setup = (busyMs: number, bytes: number) => {
       }),
   };
   const sent: { readonly session: string; readonly turn: number }[] = [];
-  const send = createPacedSends<string>(clock, (session) => {
-    sent.push({ session, turn });
-    busy += busyMs;
-    return bytes;
-  });
+  const send = createPacedSends<string>(
+    clock,
+    (session) => {
+      sent.push({ session, turn });
+      busy += busyMs;
+      return bytes;
+    },
+    pace,
+  );
   const names = (): string => sent.map(({ session }) => session).join("");
   return { clock, pass: manual.pass, send, sent, names };
 };
@@ -56,6 +60,21 @@ describe("paced sends", () => {
     await pass(1);
     expect(names()).to.have.length(24);
   });
+
+  for (const [sessions, pauseMs] of [
+    [2, 500],
+    [2_000, 2_000],
+  ] as const)
+    it(`may pause for ${pauseMs} ms after a slow round of ${sessions} sessions`, async () => {
+      const { pass, send, sent } = setup(1_000, 1, { pauseMsPerSession: 1 });
+      for (let n = 0; n < sessions; n++) send(String(n));
+      await pass(10);
+      send("late");
+      await pass(pauseMs - 1);
+      expect(sent).to.have.length(sessions);
+      await pass(1);
+      expect(sent).to.have.length(sessions + 1);
+    });
 
   it("pause after a round of several turns, although changes keep coming", async () => {
     const { clock, pass, send, names } = setup(20, 3 << 20);

@@ -16,7 +16,8 @@ const MESSAGE_BYTES = 32 << 10;
 type Pace = {
   /** The first changes after a pause are sent at once. */
   readonly isUrgent?: boolean;
-  readonly maxPauseMs?: number;
+  /** Lets the pause after a round of many sessions exceed MAX_PAUSE_MS. */
+  readonly pauseMsPerSession?: number;
 };
 
 /**
@@ -26,12 +27,13 @@ type Pace = {
 export const createPacedSends = <S>(
   clock: Clock,
   send: (session: S) => number | undefined,
-  { isUrgent = false, maxPauseMs = MAX_PAUSE_MS }: Pace = {},
+  { isUrgent = false, pauseMsPerSession = 0 }: Pace = {},
 ): ((session: S) => void) => {
   const waiting = new Set<S>();
   /** A round is planned or under way. */
   let hasRound = false;
   let pauseEnds = 0;
+  let maxPauseMs = MAX_PAUSE_MS;
   const urgentDelayMs = createCollectDelay(clock);
 
   /** @param left how many of the waiting sessions belong to this round. With those that come later, it might never end */
@@ -58,7 +60,10 @@ export const createPacedSends = <S>(
     hasRound = true;
     const collectMs = isUrgent ? urgentDelayMs() : COLLECT_MS;
     const pauseMs = Math.min(pauseEnds - clock.monotonic(), maxPauseMs);
-    clock.after(Math.max(pauseMs, collectMs), () => sendRound(clock.monotonic(), waiting.size));
+    clock.after(Math.max(pauseMs, collectMs), () => {
+      maxPauseMs = Math.max(MAX_PAUSE_MS, pauseMsPerSession * waiting.size);
+      sendRound(clock.monotonic(), waiting.size);
+    });
   };
 
   return (session) => {

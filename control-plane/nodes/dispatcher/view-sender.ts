@@ -13,8 +13,8 @@ import type { Assignments, ManagerMessage } from "#proto/gen/dispatcher.ts";
 
 /** Items of networks are encoded for the first node that gets them. That takes as long as copying this many bytes. */
 const ITEM_BYTES = 6 << 10;
-/** Among thousands of nodes, a round takes seconds. With shorter pauses, joins would leave the leader no time. */
-const MAX_MEMBERS_PAUSE_MS = 10_000;
+/** Lets joins leave time to the leader of thousands of nodes. A node that joins waits for two such pauses, and gives up after 30 s. */
+const MEMBERS_PAUSE_MS_PER_NODE = 1;
 
 type Subscriber = {
   readonly session: Session;
@@ -41,7 +41,7 @@ export class ViewSender {
     const send = (subscriber: Subscriber): number | undefined => this.#sendUnsent(subscriber);
     this.#sendOwnChanges = createPacedSends(clock, send, { isUrgent: true });
     this.#sendNetworkChanges = createPacedSends(clock, send);
-    this.#sendMemberChanges = createPacedSends(clock, send, { maxPauseMs: MAX_MEMBERS_PAUSE_MS });
+    this.#sendMemberChanges = createPacedSends(clock, send, { pauseMsPerSession: MEMBERS_PAUSE_MS_PER_NODE });
   }
 
   start(state: ReplicatedState["state"], faultRemainingMs: RemainingMs): void {
