@@ -64,6 +64,7 @@ describe("a removal that hands a restricted path to another route", () => {
     await refused(deploy("s", { web }));
     await refused("service rm -d s_admin");
     await ok("service rm -d --allow-opening s_admin");
+    await ok(deploy("s", { web }));
     await ok(deploy("t", { admin }));
     await refused("stack rm -d t");
     await ok("stack rm -d --allow-opening t");

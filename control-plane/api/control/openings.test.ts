@@ -22,6 +22,7 @@ const policy = (text: string): string => `x-policy: { ${text} }`;
 const from = (...rules: string[]): string => policy(`allow_from: [${rules.map((rule) => `{ from: ${rule} }`)}]`);
 const routes = (...list: string[]): string => `x-ports: [${list.map((more) => `{ host: a.org, port: 80, ${more} }`)}]`;
 const ADMIN = "path: /admin, allow_from: [10.0.0.0/24]";
+const WILDCARDS = `{ host: '*.a.test', port: 80 }, { host: '*.a.test', port: 80, ${ADMIN} }`;
 const OFFICE = "allow_from: [10.0.0.0/16]";
 
 /** A service before and after, and the restriction that goes. */
@@ -45,6 +46,7 @@ const LIFTED: readonly (readonly [string, string, string])[] = [
     "x-ports: [x.a.test:80]",
     "allow_from of route x.a.test",
   ],
+  [`x-ports: [${WILDCARDS}]`, `x-ports: [${WILDCARDS}, x.a.test:80]`, "allow_from of route x.a.test/admin"],
   ["networks: [shut]", policy("allow_from: [], mode: audit"), "the enforcement of the policy of s_web"],
 ];
 
@@ -77,6 +79,7 @@ const NO_OPENINGS: readonly (readonly [string, string])[] = [
   [policy("allow_to: [], mode: audit"), ""],
   [`networks: [shut], ${from("nodes")}`, "networks: [shut]"],
   [routes("", ADMIN), routes(ADMIN)],
+  [`x-ports: [${WILDCARDS}]`, `x-ports: [${WILDCARDS}, x.a.test:80, { host: x.a.test, port: 80, ${ADMIN} }]`],
   [routes("allow_from: [10.0.0.1]", ADMIN), routes("allow_from: [10.0.0.1]")],
   ['ports: ["81:80"]', 'ports: ["127.0.0.1:81:80"]'],
   ["cap_drop: [NET_RAW]", "cap_drop: [ALL]"],
@@ -182,6 +185,12 @@ describe("changes that make a service more open", () => {
       }
     });
   }
+
+  it("keep a restricted wildcard in place of the host that a rollback would open", async () => {
+    await release("x-ports: [x.a.test:80]", `x-ports: [${WILDCARDS}]`);
+    await undo();
+    expect(stored().spec!.routes.map(routeKey)).to.eql(["*.a.test", "*.a.test/admin"]);
+  });
 
   it("lead a route that a rollback keeps to the port of the former version", async () => {
     await release("x-ports: [a.org:70, b.org:70]", routes("allow_from: [10.0.0.0/8]"));

@@ -89,7 +89,7 @@ const policyOpenings = (before: Protection, after: Protection): Opening[] => {
   return isAudited ? [...ofLists, lifts("policy", `the enforcement of the policy of ${name}`)] : ofLists;
 };
 
-const wildcardFor = (host: string): string => host.replace(/^[^.]+/, "*");
+export const wildcardFor = (host: string): string => host.replace(/^[^.]+/, "*");
 
 /** Finds the route that gets the requests for a host and path. A wildcard only serves hosts without routes. */
 export const routeFinder = (routes: readonly Route[]): ((place: Route) => Route | undefined) => {
@@ -119,19 +119,20 @@ const sourcesOf = ({ allowFrom }: Route): PolicyRule[] => allowFrom.map((peer) =
 const ownersOf = (specs: readonly ServiceSpec[]): Map<Route, string> =>
   new Map(specs.flatMap((spec) => spec.routes.map((route) => [route, specName(spec)])));
 
-/** The paths that a wildcard begins to serve for the hosts that lose their last route. */
-const placesOfWildcards = (before: readonly Route[], after: readonly Route[]): Route[] => {
-  const byHost = Map.groupBy(after, ({ host }) => host);
-  const lost = new Set(before.map(({ host }) => host)).difference(byHost);
-  return [...lost].flatMap((host) => (byHost.get(wildcardFor(host)) ?? []).map((route) => ({ ...route, host })));
+/** The paths that the wildcards among `routes` serve for the hosts that have routes of their own only in `other`. */
+const placesOfWildcards = (routes: readonly Route[], other: readonly Route[]): Route[] => {
+  const byHost = Map.groupBy(routes, ({ host }) => host);
+  const served = new Set(other.map(({ host }) => host)).difference(byHost);
+  return [...served].flatMap((host) => (byHost.get(wildcardFor(host)) ?? []).map((route) => ({ ...route, host })));
 };
 
-/** The removal of a restricted route opens its path if a shorter path or a wildcard takes over. */
+/** Compares the routes that serve each host and path. A restricted path also opens if a route for another place takes over. */
 export const routeOpenings = (before: readonly ServiceSpec[], after: readonly ServiceSpec[]): Opening[] => {
   const [former, owners] = [ownersOf(before), ownersOf(after)];
   const [oldRoutes, nextRoutes] = [[...former.keys()], [...owners.keys()]];
   const [findOld, findNext] = [routeFinder(oldRoutes), routeFinder(nextRoutes)];
-  return [...nextRoutes, ...oldRoutes, ...placesOfWildcards(oldRoutes, nextRoutes)].flatMap((place) => {
+  const ofWildcards = [...placesOfWildcards(oldRoutes, nextRoutes), ...placesOfWildcards(nextRoutes, oldRoutes)];
+  return [...nextRoutes, ...oldRoutes, ...ofWildcards].flatMap((place) => {
     const [old, next] = [findOld(place), findNext(place)];
     const route = `route ${routeKey(place)}`;
     if (next === undefined || next.redirect) return [];
