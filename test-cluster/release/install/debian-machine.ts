@@ -8,7 +8,13 @@ import { freePort } from "#base/testing/free-port.ts";
 import { FIXED_ADDRESSES, SOFTWARE } from "#test-cluster/harness/machines/accelerator.ts";
 import { ROOT } from "#test-cluster/harness/namespaces/cluster.ts";
 import { run, sleep } from "#test-cluster/harness/namespaces/system.ts";
-import { commandLine, installDebian, type Suite, type System } from "#test-cluster/release/install/debian-system.ts";
+import {
+  commandLine,
+  installDebian,
+  PACKAGES,
+  type Suite,
+  type System,
+} from "#test-cluster/release/install/debian-system.ts";
 
 export type DebianMachine = {
   /** Configuration file for `ssh`. It defines the host "machine", with the users root and admin, who can use sudo. */
@@ -46,7 +52,7 @@ const build = (suite: Suite, additions: Additions, dir: string): void => {
 const ensureDisk = (suite: Suite, additions: Additions): string => {
   const key = createHash("sha256")
     .update(readFileSync(join(import.meta.dirname, "debian-system.ts")))
-    .update(JSON.stringify(additions))
+    .update(JSON.stringify([PACKAGES, additions]))
     .digest("hex")
     .slice(0, 16);
   const folder = join(ROOT, "build/debian-machine", `${suite}-${additions.name}`);

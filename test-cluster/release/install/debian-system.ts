@@ -2,17 +2,18 @@
 // can be installed without a network.
 import { mkdirSync, readdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { HOST_PACKAGES } from "#base/host-packages.ts";
 import { run } from "#test-cluster/harness/namespaces/system.ts";
 
 /** The releases that tswarm supports: Debian 12 and 13. */
 export const SUITES = ["bookworm", "trixie"] as const;
 export type Suite = (typeof SUITES)[number];
 
-const PACKAGES = [
+export const PACKAGES = [
   ...["systemd-sysv", "dbus", "udev", "openssh-server", "iproute2", "procps", "sudo"],
-  ...["crun", "conmon", "nftables", "libnftables1", "tini", "skopeo", "ca-certificates", "libstdc++6", "libatomic1"],
+  ...["libstdc++6", "libatomic1"],
   // As install.sh, mmdebstrap leaves out what these only recommend, such as netavark.
-  ...["xz-utils", "bzip2", "tcpdump", "busybox", "haproxy", "rsync", "restic", "buildah"],
+  ...HOST_PACKAGES.map(({ name }) => name),
 ];
 /** The first network interface gets its address by DHCP. */
 const NETWORK = "[Match]\nName=eth0\n[Network]\nDHCP=yes\n";
