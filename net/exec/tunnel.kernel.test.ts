@@ -145,7 +145,9 @@ for (const [own, other, subnet, bits] of [
       const { ipv4, ipv6 } = remote(network, 2);
       const published = [{ protocol: "tcp", port: 8009, hostIp: "", target: 9, backends: [{ ipv4, ipv6 }] }];
       expectApplied(host.reconciler.apply({ ...desired(), networks: [{ ...network, mesh }], published }));
-      expect(reaches((...command) => host.inside("c-t2", ...command), "tcp", own, 8009)).to.equal(true);
+      // New links need about two seconds until they forward IPv6.
+      const attempt = () => reaches((...command) => host.inside("c-t2", ...command), "tcp", own, 8009);
+      expect(Array.from({ length: 20 }).some(attempt)).to.equal(true);
     });
 
     it("leads neither to the host nor to its LAN after a flush", () => {
