@@ -43,10 +43,10 @@ const handlers = {
     return { node: { node: undefined, reachability: request.ref, leader: true } };
   },
   listTasks: async () => unlessLost({ tasks: [] }),
-  removeService: async () => unlessLost({ id: "", otherIds: [], warnings: [] }),
+  removeService: async () => unlessLost({ id: "", otherIds: [] }),
   removeStack: async () => {
     if (elections-- > 0) throw new TswarmError("not_leader", "this manager is no longer the leader");
-    return { actions: [], warnings: [] };
+    return { actions: [] };
   },
   logs: async function* (request: LogsRequest, context: { signal: AbortSignal }) {
     context.signal.addEventListener("abort", () => aborted++);
@@ -121,7 +121,7 @@ describe("gRPC over node:http2", () => {
   });
 
   it("repeats a request that a manager refuses because it no longer leads", async () => {
-    expect(await control().removeStack({ name: "s" })).to.deep.equal({ actions: [], warnings: [] });
+    expect(await control().removeStack({ name: "s" })).to.deep.equal({ actions: [] });
   });
 
   it("repeats reads, but not changes, if the connection to the leader was lost", async () => {

@@ -19,7 +19,7 @@ describe("openings beyond the spec of one service", () => {
     const { warnings = [] } = await cluster.call(user, method, request).catch(async (error) => {
       if (error.info?.code !== "opening") throw error;
       const allowed = await cluster.call(user, method, { ...request, allowOpening: true });
-      return { warnings: [`refused: removes ${error.info.args.restrictions}`, ...allowed.warnings] };
+      return { warnings: [`refused: removes ${error.info.args.restrictions}`, ...(allowed.warnings ?? [])] };
     });
     return warnings.filter((text) => / (adds|removes) /.test(text)).join("\n");
   };
