@@ -75,7 +75,37 @@ describe("a removal that hands a restricted path to another route", () => {
     it(`needs it for a wildcard with the path ${path ?? "/"}`, async () => {
       await ok(deploy("s", { admin: [shut("x.a.test")], web: [open("*.a.test", path)] }));
       await refused("service rm -d s_admin", `removes allow_from of route x.a.test${path ?? ""}`);
+      await ok("service rm -d --allow-opening s_admin");
+      await ok(deploy("s", { web: [open("*.a.test", path)] }));
     });
+
+  it("needs it for a host of a removed service, if a wildcard serves that host now", async () => {
+    const wildcard = [shut("*.a.test", "/admin")];
+    await ok(deploy("s", { wildcard, old: [open("x.a.test")] }));
+    await ok("service rm -d s_old");
+    await refused(deploy("s", { wildcard, next: [open("x.a.test")] }), "removes allow_from of route x.a.test/admin");
+  });
+
+  it("needs it if a host leaves a wildcard path by path", async () => {
+    const wildcard = [open("*.a.test"), shut("*.a.test", "/admin")];
+    await ok(deploy("s", { wildcard }));
+    await ok(deploy("s", { wildcard, api: [open("x.a.test", "/api")] }));
+    const line = deploy("s", { wildcard, api: [open("x.a.test", "/api")], web: [open("x.a.test")] });
+    await refused(line, "allow_from of route x.a.test/admin (where x.a.test would replace *.a.test/admin)");
+  });
+
+  it("needs it if a host returns to a wildcard path by path", async () => {
+    const [wildcard, api] = [[open("*.a.test")], [open("x.a.test", "/api")]];
+    await ok(deploy("s", { wildcard, api, admin: [shut("x.a.test", "/admin")] }));
+    await refused("service rm -d s_admin", "allow_from of route x.a.test/admin");
+    await ok("service rm -d s_api");
+  });
+
+  it("needs it for a path that only a removed service has restricted", async () => {
+    await ok(deploy("s", { admin, db: [] }));
+    await ok("service rm -d s_admin");
+    await refused(deploy("s", { web, db: [] }));
+  });
 
   it("needs nothing if that route goes in the same command", async () => {
     for (const line of ["service rm -d s_a s_b", "service rm -d s_b s_a", "stack rm -d s"]) {
@@ -116,7 +146,9 @@ describe("a removal that hands a restricted path to another route", () => {
     const create = (name: string, options: string) =>
       ok(`service create -d --name ${name} -p host=a.org,port=80,${options} localhost/web:1`);
     await create("web", "basic-auth=staff");
-    await create("admin", "path=/admin,basic-auth=admins");
+    const added = "service create -d --name admin -p host=a.org,port=80,path=/admin,basic-auth=admins localhost/web:1";
+    await refused(added, "removes basic_auth of route a.org/admin (where a.org/admin would replace a.org)");
+    await ok(added.replace("-d", "-d --allow-opening"));
     await create("wiki", "path=/wiki,basic-auth=staff");
     await refused("service rm -d admin", "removes basic_auth of route a.org/admin");
     await ok("service rm -d wiki");

@@ -134,7 +134,9 @@ describe("openings beyond the spec of one service", () => {
         await deploy({ db: routes(ADMIN) });
         const error = await errorOf(cluster.call("ci", method, { ...request, together: { refs: [foreign] } }));
         expect(error?.code).to.be.oneOf(["forbidden", "not_found"]);
-        expect(await warningsOf(method, request, "ci")).to.equal("refused: removes allow_from of route a.org/admin");
+        expect(await warningsOf(method, request, "ci")).to.equal(
+          "refused: removes allow_from of route a.org/admin (where a.org would replace a.org/admin)",
+        );
       }
     });
 

@@ -38,16 +38,22 @@ const LIFTED: readonly (readonly [string, string, string])[] = [
   [routes(OFFICE, ADMIN), routes(OFFICE), "allow_from of route a.org/admin"],
   [routes(ADMIN), routes(OFFICE), "allow_from of route a.org/admin"],
   [routes(ADMIN), routes(ADMIN, "path: /admin/x"), "allow_from of route a.org/admin/x"],
+  [routes(ADMIN), routes(ADMIN, `path: /admin/x, ${OFFICE}`), "allow_from of route a.org/admin/x"],
   [routes(""), routes("protocol: http"), "HTTPS of route a.org"],
   ['ports: ["127.0.0.1:81:80"]', 'ports: ["81:80"]', "host_ip 127.0.0.1 of port 80 of s_web"],
   ['ports: ["127.0.0.1:81:80"]', 'ports: ["81:90"]', "host_ip 127.0.0.1 of port 90 of s_web"],
+  ["networks: [shut]", policy("allow_from: [], mode: audit"), "the enforcement of the policy of s_web"],
+];
+
+/** As above, for a host that only a wildcard serves before. It has no routes that a rollback could keep. */
+const TAKEN_FROM_WILDCARDS: typeof LIFTED = [
+  [`x-ports: [{ host: '*.a.test', port: 80, ${OFFICE} }]`, "x-ports: [x.a.test:70]", "allow_from of route x.a.test"],
+  [`x-ports: [${WILDCARDS}]`, `x-ports: [${WILDCARDS}, x.a.test:80]`, "allow_from of route x.a.test/admin"],
   [
     "x-ports: [{ host: '*.a.test', port: 80, allow_from: [10.0.0.1] }]",
-    "x-ports: [x.a.test:80]",
+    `x-ports: [{ host: x.a.test, port: 80, ${OFFICE} }]`,
     "allow_from of route x.a.test",
   ],
-  [`x-ports: [${WILDCARDS}]`, `x-ports: [${WILDCARDS}, x.a.test:80]`, "allow_from of route x.a.test/admin"],
-  ["networks: [shut]", policy("allow_from: [], mode: audit"), "the enforcement of the policy of s_web"],
 ];
 
 /** A service before and after, the changes that warn, and the warning. */
@@ -59,7 +65,6 @@ const OPENINGS: readonly (readonly [string, string, string, string])[] = [
   [from("10.0.0.0/24"), from("10.0.0.0/8"), "all", 'adds "10.0.0.0/8"'],
   ["", "networks: [inner, default]", "rollback", "adds network s_inner to s_web"],
   [routes(ADMIN), routes(ADMIN.replace("24", "16")), "all", "adds 10.0.0.0/16 to allow_from of route"],
-  [routes(ADMIN), routes(ADMIN, `path: /admin/x, ${OFFICE}`), "all", "adds 10.0.0.0/16 to allow_from of route"],
   ["", routes(""), "rollback", "adds route a.org"],
   ["", 'ports: ["81:80"]', "rollback", "adds a published port for 80 to s_web"],
   ["userns_mode: auto", "", "all", "removes the user namespace of s_web"],
@@ -147,7 +152,7 @@ describe("changes that make a service more open", () => {
     ];
   };
 
-  for (const [before, after, restriction] of LIFTED) {
+  for (const [before, after, restriction] of [...LIFTED, ...TAKEN_FROM_WILDCARDS])
     it(`need a permission to remove ${restriction}: { ${before} } to { ${after} }`, async () => {
       for (const change of [
         (allowOpening: boolean) => deploy(after, NETWORKS, allowOpening),
@@ -156,7 +161,7 @@ describe("changes that make a service more open", () => {
       ]) {
         await release(after, before);
         const { spec, previousSpec } = stored();
-        expect((await control.planStack(request(after), call)).removedRestrictions).to.contain(restriction);
+        expect((await control.planStack(request(after), call)).removedRestrictions.join()).to.contain(restriction);
         expect(await refusalOf(change(false)))
           .to.contain(restriction)
           .and.to.contain("--allow-opening");
@@ -166,13 +171,23 @@ describe("changes that make a service more open", () => {
       }
     });
 
+  const automatic = async (): Promise<string> => {
+    await manager.replicated.write((tx, ctx) => haltOrRollBack({ tx, ctx }, stored(), "failed"));
+    return stored().updateStatus!.message;
+  };
+  const version = (name: string): string => `user: ${name}, deploy: { update_config: { failure_action: rollback } }`;
+  /** Expects that both kinds of automatic rollback leave the failed version whole. */
+  const expectNoRollback = async (restriction: string): Promise<void> => {
+    const { spec } = stored();
+    expect(await refusalOf(undo()))
+      .to.contain(restriction)
+      .and.to.contain("stack rollback --allow-opening");
+    expect(await automatic()).to.contain(`no rollback: it would remove ${restriction}`);
+    expect(stored().spec).to.eql(spec);
+  };
+
+  for (const [before, after, restriction] of LIFTED)
     it(`keep ${restriction} when a release fails: { ${before} } to { ${after} }`, async () => {
-      const automatic = async (): Promise<string> => {
-        await manager.replicated.write((tx, ctx) => haltOrRollBack({ tx, ctx }, stored(), "failed"));
-        return stored().updateStatus!.message;
-      };
-      const version = (name: string): string =>
-        `user: ${name}, deploy: { update_config: { failure_action: rollback } }`;
       const good = `${version("good")}, ${after}`;
       for (const rollBack of [automatic, async () => (await undo()).warnings.join()]) {
         await release(good, `${version("bad")}, ${before}`);
@@ -184,13 +199,12 @@ describe("changes that make a service more open", () => {
         expect(liftedBy(serviceOpenings(bad, protectionOf(manager.replicated.state, stored().spec!)))).to.eql([]);
       }
     });
-  }
 
-  it("keep a restricted wildcard in place of the host that a rollback would open", async () => {
-    await release("x-ports: [x.a.test:80]", `x-ports: [${WILDCARDS}]`);
-    await undo();
-    expect(stored().spec!.routes.map(routeKey)).to.eql(["*.a.test", "*.a.test/admin"]);
-  });
+  for (const [before, after, restriction] of TAKEN_FROM_WILDCARDS)
+    it(`stop a rollback that would remove ${restriction}: { ${before} } to { ${after} }`, async () => {
+      await release(`${version("good")}, ${after}`, `${version("bad")}, ${before}`);
+      await expectNoRollback(restriction);
+    });
 
   it("lead a route that a rollback keeps to the port of the former version", async () => {
     await release("x-ports: [a.org:70, b.org:70]", routes("allow_from: [10.0.0.0/8]"));
@@ -305,6 +319,20 @@ describe("changes that make a service more open", () => {
     const { actions } = await deployAll({ admin: routes(ADMIN), web: "" });
     await ROLLBACKS["--rollback-on-failure"](actions);
     expect(routesOf("admin")).to.eql(["a.org/admin"]);
+  });
+
+  it("stop a rollback that would take a host from the wildcard of another stack", async () => {
+    await deployAll({ web: `x-ports: [${WILDCARDS}]` }, NETWORKS, "other");
+    await deployAll({ web: "x-ports: [x.a.test:80]" });
+    await deployAll({ web: "user: bad, x-ports: [y.b.test:80]" });
+    await expectNoRollback("allow_from of route x.a.test/admin");
+  });
+
+  it("stop the rollback of a stack in which one service would take a host from the wildcard of another", async () => {
+    await deployAll({ all: "", web: "x-ports: [x.a.test:80]" });
+    const { actions } = await deployAll({ all: `x-ports: [${WILDCARDS}]`, web: "" });
+    expect(await refusalOf(ROLLBACKS["--rollback-on-failure"](actions))).to.contain("--allow-opening s`");
+    expect(routesOf("all")).to.eql(["*.a.test", "*.a.test/admin"]);
   });
 
   it("name the stack if a service that can't be rolled back would take over a path", async () => {

@@ -8,14 +8,12 @@ import {
   type Protection,
   partialOf,
   protectionOf,
-  routeFinder,
   routeOpenings,
   routesBeside,
 } from "#control-plane/orchestrator/rollout/openings.ts";
 import { rollbackTarget } from "#control-plane/orchestrator/rollout/stable-revision.ts";
 import { updateStateOf } from "#control-plane/orchestrator/rollout/status.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import type { Route } from "#proto/gen/route.ts";
 import { FailureAction, type Service, type ServiceSpec, UpdateState } from "#proto/gen/types.ts";
 import { hasCanary, isCanaryDue } from "#proto/model/canary.ts";
 import { specName, stackOf } from "#proto/model/object-names.ts";
@@ -68,14 +66,8 @@ export const watchOpenings = (tx: ReadTx, watched: Watched): ((created?: Service
     const present = servicesAround(tx, watched);
     const [before, after] = [specsOf(around), specsOf(present)];
     const others = routesBeside(tx, [...before, ...after], new Set([...around, ...present].map(({ id }) => id)));
-    // A path that another route serves already was compared when it changed hands.
-    const findServing = routeFinder([...before, others].flatMap(({ routes }) => routes));
-    const isVacant = (route: Route): boolean => {
-      const serving = findServing(route);
-      return serving === undefined || Boolean(serving.redirect);
-    };
-    const removed = candidates.map(({ protection: { spec } }) => ({ ...spec, routes: spec.routes.filter(isVacant) }));
-    return routeOpenings([...before, others, ...removed], [...after, others]);
+    const removed = candidates.map(({ protection }) => protection.spec);
+    return routeOpenings([...before, others], [...after, others], removed);
   };
   return (created) => {
     const predecessorOf = predecessorFinder(tx, candidates);

@@ -20,7 +20,6 @@ import {
   routeFinder,
   routeOpenings,
   routesBeside,
-  wildcardFor,
 } from "./openings.ts";
 
 /** A service, and the spec to which it would return. */
@@ -79,8 +78,7 @@ const keepAddresses = (former: ServiceSpec, present: ServiceSpec): ServiceSpec =
 
 /** The routes of a host must fit each other, so they all stay. They lead to where the former version listens. */
 const keepRoutes = (former: ServiceSpec, present: ServiceSpec, lifted: readonly Opening[]): ServiceSpec => {
-  const own = new Set(present.routes.map(({ host }) => host));
-  const hosts = new Set(lifted.flatMap(({ host = "" }) => (own.has(host) ? host : [host, wildcardFor(host)])));
+  const hosts = new Set(lifted.map(({ host }) => host));
   const findFormer = routeFinder(former.routes);
   const toFormerPort = (route: Route): Route => {
     const old = findFormer(route);

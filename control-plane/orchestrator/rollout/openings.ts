@@ -31,7 +31,7 @@ export type Opening = {
   readonly isExplicit?: true;
   /** Set if a whole restriction of access goes, which needs --allow-opening. All other openings are warnings. */
   readonly lifts?: Part;
-  /** Of a route. */
+  /** Of the route that has the restriction. */
   readonly host?: string;
 };
 
@@ -89,17 +89,18 @@ const policyOpenings = (before: Protection, after: Protection): Opening[] => {
   return isAudited ? [...ofLists, lifts("policy", `the enforcement of the policy of ${name}`)] : ofLists;
 };
 
-export const wildcardFor = (host: string): string => host.replace(/^[^.]+/, "*");
+const wildcardFor = (host: string): string => host.replace(/^[^.]+/, "*");
 
-/** Finds the route that gets the requests for a host and path. A wildcard only serves hosts without routes. */
+/**
+ * Finds the route that answers for a host and path. The proxy uses a wildcard only for hosts without routes. Here it also
+ * answers for the paths that a host leaves unserved, so a host can't leave or join it unnoticed, path by path.
+ */
 export const routeFinder = (routes: readonly Route[]): ((place: Route) => Route | undefined) => {
-  const hosts = new Set(routes.map(({ host }) => host));
   // Of two routes for one place, the first counts.
   const byPlace = new Map(routes.toReversed().map((route) => [route.host + route.path, route]));
-  return ({ host, path }) => {
-    const parts = [hosts.has(host) ? host : wildcardFor(host), ...path.split("/").slice(1)];
-    return parts.flatMap((_, i) => byPlace.get(parts.slice(0, i + 1).join("/")) ?? []).at(-1);
-  };
+  const longest = (parts: readonly string[]): Route | undefined =>
+    parts.flatMap((_, i) => byPlace.get(parts.slice(0, i + 1).join("/")) ?? []).at(-1);
+  return ({ host, path }) => longest((host + path).split("/")) ?? longest((wildcardFor(host) + path).split("/"));
 };
 
 /**
@@ -116,46 +117,58 @@ export const routesBeside = (tx: ReadTx, specs: readonly ServiceSpec[], own: Rea
 
 const sourcesOf = ({ allowFrom }: Route): PolicyRule[] => allowFrom.map((peer) => ({ peer, ports: [] }));
 
+const routesIn = (specs: readonly ServiceSpec[]): Route[] => specs.flatMap(({ routes }) => routes);
+
 const ownersOf = (specs: readonly ServiceSpec[]): Map<Route, string> =>
   new Map(specs.flatMap((spec) => spec.routes.map((route) => [route, specName(spec)])));
 
-/** The paths that the wildcards among `routes` serve for the hosts that have routes of their own only in `other`. */
-const placesOfWildcards = (routes: readonly Route[], other: readonly Route[]): Route[] => {
+/** Where the answer for these routes may change: at their own paths, and at those of the wildcard for each host. */
+const placesOf = (routes: readonly Route[]): Route[] => {
   const byHost = Map.groupBy(routes, ({ host }) => host);
-  const served = new Set(other.map(({ host }) => host)).difference(byHost);
-  return [...served].flatMap((host) => (byHost.get(wildcardFor(host)) ?? []).map((route) => ({ ...route, host })));
+  const ofWildcard = (host: string): Route[] => (byHost.get(wildcardFor(host)) ?? []).map((one) => ({ ...one, host }));
+  return [...routes, ...byHost.keys().flatMap(ofWildcard)];
 };
 
-/** Compares the routes that serve each host and path. A restricted path also opens if a route for another place takes over. */
-export const routeOpenings = (before: readonly ServiceSpec[], after: readonly ServiceSpec[]): Opening[] => {
-  const [former, owners] = [ownersOf(before), ownersOf(after)];
-  const [oldRoutes, nextRoutes] = [[...former.keys()], [...owners.keys()]];
-  const [findOld, findNext] = [routeFinder(oldRoutes), routeFinder(nextRoutes)];
-  const ofWildcards = [...placesOfWildcards(oldRoutes, nextRoutes), ...placesOfWildcards(nextRoutes, oldRoutes)];
-  return [...nextRoutes, ...oldRoutes, ...ofWildcards].flatMap((place) => {
-    const [old, next] = [findOld(place), findNext(place)];
+/**
+ * Compares the routes that serve each host and path. A restricted path also opens if another route takes over.
+ * @param removed services that went earlier. They count only for unserved paths: the others were compared at the removal
+ */
+export const routeOpenings = (
+  before: readonly ServiceSpec[],
+  after: readonly ServiceSpec[],
+  removed: readonly ServiceSpec[] = [],
+): Opening[] => {
+  const [former, owners] = [ownersOf([...before, ...removed]), ownersOf(after)];
+  const finderOf = (specs: readonly ServiceSpec[]): ReturnType<typeof routeFinder> => routeFinder(routesIn(specs));
+  const [findOld, findNext, findGone] = [finderOf(before), finderOf(after), finderOf(removed)];
+  return placesOf([...owners.keys(), ...former.keys()]).flatMap((place) => {
+    const [old, next] = [[findOld(place), findGone(place)].find((one) => one && !one.redirect), findNext(place)];
     const route = `route ${routeKey(place)}`;
     if (next === undefined || next.redirect) return [];
-    const loses = (option: string): Opening => ({ ...lifts("routes", `${option} of ${route}`), host: place.host });
     const added = grants(`${route} to ${owners.get(next)}`);
-    if (old === undefined || old.redirect) return [added];
+    if (old === undefined) return [added];
     // A TLS route that stays keeps all its connections, because the proxy can't see their paths.
     if (old.scheme === "tls" && next.scheme === "http" && findNext(old)?.scheme === "tls") return [added];
-    // If a route for another place takes over, nobody has chosen its users and addresses for this one.
-    const isChosen = routeKey(next) === routeKey(place);
+    // Whoever edits a route sees its users and addresses. The author of another route may not know of them.
+    const isEdited = routeKey(next) === routeKey(old);
+    const where = isEdited ? "" : ` (where ${routeKey(next)} would replace ${routeKey(old)})`;
+    const loses = (option: string): Opening => ({
+      ...lifts("routes", `${option} of ${route}${where}`),
+      host: old.host,
+    });
     const hasOtherUsers = Boolean(old.basicAuth) && old.basicAuth !== next.basicAuth;
     const ofOptions = [
       former.get(old) !== owners.get(next) && added,
       old.scheme !== "http" && next.scheme === "http" && loses("HTTPS"),
       hasOtherUsers &&
-        (next.basicAuth && isChosen
+        (next.basicAuth && isEdited
           ? grants(`the users of secret ${next.basicAuth} to ${route}`)
           : loses("basic_auth")),
       !old.stripPath && Boolean(next.stripPath) && grants(`strip_path to ${route}`),
     ].filter((opening) => opening !== false);
     if (old.allowFrom.length === 0) return ofOptions;
     const wider = widerRules(sourcesOf(old), sourcesOf(next));
-    if (next.allowFrom.length === 0 || (wider.length > 0 && !isChosen)) return [...ofOptions, loses("allow_from")];
+    if (next.allowFrom.length === 0 || (wider.length > 0 && !isEdited)) return [...ofOptions, loses("allow_from")];
     return [...ofOptions, ...wider.map(({ peer }) => adds(`${peer} to allow_from of ${route}`))];
   });
 };
