@@ -92,6 +92,21 @@ describe("a change with an unknown outcome", () => {
     expect(await codeOf(call("m1", "manager", "short"))).to.equal("invalid");
   });
 
+  it("removes the data of a stack anew, since each attempt finds other work", async () => {
+    const ids: unknown[] = [];
+    const result = { actions: [], warnings: ["done"], errors: [] };
+    const failing = fakeControl({
+      removeStackData: async (_, options) => {
+        if (ids.push(options?.requestId) === 1) throw LOST;
+        return result;
+      },
+      getRepeatWindow: async () => ({ windowMs: 60_000 }),
+    });
+    const request = { name: "shop", volumes: true, images: true };
+    expect(await repeatChanges(failing, undefined, TIME).removeStackData(request)).to.equal(result);
+    expect(ids).to.deep.equal([undefined, undefined]);
+  });
+
   for (const code of ["unsupported", "forbidden", "unavailable"] as const)
     it(`stays unknown if the question about repeating fails with ${code}`, async () => {
       let attempts = 0;

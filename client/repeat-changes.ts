@@ -27,6 +27,9 @@ const REPEATABLE = [
   ...["updateCluster", "rebalanceCluster", "getJoinTokens", "getUnlockKey", "getCa"],
 ] as const satisfies readonly (keyof Control)[];
 
+/** These do whatever is left, in several writes. They get no request id, because an earlier result may be that of another write. */
+const IDEMPOTENT = ["removeStackData"] as const satisfies readonly (keyof Control)[];
+
 type Change = (request: unknown, options?: RpcOptions) => Promise<unknown>;
 
 /** Whether an attempt has left it open what became of the change. */
@@ -45,11 +48,11 @@ export const repeatChanges = (
   time: RetryPolicy = realTime,
 ): Control => {
   const repeating =
-    (change: Change): Change =>
+    (change: Change, hasId: boolean): Change =>
     async (request, options = {}) => {
       const began = time.monotonic();
-      const requestId = randomUUID();
-      const attempt = (): Promise<unknown> => change(request, { ...options, requestId });
+      const id = hasId && { requestId: randomUUID() };
+      const attempt = (): Promise<unknown> => change(request, { ...options, ...id });
       return attempt().catch((first: TswarmError) => {
         if (first.code !== "unknown_outcome" || !isInconclusive(first) || !isConnected()) throw first;
         const repeat = async (): Promise<unknown> => {
@@ -65,5 +68,7 @@ export const repeatChanges = (
         });
       });
     };
-  return { ...control, ...Object.fromEntries(REPEATABLE.map((name) => [name, repeating(control[name] as Change)])) };
+  const wrapped = (names: readonly (keyof Control)[], hasId: boolean): Partial<Control> =>
+    Object.fromEntries(names.map((name) => [name, repeating(control[name] as Change, hasId)]));
+  return { ...control, ...wrapped(REPEATABLE, true), ...wrapped(IDEMPOTENT, false) };
 };
