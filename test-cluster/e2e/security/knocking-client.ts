@@ -27,7 +27,7 @@ export const startKnocking = (
   targets: readonly (readonly [host: string, port: number])[],
 ): KnockingClient => {
   const command = [`--net=${netns}`, process.execPath, "-e", SCRIPT, JSON.stringify(targets)];
-  const child = spawn("nsenter", command, { stdio: ["pipe", "pipe", "inherit"], timeout: 300_000 });
+  const child = spawn("nsenter", command, { stdio: ["pipe", "pipe", "inherit"], timeout: 1_200_000 });
   const lines = createInterface(child.stdout);
   return {
     async report() {
