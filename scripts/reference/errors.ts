@@ -26,7 +26,7 @@ const INFO = `
 
 \`tsctl\` and the Docker API repeat a change whose answer was lost in an election, for up to 30 s. It takes effect once. They report
 \`unknown_outcome\` if no leader answers in that time, if the connection to the node itself is lost, or while a node has a cluster
-version below 12. They don't repeat what acts on a node directly: \`kill\`, \`pause\`, and changes of volumes.
+version below 12. They don't repeat what acts on a node directly: \`kill\`, \`pause\`, and changes of single volumes.
 
 Other clients of the gRPC API can do the same:
 
