@@ -239,6 +239,8 @@ failedbefore    \\_ web.2   localhost/web:1   node-2    Shutdown        Failed 3
     expect(ran.err).to.equal(
       "warning: node-3 does not answer\n2026-11-21T12:00:00.001005Z web.1.web1v101-012@node-1 | two\n",
     );
+    expect(ran.code, "a part is missing").to.equal(1);
+    expect((await tsctl(cluster, ["logs", "--follow", "web"], { control })).code).to.equal(0);
     expect((await tsctl(cluster, ["logs", "--raw", "web"], { control })).out).to.equal("one\n");
     const container = { labels: { tier: "front", other: "x" }, env: { LEVEL: "debug" } };
     const logging = { driver: "json-file", options: { labels: "tier", env: "LEVEL" } };

@@ -10,11 +10,16 @@ export const streamType = (version: number, isRaw: boolean): string =>
 
 const HEADER_BYTES = 8;
 
-/** Returns the frame for `data`: stdout is stream 1, stderr is stream 2. */
-export const frame = (data: Uint8Array, isStderr: boolean): Buffer => {
+const frameOf = (stream: number, data: Uint8Array): Buffer => {
   const bytes = Buffer.allocUnsafe(HEADER_BYTES + data.length);
-  bytes.writeUInt32BE(isStderr ? 0x0200_0000 : 0x0100_0000, 0);
+  bytes.writeUInt32LE(stream, 0);
   bytes.writeUInt32BE(data.length, 4);
   bytes.set(data, HEADER_BYTES);
   return bytes;
 };
+
+/** Returns the frame for `data`: stdout is stream 1, stderr is stream 2. */
+export const frame = (data: Uint8Array, isStderr: boolean): Buffer => frameOf(isStderr ? 2 : 1, data);
+
+/** Docker's client prints this text as an error, and exits with 1. */
+export const errorFrame = (text: string): Buffer => frameOf(3, Buffer.from(text));

@@ -99,7 +99,7 @@ export const logOptions = (command: Command): Command =>
     .option("--no-resolve", "show ids of nodes instead of names")
     .option("--no-trunc", "show full task ids");
 
-/** Prints the logs of services or tasks. Without `follow`, they are merged by time. */
+/** Prints the logs of services or tasks. Without `follow`, they are merged by time, and a missing part is a failure. */
 export const printLogs = async (cli: Cli, refs: readonly string[], options: LogOptions): Promise<void> => {
   const since = options.since === undefined ? undefined : parseTime(options.since, "--since");
   const until = options.until === undefined ? undefined : parseTime(options.until, "--until");
@@ -116,6 +116,7 @@ export const printLogs = async (cli: Cli, refs: readonly string[], options: LogO
   const names = createNames(cli, options);
   const write = createLogWriter(cli);
   let width = 0;
+  let isIncomplete = false;
   const print = (lines: readonly LogLine[]): void => {
     for (const line of lines) {
       const time = options.timestamps ? `${stamp(line.atUs)} ` : "";
@@ -133,6 +134,7 @@ export const printLogs = async (cli: Cli, refs: readonly string[], options: LogO
     try {
       for await (const { lines, warnings } of readLogs(cli, { ...request, ref })) {
         warn(cli, ...warnings);
+        isIncomplete ||= warnings.length > 0;
         if (!options.raw || options.details) await names.learn(lines);
         await source.push(lines);
         await Promise.all([cli.out.drained(), cli.err.drained()]);
@@ -142,4 +144,5 @@ export const printLogs = async (cli: Cli, refs: readonly string[], options: LogO
     }
   };
   await Promise.all(refs.map(read));
+  if (isIncomplete && !request.follow) cli.exit(1);
 };

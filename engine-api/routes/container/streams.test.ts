@@ -25,7 +25,7 @@ describe("logs of a container", () => {
     const control = {
       async *logs(request: LogsRequest) {
         requests.push(request);
-        yield { lines: [{ atUs: 5, data: Buffer.from("old"), partial: false }] };
+        yield { lines: [{ atUs: 5, data: Buffer.from("old"), partial: false }], warnings: [] };
       },
     };
     const { handle } = streamRoutes.find(({ path }) => path === "/containers/{id}/logs")!;
@@ -41,6 +41,24 @@ describe("logs of a container", () => {
       { ref: "t1", follow: true, oneRun: true, tail: 3, ...times, stdout: true, stderr: false, seen: {} },
     ]);
   });
+
+  it("end with an error if a part is missing", async () => {
+    const control = {
+      async *logs() {
+        yield { lines: [], warnings: ["node2 is away"] };
+        yield { lines: [{ atUs: 5, data: Buffer.from("old"), partial: false }], warnings: [] };
+      },
+    };
+    const read = async (tty: boolean) => {
+      const tasks = [{ ...task, spec: { container: { tty } } }];
+      const api = fakeApi({ control, local: { listContainers: async () => ({ tasks, networks: [] }) } });
+      const { handle } = streamRoutes.find(({ path }) => path === "/containers/{id}/logs")!;
+      const call = fakeCall({ params: { id: "web" }, query: new URLSearchParams("stdout=1") });
+      return text(((await handle(call, api)) as StreamAnswer).stream).catch(({ message }) => `failed: ${message}`);
+    };
+    expect(await read(false)).to.equal("\x01\0\0\0\0\0\0\x04old\n\x03\0\0\0\0\0\0\x0dnode2 is away");
+    expect(await read(true)).to.equal("failed: node2 is away");
+  });
 });
 
 describe("a client that attaches and asks for the earlier output", () => {
@@ -50,7 +68,8 @@ describe("a client that attaches and asks for the earlier output", () => {
     const control = {
       async *logs() {
         try {
-          while (++sent < 1_000) yield { lines: [{ atUs: sent, data: Buffer.alloc(1 << 16), partial: false }] };
+          while (++sent < 1_000)
+            yield { lines: [{ atUs: sent, data: Buffer.alloc(1 << 16), partial: false }], warnings: [] };
         } finally {
           isClosed = true;
         }
@@ -111,7 +130,7 @@ describe("streams when the leader changes", () => {
     async *logs(request: LogsRequest) {
       requests.push(request);
       if (requests.length === 2) throw LOST;
-      yield { lines: requests.length === 1 ? lines.slice(0, 2) : lines.slice(1) };
+      yield { lines: requests.length === 1 ? lines.slice(0, 2) : lines.slice(1), warnings: [] };
       if (requests.length === 1) throw LOST;
     },
   });

@@ -150,7 +150,7 @@ describe("volumes", () => {
 
   it("logs of the driver none are empty, and the command says why", () => {
     const name = at("run", "-d", "--log-driver", "none", "--name", "quiet", "localhost/tools:1", "echo", "x").trim();
-    expect(at("logs", name)).to.equal("");
+    expect(refused(cluster, "node1", "logs", name)).to.contain("its log driver is none");
     expect(refused(cluster, "node1", "run", "--log-driver", "loki", "localhost/tools:1")).to.contain(
       '--log-driver: there is no log driver "loki"',
     );

@@ -94,8 +94,11 @@ export const untilHealthy = async (tsctl: Client): Promise<void> => {
 /** The exit codes of wget in the log of each client. Throws if a line is missing. */
 export const requestsByName = async (tsctl: Client): Promise<string[][]> => {
   const ofNode = async (node: string): Promise<string[]> => {
-    const log = lines(await tsctl(`logs client-${node}`)).map((line) => /(\d+) (\d+)$/.exec(line)!);
-    ok(log.length > 0 && log.every(([, number], i) => Number(number) === i + 1), `the log on ${node} has a gap`);
+    // The node may be reconnecting to a new leader.
+    const text = await eventually(`the log on ${node} can be read`, 30_000, () => tsctl(`logs client-${node}`));
+    const log = lines(text).map((line) => /(\d+) (\d+)$/.exec(line)!);
+    const gap = log.findIndex(([, number], i) => Number(number) !== i + 1);
+    ok(log.length > 0 && gap < 0, `the log on ${node} has ${log.length} lines, and lacks number ${gap + 1 || 1}`);
     return log.map((match) => match[2]!);
   };
   return Promise.all(NODES.map(ofNode));
