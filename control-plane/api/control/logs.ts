@@ -34,6 +34,11 @@ type Reading = {
 /** Whether the task may have output. Its agent reported this state, so it knows the task. */
 const hasStarted = (task: Task): boolean => task.nodeId !== "" && observed(task) >= TaskState.TASK_STARTING;
 
+const whyNoLog = (state: ReadTx, { spec, nodeId }: Task): string | undefined => {
+  if (spec?.container?.logging?.driver === "none") return "its log driver is none";
+  return state.get("node", nodeId) === undefined ? "its node was removed" : undefined;
+};
+
 /** Splits lines into messages of about BYTES_PER_MESSAGE. */
 function* inMessages(lines: readonly LogLine[]): Generator<LogLine[]> {
   let start = 0;
@@ -169,11 +174,15 @@ export async function* streamLogs(
   /** Requests the logs of tasks that have started and are not being read yet. */
   const readNew = (tasks: readonly Task[], part: { tail: number; since: number }): void => {
     const started = tasks.filter((task) => !known.has(task.id) && hasStarted(task));
-    for (const { id, name, spec, status } of started) {
-      known.set(id, status!.run);
-      if (spec?.container?.logging?.driver === "none") warn(`${name} has no log, because its log driver is none`);
+    for (const task of started) {
+      known.set(task.id, task.status!.run);
+      const cause = whyNoLog(state, task);
+      // Such a log never returns, so a service's log is complete without that of a replaced task.
+      const isReplaced = "service" in writer && task.desiredState >= TaskState.TASK_SHUTDOWN;
+      if (cause !== undefined && !isReplaced) warn(`${task.name} has no log, because ${cause}`);
     }
-    for (const [nodeId, some] of Map.groupBy(started, (task) => task.nodeId))
+    const readable = started.filter((task) => whyNoLog(state, task) === undefined);
+    for (const [nodeId, some] of Map.groupBy(readable, (task) => task.nodeId))
       void read(
         nodeId,
         some.map(({ id }) => id),

@@ -92,16 +92,31 @@ describe("streams of several nodes", () => {
     expect(answers).to.deep.equal([{ lines: [line("task-n1", "n1")], warnings: [] }]);
   });
 
-  it("of logs warn about tasks without a log", async () => {
-    const { state, broker, clock, gather } = setup({ n1: [], n2: [] });
-    commit(state, (tx) => {
-      const task = tx.get("task", "task-n1")!;
-      tx.put("task", { ...task, spec: TaskSpec.fromPartial({ container: { logging: { driver: "none" } } }) });
-    });
-    const request = LogsRequest.fromPartial({ ref: "task-n1" });
-    const { answers } = await gather(streamLogs(state, broker, clock, request, contextOf("")));
-    expect(answers).to.deep.equal([{ lines: [], warnings: ["web.n1 has no log, because its log driver is none"] }]);
-  });
+  const LOSSES = {
+    "its log driver is none": (tx, task) =>
+      tx.put("task", { ...task, spec: TaskSpec.fromPartial({ container: { logging: { driver: "none" } } }) }),
+    "its node was removed": (tx, task) => {
+      tx.put("task", task);
+      tx.delete("node", task.nodeId);
+    },
+  };
+  for (const [cause, lose] of Object.entries(LOSSES))
+    for (const [what, ref, desiredState, isNamed] of [
+      ["skip a service's replaced task", "web", TaskState.TASK_SHUTDOWN, false],
+      ["warn about a job's last task", "web", TaskState.TASK_COMPLETE, true],
+      ["warn about a requested task", "task-n1", TaskState.TASK_SHUTDOWN, true],
+    ] as const)
+      it(`of logs ${what} if ${cause}`, async () => {
+        const { state, broker, clock, gather, requests } = setup({ n1: [], n2: [] });
+        commit(state, (tx) => {
+          tx.delete("task", "task-n2");
+          lose(tx, { ...tx.get("task", "task-n1")!, desiredState });
+        });
+        const stream = streamLogs(state, broker, clock, LogsRequest.fromPartial({ ref }), contextOf(""));
+        const warning = { lines: [], warnings: [`web.n1 has no log, because ${cause}`] };
+        expect(await gather(stream)).to.deep.equal({ answers: isNamed ? [warning] : [], ended: true });
+        expect(requests).to.deep.equal([]);
+      });
 
   describe("of logs", () => {
     const logs = (node: string, ...times: number[]) => {
