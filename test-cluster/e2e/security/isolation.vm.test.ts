@@ -17,10 +17,10 @@ describe("two nodes with Debian's kernel", function () {
     image: TOOLS,
     deploy: { placement: { constraints: [`node.hostname==${node}`] } },
   });
-  const deploy = async (stack: string, definition: object): Promise<void> => {
+  const deploy = async (stack: string, definition: object, ...flags: string[]): Promise<void> => {
     const file = join(cluster.layout.dir, `${stack}.json`);
     writeFileSync(file, JSON.stringify(definition));
-    at("stack deploy --detach -c", file, stack);
+    at("stack deploy --detach -c", file, ...flags, stack);
     await eventually("all services run", 10_000, () =>
       allOf(list(cluster, "node1", "stack", "services", stack), ({ Replicas }) => Replicas === "1/1"),
     );
@@ -43,14 +43,14 @@ describe("two nodes with Debian's kernel", function () {
         ipam: { config: [{ subnet: "10.253.0.0/24" }, { subnet: "fd77:253:1::/64" }] },
       },
     };
-    const deployWith = (ofServer?: object, ofFriend?: object): Promise<void> => {
+    const deployWith = (ofServer?: object, ofFriend?: object, ...flags: string[]): Promise<void> => {
       const both = { networks: Object.keys(networks) };
       const services = {
         server: { ...on("node2"), ...both, command: ["sh", "-c", SERVE], "x-policy": ofServer },
         friend: { ...on("node1"), ...both, "x-policy": ofFriend },
         stranger: { ...on("node1"), ...both },
       };
-      return deploy("p", { services, networks });
+      return deploy("p", { services, networks }, ...flags);
     };
     /** The server's addresses and virtual IPs on both networks. */
     let addresses: string[];
@@ -97,7 +97,7 @@ describe("two nodes with Debian's kernel", function () {
     });
 
     it("until they are removed, and restart no task", async () => {
-      await deployWith();
+      await deployWith(undefined, undefined, "--allow-opening");
       await expectOpen("friend", [80, 81]);
       expect(at("stack ps -q p")).to.equal(tasks);
     });
