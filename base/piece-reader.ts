@@ -40,7 +40,7 @@ export class PieceReader {
 
   /** Returns a copy. */
   async exactly(count: number): Promise<Buffer> {
-    const bytes = Buffer.alloc(count);
+    const bytes = Buffer.allocUnsafe(count);
     for (let at = 0; at < count;) at += (await this.some(count - at)).copy(bytes, at);
     return bytes;
   }

@@ -2,9 +2,9 @@
 // tasks, in one process without network and disk. The last column is the result: the growth should stay near 1.
 // Usage: node bench/scale.ts [nodes = 1000] [tasks = 1000,10000,100000]
 import { spawnSync } from "node:child_process";
-import { setFlagsFromString } from "node:v8";
+import { limitHeapGrowth } from "#base/node/buffer-garbage.ts";
 import {
-  LARGE_LEADER_HEAP_GROWTH,
+  LARGE_LEADER_GROWTH_PERCENT,
   LARGE_LEADER_SESSIONS,
   MANAGER_BUFFER_ACCOUNTING,
   MANAGER_YOUNG_GENERATION,
@@ -32,7 +32,7 @@ const [nodes = 1_000, sizes = [1_000, 10_000, 100_000]] = [
   process.argv[2] && Number(process.argv[2]),
   process.argv[3]?.split(",").map(Number),
 ].map((given) => given || undefined) as [number?, number[]?];
-if (nodes >= LARGE_LEADER_SESSIONS) setFlagsFromString(LARGE_LEADER_HEAP_GROWTH);
+if (nodes >= LARGE_LEADER_SESSIONS) limitHeapGrowth(LARGE_LEADER_GROWTH_PERCENT);
 
 const specOf = (name: string, network: string, replicas: number): ServiceSpec =>
   ServiceSpec.fromPartial({

@@ -8,11 +8,24 @@ type Archive = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 /** Both sides hold whole gRPC messages in memory. */
 const PIECE_BYTES = 256 << 10;
 
-/** Splits an archive into messages. */
+/** Splits an archive into messages. Small chunks are joined, because each message has a cost on each hop. */
 export async function* inPieces(archive: Archive): AsyncGenerator<{ data: Buffer }> {
+  let parts: Buffer[] = [];
+  let bytes = 0;
+  const join = (): { data: Buffer } => {
+    const data = parts.length === 1 ? parts[0]! : Buffer.concat(parts);
+    [parts, bytes] = [[], 0];
+    return { data };
+  };
   for await (const chunk of archive)
-    for (let at = 0; at < chunk.length; at += PIECE_BYTES)
-      yield { data: Buffer.from(chunk.subarray(at, at + PIECE_BYTES)) };
+    for (let at = 0; at < chunk.length;) {
+      const length = Math.min(chunk.length - at, PIECE_BYTES - bytes);
+      parts.push(Buffer.from(chunk.buffer, chunk.byteOffset + at, length));
+      at += length;
+      bytes += length;
+      if (bytes >= PIECE_BYTES / 2) yield join();
+    }
+  if (bytes > 0) yield join();
 }
 
 type Upload<Start> = { input: { $case: "start"; value: Start } | { $case: "data"; value: Buffer } };

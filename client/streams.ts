@@ -11,6 +11,7 @@ import type {
   LogsResponse,
 } from "#proto/gen/control.ts";
 import { createLogCursor } from "#proto/model/log-cursor.ts";
+import { linesOf } from "#proto/model/log-lines.ts";
 
 export const readLogs = (
   connection: Connection,
@@ -27,10 +28,13 @@ export const readLogs = (
     const opened = connection.monotonic();
     cursor.restart();
     try {
-      for await (const response of control.logs({ ...request, ...range, seen: cursor.positions() }, { signal })) {
+      for await (const response of control.logs(
+        { ...request, ...range, seen: cursor.positions() },
+        { signal, packsLines: true },
+      )) {
         // A client may only learn the time of the cluster from a response.
         begunAt ??= Math.floor(connection.now() - (connection.monotonic() - opened));
-        yield { ...response, lines: response.lines.filter(cursor.isNew) };
+        yield { lines: linesOf(response).filter(cursor.isNew), warnings: response.warnings };
       }
     } catch (error) {
       // The log is complete if the service or task was removed while the stream was interrupted.

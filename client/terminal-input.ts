@@ -18,7 +18,7 @@ export const sendInput = async (
     isDetached = true;
   };
   for await (const bytes of keys ? untilDetached(typed, keys, onDetach) : typed) {
-    inputs.push({ input: { $case: "stdin", value: Buffer.from(bytes) } });
+    inputs.push({ input: { $case: "stdin", value: Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length) } });
     await inputs.waitForRoom(maxWaitingBytes);
   }
   if (!isDetached) inputs.push({ input: { $case: "stdinClosed", value: true } });

@@ -18,6 +18,8 @@ import { ControlDefinition } from "#proto/gen/control.ts";
 import { NodeLocalDefinition } from "#proto/gen/node.ts";
 import { createClient, openChannel } from "#proto/rpc/client.ts";
 import { type Listen, listenLocally } from "#proto/rpc/local-socket.ts";
+import { withOwnCalls } from "#proto/rpc/own-calls.ts";
+import type { FindOwnHandler } from "#proto/rpc/server.ts";
 
 /** Programs that know nothing else look for Docker here. */
 const DOCKER_SOCKET = "/var/run/docker.sock";
@@ -106,6 +108,8 @@ export const networkListener =
   };
 
 export type ServeOptions = Required<Pick<ServerOptions, "untilRead">> & {
+  /** The calls that the agent answers without a manager. */
+  readonly ownCalls: Readonly<Record<string, FindOwnHandler>>;
   /** Frequent calls that need no gRPC. To encode and decode containers takes longer than everything else. */
   readonly inProcess: Pick<Api["local"], "listContainers" | "watchContainers" | "info" | "inspectImage">;
   /** The socket of the agent's gRPC server. */
@@ -119,13 +123,13 @@ export type ServeOptions = Required<Pick<ServerOptions, "untilRead">> & {
 
 /** Starts to serve the API: on `docker.sock` in `runDir`, and only for reading on `docker-ro.sock`. */
 export const serveEngineApi = async (
-  { inProcess, socket, runDir, replacesDocker, dockerAddress, untilRead }: ServeOptions,
+  { inProcess, ownCalls, socket, runDir, replacesDocker, dockerAddress, untilRead }: ServeOptions,
   supervisor: Supervisor,
   logger: Logger,
 ): Promise<void> => {
   const channel = openChannel(`unix:${socket}`);
   const local = { ...createClient(NodeLocalDefinition, channel), ...inProcess };
-  const control = retryingControl(createClient(ControlDefinition, channel));
+  const control = retryingControl(withOwnCalls(ControlDefinition, createClient(ControlDefinition, channel), ownCalls));
   const api: Api = { control, local, events: createEventLog(local, logger) };
   const server = createEngineServer({ api, routes: ROUTES, isReadOnly: false, logger, untilRead });
   // Otherwise clients that may only read could push all other events out of the log.

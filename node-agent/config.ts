@@ -50,6 +50,8 @@ export type AgentConfig = {
   readonly imageGc?: ImageGcConfig | undefined;
   /** A disk is reported as filling up from this percentage of its space or inodes. Undefined: never. */
   readonly diskWarningPercent?: number | undefined;
+  /** Undefined: never report an overload. */
+  readonly overloadWarningMs?: number | undefined;
   /** Remove the containers and networks of an earlier agent process, and exit. */
   readonly removeContainers: boolean;
   /** Check whether the previous release would find all data of this node, and exit. */
@@ -84,6 +86,8 @@ Options:
   --image-gc-low PERCENT           Stop removing images when this much is in use (default: 5 less than --image-gc-high)
   --image-gc-min-age DURATION      Keep images that were added or used within this time (default 2m)
   --disk-warning PERCENT|off       Report a problem when this much of a disk's space or inodes is in use (default 90)
+  --overload-warning DURATION|off  Report a problem when CPU, memory, disk, logs or connections are overloaded for this long
+                                   (default 1m)
   --log-level LEVEL                Minimum level of log messages: debug, info, warn or error (default info)
   --remove-containers              Remove all containers and networks of this node, and exit. The node remains a member
                                    of its cluster
@@ -108,6 +112,7 @@ export const AGENT_FLAGS = {
   "image-gc-low": { type: "string" },
   "image-gc-min-age": { type: "string", default: "2m" },
   "disk-warning": { type: "string", default: "90" },
+  "overload-warning": { type: "string", default: "1m" },
   "log-level": { type: "string", default: "info" },
   "remove-containers": { type: "boolean", default: false },
   "check-downgrade": { type: "boolean", default: false },
@@ -150,14 +155,18 @@ const parseThreshold = (flag: string, text: string): number | undefined => {
   return percent;
 };
 
+const parseMs = (flag: string, text: string): number => {
+  const ms = parseDuration(text);
+  if (ms !== undefined && ms >= 0) return ms;
+  throw fieldError("invalid", flag, `"${text}" is not a duration`, "Write it like 30s, 2m or 24h");
+};
+
 const DEFAULT_GC_GAP_PERCENT = 5;
 
 const parseImageGc = (high: string, low: string | undefined, minAge: string): ImageGcConfig | undefined => {
   const highPercent = parseThreshold("--image-gc-high", high);
   const given = low === undefined ? undefined : parsePercent("--image-gc-low", low, "Use a whole number from 0 to 99");
-  const minAgeMs = parseDuration(minAge);
-  if (minAgeMs === undefined || minAgeMs < 0)
-    throw fieldError("invalid", "--image-gc-min-age", `"${minAge}" is not a duration`, "Write it like 30s, 2m or 24h");
+  const minAgeMs = parseMs("--image-gc-min-age", minAge);
   if (highPercent === undefined) return undefined;
   const lowPercent = given ?? Math.max(highPercent - DEFAULT_GC_GAP_PERCENT, 0);
   if (lowPercent < highPercent) return { highPercent, lowPercent, minAgeMs };
@@ -229,6 +238,8 @@ export const parseAgentConfig = (argv: readonly string[]): AgentConfig => {
     ),
     imageGc: parseImageGc(values["image-gc-high"], values["image-gc-low"], values["image-gc-min-age"]),
     diskWarningPercent: parseThreshold("--disk-warning", values["disk-warning"]),
+    overloadWarningMs:
+      values["overload-warning"] === "off" ? undefined : parseMs("--overload-warning", values["overload-warning"]),
     logLevel: parseLogLevel(values["log-level"]),
     removeContainers: values["remove-containers"],
     checkDowngrade: values["check-downgrade"],

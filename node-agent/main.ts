@@ -4,9 +4,11 @@
 import { mkdirSync, readdirSync } from "node:fs";
 import { flushCompileCache } from "node:module";
 import { join } from "node:path";
+import { attempt } from "#base/attempt.ts";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { forbidCoreDumps } from "#base/linux/dumpable.ts";
 import { lockFolder } from "#base/linux/files.ts";
+import { reuseMemoryInHeavyTraffic } from "#base/linux/reuse-memory.ts";
 import type { Logger } from "#base/log.ts";
 import { optimizeLater } from "#base/node/optimize-later.ts";
 import { collectStartGarbage } from "#base/node/start-garbage.ts";
@@ -15,6 +17,7 @@ import { jsonLogger, realClock, systemRandom, writeTo } from "#base/node/system.
 import { createSupervisor } from "#base/supervisor.ts";
 import { createTopic } from "#base/topic.ts";
 import { openFlowCounter } from "#net/flows/counter.ts";
+import { addressKey } from "#net/flows/counts.ts";
 import { watchLargeRoutes } from "#net/kernel/host-routes.ts";
 import { serveClients } from "#node-agent/api/serve-clients.ts";
 import { createProber } from "#node-agent/api/streams/prober.ts";
@@ -35,8 +38,10 @@ import { openViewStore, spareViewPath, viewPath } from "#node-agent/cluster/sess
 import { Witness } from "#node-agent/cluster/session/witness.ts";
 import { type AgentConfig, parseAgentConfig } from "#node-agent/config.ts";
 import { createLogForwarder } from "#node-agent/containers/logs/forward-log.ts";
-import { containerGroup } from "#node-agent/containers/runtime/cgroup.ts";
+import { containerGroup, detectCgroups } from "#node-agent/containers/runtime/cgroup.ts";
 import { openRuntime } from "#node-agent/containers/runtime/crun-runtime.ts";
+import { openJobGroup } from "#node-agent/containers/runtime/job-group.ts";
+import { keepReserve } from "#node-agent/containers/runtime/reserve.ts";
 import { watchLimits } from "#node-agent/containers/runtime/watch-limits.ts";
 import { createFloating, type Floating } from "#node-agent/ingress/floating/floating.ts";
 import { startHostProxy } from "#node-agent/ingress/proxy/proxy-on-host.ts";
@@ -48,6 +53,7 @@ import { checkPackages, checkVersions } from "#node-agent/missing-packages.ts";
 import { managerAddress, type Self } from "#node-agent/network/desired/desired-networks.ts";
 import { createDenials } from "#node-agent/network/flows/denials/denials.ts";
 import { createFlowMeter } from "#node-agent/network/flows/flow-meter.ts";
+import { ownersOf } from "#node-agent/network/flows/owners.ts";
 import type { ResolvedNames } from "#node-agent/network/flows/resolved-names.ts";
 import type { Networking } from "#node-agent/network/reconciler/networking.ts";
 import { type NetworkParts, startNetworkParts } from "#node-agent/network/reconciler/parts.ts";
@@ -59,6 +65,7 @@ import { watchWireGuard } from "#node-agent/reports/description/watch-wireguard.
 import { createNodeHealth, type NodeHealth } from "#node-agent/reports/health/node-health.ts";
 import { deleteRemovedImages } from "#node-agent/reports/usage/disk.ts";
 import { createMeter } from "#node-agent/reports/usage/meter.ts";
+import type { PressureSources } from "#node-agent/reports/usage/pressure-watch.ts";
 import { findServiceImages } from "#node-agent/reports/usage/service-images.ts";
 import { createRegistry } from "#node-agent/storage/images/registry.ts";
 import { connectImages } from "#node-agent/storage/images/reports/cluster-images.ts";
@@ -189,7 +196,11 @@ const startNetwork = ({ config, logger, supervisor, descriptionChanges, membersh
 type Traffic = ReturnType<typeof startNetwork>;
 
 const openAgentRuntime = ({ config: { dataDir, runDir, cgroupParent }, logger, supervisor }: Core) => {
-  supervisor.keep("control groups", watchLimits(cgroupParent, realClock));
+  const cgroups = detectCgroups();
+  // If groups can't be created, the component below reports it.
+  attempt(() => openJobGroup(cgroups, cgroupParent));
+  const reserve = (): void => keepReserve(cgroups, `/${cgroupParent}`, join(runDir, "container-limit"));
+  supervisor.keep("control groups", watchLimits(cgroupParent, realClock, reserve));
   return openRuntime({
     stateDir: join(dataDir, "containers"),
     execDir: join(runDir, "exec"),
@@ -364,6 +375,16 @@ const prepareStreams = (
 const containerPids = (tasks: TaskRunner): number[] =>
   tasks.statuses().flatMap(({ status }) => (status && status.pid > 0 && !isEnded(status.state) ? [status.pid] : []));
 
+/** What names the containers that overload this node. */
+const consumersOf = ({ config, kept, membership }: Core, { runtime, tasks }: TaskParts): PressureSources => ({
+  loggedBytes: () => runtime.loggedBytes(),
+  task: (id) => tasks.get(id)?.task,
+  taskAt(address) {
+    const ownerOf = ownersOf(kept.current(), hostOf(membership.info().advertiseAddr), config.transitRange);
+    return ownerOf(addressKey(address))?.localTask;
+  },
+});
+
 /** Describes this node to its networking. */
 const selfOf = ({ hostname, labels, transitRange }: AgentConfig, member: Member): Omit<Self, "dataPathPort"> => ({
   nodeId: member.nodeId,
@@ -444,7 +465,7 @@ const runAgent = async (config: AgentConfig): Promise<void> => {
   const core = createCore(config, logger);
   const { supervisor, descriptionChanges, membership, kept } = core;
   const imageParts = await openImages(core);
-  const { images, registry, builder } = imageParts;
+  const { images } = imageParts;
   const reporting = { supervisor, clock: realClock, logger, onChange: descriptionChanges.publish };
   const health = createNodeHealth({ ...reporting, config });
   const floating = createFloating({ ...reporting, hostname: () => config.hostname });
@@ -512,7 +533,7 @@ const runAgent = async (config: AgentConfig): Promise<void> => {
   supervisor.keep("usage history", meter.keepHistory);
 
   await resumeNode(node, views, networking, vpn);
-  health.start({ node, images, registry, builder, containers, host: network.host });
+  health.start({ ...imageParts, node, containers, host: network.host, consumers: consumersOf(core, taskParts) });
 
   const local = {
     node,
@@ -555,6 +576,7 @@ const reportDowngrade = async ({ dataDir }: AgentConfig): Promise<never> => {
 
 const main = async (): Promise<void> => {
   forbidCoreDumps();
+  reuseMemoryInHeavyTraffic();
   const config = readConfig();
   await (config.checkDowngrade ? reportDowngrade(config) : runAgent(config));
 };

@@ -3,7 +3,7 @@ import type { Command } from "commander";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { connectTerminal, needTerminal } from "#tsctl/connect-terminal.ts";
 import { waitUntilRemoved } from "#tsctl/connection/wait-until-removed.ts";
-import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
+import { exitSafely } from "#tsctl/exit-safely.ts";
 import { commandAfterFlags } from "#tsctl/flags/command-after-flags.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";
 import { collect } from "#tsctl/output/list.ts";
@@ -14,7 +14,7 @@ type Flags = { image?: string; capAdd: string[]; tty?: boolean };
 const runDebug = async (cli: Cli, ref: string, command: string[], flags: Flags): Promise<number> => {
   const { image = "", capAdd, tty = cli.in.isTTY && cli.out.isTTY } = flags;
   if (tty) needTerminal(cli);
-  await disableOptimizer();
+  exitSafely();
   const control = await cli.control();
   const { id, nodeId, run, spec } = (await control.debug({ ref, image, command, tty, capAdd })).task!;
   if (tty && command.length === 0)

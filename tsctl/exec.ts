@@ -5,7 +5,7 @@ import { DETACH_KEYS } from "#specs/container/detach-keys.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { connectTerminal, needTerminal } from "#tsctl/connect-terminal.ts";
 import { checkKeys } from "#tsctl/container/detach-keys.ts";
-import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
+import { exitSafely } from "#tsctl/exit-safely.ts";
 import { readEnvFiles } from "#tsctl/flags/env-file.ts";
 import { environment } from "#tsctl/flags/environment.ts";
 import { collect } from "#tsctl/output/list.ts";
@@ -47,7 +47,7 @@ const runExec = async (cli: Cli, ref: string, command: string[], options: Option
   const interactive = options.interactive === true && !detach;
   const env = environment([...(await readEnvFiles(cli, options.envFile)), ...options.env], cli);
   if (tty && interactive) needTerminal(cli);
-  await disableOptimizer();
+  exitSafely();
   const control = await cli.control();
   const start = {
     ref,

@@ -1,6 +1,6 @@
 import { fieldError } from "#base/errors.ts";
 import type { Verb } from "#tsctl/cli.ts";
-import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
+import { exitSafely } from "#tsctl/exit-safely.ts";
 import type { PortPair } from "#tsctl/tunnel/forward.ts";
 
 const MAX_PORT = 65_535;
@@ -28,6 +28,6 @@ export const portForward: Verb = (program, cli) =>
     .action(async (ref: string, ports: string[], { address }: { address: string }) => {
       const pairs = ports.map(parsePair);
       const { forwardPorts } = await import("#tsctl/tunnel/forward.ts");
-      await disableOptimizer();
+      exitSafely();
       await forwardPorts(cli, ref, address, pairs);
     });

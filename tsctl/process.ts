@@ -1,11 +1,12 @@
 // Implements `Cli` with the terminal, files and connection of this process.
 
-import { createReadStream, existsSync, mkdirSync, realpathSync, rmSync } from "node:fs";
+import { createReadStream, existsSync, fstatSync, mkdirSync, realpathSync, rmSync } from "node:fs";
 import type { Socket } from "node:net";
 import { constants, homedir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { TswarmError } from "#base/errors.ts";
 import { writeFileDurably } from "#base/node/files.ts";
+import { JOINED_BYTES, joinedChunks } from "#base/node/joined-chunks.ts";
 import { requireKnownFormat, STORED_FORMAT } from "#base/node/stored-format.ts";
 import { decodeText } from "#base/text/decode-text.ts";
 import { VERSION } from "#base/version.ts";
@@ -43,13 +44,17 @@ export const output = (stream: NodeJS.WriteStream, env: NodeJS.ProcessEnv): Outp
   },
 });
 
-async function* standardInput(): AsyncGenerator<Uint8Array> {
-  for await (const chunk of process.stdin) yield chunk as Buffer;
-}
+/** `process.stdin` would read a file in small chunks, with a pause after each. */
+const standardInput = (): AsyncGenerator<Uint8Array> =>
+  joinedChunks(
+    fstatSync(0).isFile()
+      ? createReadStream("", { fd: 0, autoClose: false, highWaterMark: JOINED_BYTES })
+      : process.stdin,
+  );
 
 async function* fileInPieces(path: string): AsyncGenerator<Uint8Array> {
   try {
-    yield* createReadStream(path);
+    yield* createReadStream(path, { highWaterMark: JOINED_BYTES });
   } catch (error) {
     throw fileError("read", path, error);
   }

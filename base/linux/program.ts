@@ -97,12 +97,19 @@ const exitOrAbort = (child: Child, signal: AbortSignal | undefined, graceMs = 0)
   });
 };
 
+/** Has a line for each file to which a background job writes "0", to join a control group. */
+export const JOB_GROUP_VARIABLE = "TSWARM_JOB_GROUP";
+
+/** A job also runs if it can't join the group. */
+const JOIN_GROUP = 'while [ "$1" != -- ]; do { echo 0 >"$1"; } 2>/dev/null; shift; done; shift; exec "$@"';
+
 /**
  * The command line for a long job beside the containers. It gets `signal` when this process ends, however that happens. If memory
  * runs out, the kernel kills it first.
  */
 export const asBackgroundJob = (signal: "INT" | "KILL", argv: readonly string[]): string[] => [
   ...["setpriv", "--pdeathsig", signal, "choom", "-n", "1000", "--"],
+  ...["sh", "-c", JOIN_GROUP, "sh", ...(process.env[JOB_GROUP_VARIABLE]?.match(/.+/g) ?? []), "--"],
   ...argv,
 ];
 

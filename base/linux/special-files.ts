@@ -33,10 +33,16 @@ export const setXattr = (path: RawPath, name: string, value: Uint8Array): void =
 /** File capabilities need 24 bytes, and overlayfs's marks one. */
 const MAX_XATTR_BYTES = 256;
 
-/** lgetxattr(2), for short values. Undefined if the file does not have the attribute. */
-export const getXattr = (path: RawPath, name: string): Buffer | undefined => {
-  const value = Buffer.alloc(MAX_XATTR_BYTES);
-  const length = Number(cGetXattr(cPath(path), name, value, value.length));
+const cGetXattrOfFd = cFunction("long fgetxattr(int fd, str name, void *value, size_t size)");
+
+/** lgetxattr(2) or fgetxattr(2), for short values. Undefined if the file does not have the attribute. */
+export const getXattr = (file: RawPath | number, name: string): Buffer | undefined => {
+  const value = Buffer.allocUnsafe(MAX_XATTR_BYTES);
+  const length = Number(
+    typeof file === "number"
+      ? cGetXattrOfFd(file, name, value, value.length)
+      : cGetXattr(cPath(file), name, value, value.length),
+  );
   return length < 0 ? undefined : value.subarray(0, length);
 };
 

@@ -22,11 +22,13 @@ export const decodeName = (latin1: string): string =>
 
 /** The bytes of a name or path from `decodeName`. */
 export const encodeName = (name: string): Buffer =>
-  Buffer.concat(
-    name
-      .split(ESCAPED)
-      .map((part, i) => (i % 2 === 0 ? Buffer.from(part) : Buffer.of(part.charCodeAt(0) - FIRST_SURROGATE))),
-  );
+  name.isWellFormed()
+    ? Buffer.from(name)
+    : Buffer.concat(
+        name
+          .split(ESCAPED)
+          .map((part, i) => (i % 2 === 0 ? Buffer.from(part) : Buffer.of(part.charCodeAt(0) - FIRST_SURROGATE))),
+      );
 
 /** Converts a path from `decodeName` for node:fs. */
 export const rawPath = (path: string): RawPath => (path.isWellFormed() ? path : encodeName(path));

@@ -18,5 +18,5 @@ export const MANAGER_BUFFER_ACCOUNTING = "--external-memory-accounted-in-global-
  * For a leader with many sessions. V8 would let the heap grow to four times its live objects before a full collection. Even an
  * idle leader gets there, because what waits for an agent's next heartbeat outlives the young generation.
  */
-export const LARGE_LEADER_HEAP_GROWTH = "--heap-growing-percent=25";
+export const LARGE_LEADER_GROWTH_PERCENT = 25;
 export const LARGE_LEADER_SESSIONS = 400;

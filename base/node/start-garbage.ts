@@ -1,8 +1,8 @@
 // Starting a process needs memory that it does not use later, such as for parsing modules and files. V8 would keep this
 // memory, because an idle process allocates too little to trigger a collection.
-import { getHeapStatistics, setFlagsFromString } from "node:v8";
-import { runInNewContext } from "node:vm";
+import { getHeapStatistics } from "node:v8";
 import type { Clock } from "#base/clock.ts";
+import { garbageCollector } from "#base/node/buffer-garbage.ts";
 
 /** Managers have joined the raft group by then. */
 const DELAY_MS = 4_000;
@@ -13,13 +13,7 @@ const MAX_WAIT_SECONDS = 60;
 /** Collecting 15 MiB takes about 20 ms. A process with a larger heap allocates enough to trigger collections itself. */
 const MAX_HEAP_BYTES = 64 << 20;
 
-export const collectGarbage = (): void => {
-  setFlagsFromString("--expose-gc");
-  // All threads share the flag, so another one may just have cleared it.
-  const collect = runInNewContext("globalThis.gc") as NodeJS.GCFunction | undefined;
-  setFlagsFromString("--no-expose-gc");
-  collect?.({ type: "major", flavor: "last-resort" });
-};
+export const collectGarbage = (): void => garbageCollector()?.({ type: "major", flavor: "last-resort" });
 
 const collectSmallHeap = (): void => {
   if (getHeapStatistics().used_heap_size <= MAX_HEAP_BYTES) collectGarbage();

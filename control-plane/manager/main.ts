@@ -10,11 +10,17 @@ import type { Client } from "@grpc/grpc-js";
 import { TswarmError } from "#base/errors.ts";
 import { newId } from "#base/ids.ts";
 import { ensureWorkersKey } from "#base/linux/restic-workers-key.ts";
+import { reuseMemoryInHeavyTraffic } from "#base/linux/reuse-memory.ts";
+import { limitHeapGrowth } from "#base/node/buffer-garbage.ts";
 import { keepMemoryOutOfCoreDumps } from "#base/node/core-dumps.ts";
 import { loadIdentity, lockedSubject, type Membership } from "#base/node/identity-files.ts";
 import { watchLoopDelay } from "#base/node/loop-delay.ts";
 import { publishManagerAddress } from "#base/node/manager-address.ts";
-import { LARGE_LEADER_HEAP_GROWTH, LARGE_LEADER_SESSIONS, MANAGER_BUFFER_ACCOUNTING } from "#base/node/manager-heap.ts";
+import {
+  LARGE_LEADER_GROWTH_PERCENT,
+  LARGE_LEADER_SESSIONS,
+  MANAGER_BUFFER_ACCOUNTING,
+} from "#base/node/manager-heap.ts";
 import { optimizeLater } from "#base/node/optimize-later.ts";
 import { caNames } from "#base/node/pki.ts";
 import { postponedTagsFile } from "#base/node/postponed-tags-file.ts";
@@ -352,7 +358,7 @@ const main = async (): Promise<void> => {
     isUrgent: (client) => log.status().members.some(({ addr }) => comesFrom(client, callerAddress(addr))),
     nodeCount: () => replicated.state.count("node"),
     onNodeConnected() {
-      if (dispatcher.sessions() >= LARGE_LEADER_SESSIONS) setFlagsFromString(LARGE_LEADER_HEAP_GROWTH);
+      if (dispatcher.sessions() >= LARGE_LEADER_SESSIONS) limitHeapGrowth(LARGE_LEADER_GROWTH_PERCENT);
     },
     onInvalidCertificate: (address, reason) =>
       refusals.note(undefined, address, `its certificate is not valid: ${reason}`),
@@ -369,6 +375,7 @@ const main = async (): Promise<void> => {
   });
   flushCompileCache();
   setFlagsFromString(MANAGER_BUFFER_ACCOUNTING);
+  reuseMemoryInHeavyTraffic();
   optimizeLater();
   collectStartGarbage(realClock);
   logger.info("manager started", { listen: config.listen, node: identity.nodeId, raftId: log.status().raftId });

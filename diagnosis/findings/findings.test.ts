@@ -129,6 +129,7 @@ const FAULTS: Readonly<Record<string, Changes>> = {
   node_degraded: node({ problem: "x" }),
   node_duplicated: node({ secondHosts: [{ address: "192.0.2.77", since: 1 }] }),
   drain_stuck: task({ error: "", node: "node-3", drainError: "x" }),
+  node_overloaded: node({ pressures: [{ resource: "cpu", consumer: "web.1", taskId: "t", since: 1 }] }),
   disk_filling: node({ diskWarning: { text: "x", since: 1 } }),
   floating_address_not_held: {
     cluster: { cluster: sampleAbout({ floating: [{ address: "192.0.2.50", node: "", problem: "x" }] }) },

@@ -33,6 +33,7 @@ export type Symptoms = {
 const SUBJECTS: Readonly<Record<string, string>> = {
   "": "managers_impaired event_bus_failing backup_repository_damaged backup_missing backup_incomplete relay_lost",
   node: "node_down node_degraded disk_filling drain_stuck node_duplicated proxy_failing tunnel_unavailable address_translated address_shared",
+  "node resource": "node_overloaded",
   "node kind": "node_drifted",
   "node peers": "path_lost tunnel_silent",
   nodes: "packets_lost mtu_hole",

@@ -89,6 +89,8 @@ export const nodeRecord = (node: Node) => {
     ...(isReady(node) && description?.proxy && { proxy: { error: description.proxy.error } }),
     /** Set while other hosts are refused because they have the node's identity. `since` is in ms. */
     ...(secondHosts.length > 0 && { secondHosts }),
+    /** Set while resources of a ready node are overloaded. `since` is in ms. */
+    ...(isReady(node) && description?.pressures && { pressures: description.pressures.items }),
     /** Set while a disk of a ready node is filling up. `since` is in ms. */
     ...(warning && { diskWarning: { text: diskWarningText(warning), since: warning.since } }),
   };

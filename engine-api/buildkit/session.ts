@@ -41,8 +41,6 @@ export type SessionConnection = (signal: AbortSignal) => Session;
 const MAX_MESSAGE_BYTES = 1 << 20;
 /** The patterns of .dockerignore are headers. Go's servers accept as much. */
 const MAX_HEADER_BYTES = 1 << 20;
-/** What a client may send before it is read. The default of 64 KiB would slow down distant clients. */
-const WINDOW_BYTES = 1 << 20;
 
 /** Clients store the password of Docker Hub under another name, and only find it by this one. */
 const hostOf = (registry: string): string => (registry === "docker.io" ? "registry-1.docker.io" : registry);
@@ -121,11 +119,10 @@ export const connectSession = (transport: Duplex): Promise<SessionConnection> =>
   const http2 = connect("http://localhost", {
     createConnection: () => transport,
     maxSendHeaderBlockLength: MAX_HEADER_BYTES,
-    settings: { enablePush: false, initialWindowSize: WINDOW_BYTES, maxFrameSize: 64 << 10 },
+    settings: { enablePush: false },
   });
   // The calls in progress report the error.
   http2.on("error", () => {});
-  http2.once("connect", () => http2.destroyed || http2.setLocalWindowSize(WINDOW_BYTES));
   const connection: SessionConnection = (signal) => sessionOf(http2, signal);
   return new Promise((resolve) => http2.once("remoteSettings", () => resolve(connection)));
 };

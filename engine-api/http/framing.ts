@@ -8,18 +8,24 @@ const MULTIPLEXED_STREAM = "application/vnd.docker.multiplexed-stream";
 export const streamType = (version: number, isRaw: boolean): string =>
   isRaw || version < 42 ? RAW_STREAM : MULTIPLEXED_STREAM;
 
-const HEADER_BYTES = 8;
+export const HEADER_BYTES = 8;
+export const STDOUT = 1;
+export const STDERR = 2;
+const ERROR = 3;
+
+export const writeHeader = (target: Buffer, at: number, stream: number, length: number): void => {
+  target.writeUInt32LE(stream, at);
+  target.writeUInt32BE(length, at + 4);
+};
 
 const frameOf = (stream: number, data: Uint8Array): Buffer => {
   const bytes = Buffer.allocUnsafe(HEADER_BYTES + data.length);
-  bytes.writeUInt32LE(stream, 0);
-  bytes.writeUInt32BE(data.length, 4);
+  writeHeader(bytes, 0, stream, data.length);
   bytes.set(data, HEADER_BYTES);
   return bytes;
 };
 
-/** Returns the frame for `data`: stdout is stream 1, stderr is stream 2. */
-export const frame = (data: Uint8Array, isStderr: boolean): Buffer => frameOf(isStderr ? 2 : 1, data);
+export const frame = (data: Uint8Array, isStderr: boolean): Buffer => frameOf(isStderr ? STDERR : STDOUT, data);
 
 /** Docker's client prints this text as an error, and exits with 1. */
-export const errorFrame = (text: string): Buffer => frameOf(3, Buffer.from(text));
+export const errorFrame = (text: string): Buffer => frameOf(ERROR, Buffer.from(text));

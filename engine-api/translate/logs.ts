@@ -1,5 +1,7 @@
 // Translates the parameters of requests for logs, and the lines.
 import { TswarmError } from "#base/errors.ts";
+import { microsecondText } from "#base/text/microseconds.ts";
+import { HEADER_BYTES, STDERR, STDOUT, writeHeader } from "#engine-api/http/framing.ts";
 import { flagOf } from "#engine-api/http/query.ts";
 import { timeOf } from "#engine-api/translate/times.ts";
 import type { LogLine, LogsRequest } from "#proto/gen/control.ts";
@@ -24,12 +26,6 @@ export const logSelection = (query: URLSearchParams, now: number): LogSelection 
   };
 };
 
-/** "2026-12-17T15:39:51.792320000Z". JavaScript's dates have only milliseconds. */
-const timestamp = (atUs: number): string => {
-  const seconds = new Date(Math.floor(atUs / 1e6) * 1_000).toISOString().slice(0, 19);
-  return `${seconds}.${String(atUs % 1e6).padStart(6, "0")}000Z`;
-};
-
 /** Go's escaping of values in queries, which Docker's clients undo. */
 const escaped = (text: string): string => new URLSearchParams({ "": text }).toString().slice(1);
 
@@ -39,10 +35,36 @@ export const detailsText = (attributes: Readonly<Record<string, string>>): strin
   return `${names.map((name) => `${escaped(name)}=${escaped(attributes[name]!)}`).join(",")} `;
 };
 
-/** Returns the line as the container has written it, with its line feed. @param details from `detailsText` */
-export const logText = ({ atUs, data, partial }: LogLine, timestamps: boolean, details = ""): Buffer =>
-  Buffer.concat([
-    Buffer.from(timestamps ? `${timestamp(atUs)} ${details}` : details),
-    data,
-    Buffer.from(partial ? "" : "\n"),
-  ]);
+export type LogFormat = {
+  readonly timestamps: boolean;
+  /** Returns the result of `detailsText`, which must depend only on the line's task. */
+  readonly detailsOf: ((line: LogLine) => string) | undefined;
+  /** Leave out the frames that say which output a line is from. */
+  readonly isRaw: boolean;
+};
+
+const LINE_FEED = 0x0a;
+
+/** Returns the lines as the container has written them. Each has a frame of its own, because clients parse them one by one. */
+export const logText = (lines: readonly LogLine[], { timestamps, detailsOf, isRaw }: LogFormat): Buffer => {
+  const details = new Map<string, string>();
+  const prefixes = lines.map((line) => {
+    const attributes = detailsOf ? details.getOrInsertComputed(line.taskId, () => detailsOf(line)) : "";
+    return timestamps ? `${microsecondText(line.atUs)}000Z ${attributes}` : attributes;
+  });
+  // The prefixes have only ASCII.
+  const lengthOf = ({ data, partial }: LogLine, i: number): number =>
+    prefixes[i]!.length + data.length + (partial ? 0 : 1);
+  const headerBytes = isRaw ? 0 : HEADER_BYTES;
+  const text = Buffer.allocUnsafe(lines.reduce((sum, line, i) => sum + headerBytes + lengthOf(line, i), 0));
+  let at = 0;
+  for (const [i, line] of lines.entries()) {
+    if (!isRaw) writeHeader(text, at, line.stderr ? STDERR : STDOUT, lengthOf(line, i));
+    at += headerBytes;
+    if (prefixes[i] !== "") at += text.write(prefixes[i]!, at, "latin1");
+    text.set(line.data, at);
+    at += line.data.length;
+    if (!line.partial) text[at++] = LINE_FEED;
+  }
+  return text;
+};

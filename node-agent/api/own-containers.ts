@@ -129,9 +129,10 @@ export const ownContainerCalls = (
       const found = tasks.get(ref);
       // The managers explain why a container without a log has none, and which services have the same name.
       if (found === undefined || found.task.spec?.container?.logging?.driver === "none") return undefined;
-      const request: Request = { $case: "logs", value: { ...options, taskIds: [ref] } };
-      return (_: LogsRequest, { signal }): AsyncIterable<LogsResponse> =>
-        answers("logs", request, context, none(), signal);
+      return (_: LogsRequest, call): AsyncIterable<LogsResponse> => {
+        const value = { ...options, taskIds: [ref], packed: call.packsLines };
+        return answers("logs", { $case: "logs", value }, context, none(), call.signal);
+      };
     },
     stats(first) {
       const { refs, watch, hosts, history, files = false } = first as StatsRequest;

@@ -8,10 +8,12 @@ import { createSupervisor, type Supervisor } from "#base/supervisor.ts";
 import { type ServeOptions, serveEngineApi } from "#engine-api/serve.ts";
 import { createLocalServer, type LocalServerOptions } from "#node-agent/api/local-server.ts";
 import { createLocalReads, type LocalOptions } from "#node-agent/api/local-service.ts";
+import { ownContainerCalls } from "#node-agent/api/own-containers.ts";
 import { untilRead } from "#node-agent/api/until-read.ts";
 import type { AgentConfig } from "#node-agent/config.ts";
 import { type AgentMetricsOptions, createAgentMetrics } from "#node-agent/reports/metrics/agent-metrics.ts";
 import { type CollectMetrics, metricsServer } from "#node-agent/reports/metrics/server.ts";
+import { NodeRole } from "#proto/gen/types.ts";
 import { grpcListen, listenLocally } from "#proto/rpc/local-socket.ts";
 
 type MetricsParts = Omit<AgentMetricsOptions, "longestTurnMs" | "hostname">;
@@ -47,9 +49,10 @@ export const serveClients = async (
   supervisor: Supervisor,
 ): Promise<() => void> => {
   const { logger } = options;
-  const server = createLocalServer(options);
+  const ownCalls = ownContainerCalls(options.streams, () => options.node.info().role === NodeRole.MANAGER);
+  const server = createLocalServer(options, ownCalls);
   await listenLocally(grpcListen(server), config.socket);
-  await serveEngineApi({ ...config, untilRead, inProcess: inProcessCalls(options) }, supervisor, logger);
+  await serveEngineApi({ ...config, untilRead, ownCalls, inProcess: inProcessCalls(options) }, supervisor, logger);
   serveMetrics(config, metrics, logger);
   return () => server.forceShutdown();
 };

@@ -1884,9 +1884,30 @@ export interface LogLine {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** Many lines in few fields (proto/model/log-lines.ts). */
+export interface PackedLines {
+  writers: LogWriter[];
+  /**
+   * 16 bytes for each line, little-endian: at_us as a double, 4 bytes for its length, 2 for the position of its writer, and 2 for
+   * the flags stderr (1) and partial (2)
+   */
+  index: Buffer;
+  /** of all lines, one after the other */
+  data: Buffer;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface LogWriter {
+  taskId: string;
+  nodeId: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 export interface LogsResponse {
   lines: LogLine[];
   warnings: string[];
+  /** in place of `lines`, only if the call has the header tswarm-packed-lines */
+  packed?: PackedLines | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -21992,6 +22013,192 @@ export const LogLine: MessageFns<LogLine> = {
   },
 };
 
+function createBasePackedLines(): PackedLines {
+  return { writers: [], index: Buffer.alloc(0), data: Buffer.alloc(0) };
+}
+
+export const PackedLines: MessageFns<PackedLines> = {
+  encode(message: PackedLines, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.writers) {
+      LogWriter.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.index.length !== 0) {
+      writer.uint32(18).bytes(message.index);
+    }
+    if (message.data.length !== 0) {
+      writer.uint32(26).bytes(message.data);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PackedLines {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePackedLines();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.writers.push(LogWriter.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.index = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.data = Buffer.from(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PackedLines>): PackedLines {
+    return PackedLines.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PackedLines>): PackedLines {
+    const message = createBasePackedLines();
+    message.writers = object.writers?.map((e) => LogWriter.fromPartial(e)) || [];
+    message.index = object.index ?? Buffer.alloc(0);
+    message.data = object.data ?? Buffer.alloc(0);
+    return message;
+  },
+};
+
+function createBaseLogWriter(): LogWriter {
+  return { taskId: "", nodeId: "" };
+}
+
+export const LogWriter: MessageFns<LogWriter> = {
+  encode(message: LogWriter, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.taskId !== "") {
+      writer.uint32(10).string(message.taskId);
+    }
+    if (message.nodeId !== "") {
+      writer.uint32(18).string(message.nodeId);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LogWriter {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLogWriter();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.taskId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<LogWriter>): LogWriter {
+    return LogWriter.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<LogWriter>): LogWriter {
+    const message = createBaseLogWriter();
+    message.taskId = object.taskId ?? "";
+    message.nodeId = object.nodeId ?? "";
+    return message;
+  },
+};
+
 function createBaseLogsResponse(): LogsResponse {
   return { lines: [], warnings: [] };
 }
@@ -22003,6 +22210,9 @@ export const LogsResponse: MessageFns<LogsResponse> = {
     }
     for (const v of message.warnings) {
       writer.uint32(18).string(v!);
+    }
+    if (message.packed !== undefined) {
+      PackedLines.encode(message.packed, writer.uint32(26).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -22044,6 +22254,14 @@ export const LogsResponse: MessageFns<LogsResponse> = {
             message.warnings.push(reader.string());
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.packed = PackedLines.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -22075,6 +22293,9 @@ export const LogsResponse: MessageFns<LogsResponse> = {
     const message = createBaseLogsResponse();
     message.lines = object.lines?.map((e) => LogLine.fromPartial(e)) || [];
     message.warnings = object.warnings?.map((e) => e) || [];
+    message.packed = (object.packed !== undefined && object.packed !== null)
+      ? PackedLines.fromPartial(object.packed)
+      : undefined;
     return message;
   },
 };

@@ -566,7 +566,11 @@ export interface AgentLogsRequest {
   stderr: boolean;
   seen: { [key: string]: number };
   until?: number | undefined;
-  oneRun?: boolean | undefined;
+  oneRun?:
+    | boolean
+    | undefined;
+  /** the answers may have `PackedLines` */
+  packed?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5348,6 +5352,9 @@ export const AgentLogsRequest: MessageFns<AgentLogsRequest> = {
     if (message.oneRun !== undefined) {
       writer.uint32(72).bool(message.oneRun);
     }
+    if (message.packed !== undefined) {
+      writer.uint32(80).bool(message.packed);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -5447,6 +5454,14 @@ export const AgentLogsRequest: MessageFns<AgentLogsRequest> = {
             message.oneRun = reader.bool();
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.packed = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5493,6 +5508,7 @@ export const AgentLogsRequest: MessageFns<AgentLogsRequest> = {
     );
     message.until = object.until ?? undefined;
     message.oneRun = object.oneRun ?? undefined;
+    message.packed = object.packed ?? undefined;
     return message;
   },
 };

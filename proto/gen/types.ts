@@ -433,7 +433,11 @@ export interface NodeDescription {
     | undefined;
   /** where the host has mounted filesystems of servers, such as NFS */
   networkMounts?: PathList | undefined;
-  serverVolumes?: ServerVolumes | undefined;
+  serverVolumes?:
+    | ServerVolumes
+    | undefined;
+  /** absent while no resource is overloaded */
+  pressures?: PressureList | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -458,6 +462,24 @@ export interface NodeDescription_VolumeUsesEntry {
 export interface NodeDescription_VolumeStacksEntry {
   key: string;
   value: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface PressureList {
+  items: Pressure[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** A resource of a node that has been overloaded for a while. */
+export interface Pressure {
+  /** see proto/model/pressure.ts */
+  resource: string;
+  /** who uses most of it, such as "web.1" or "the program java"; empty: unknown */
+  consumer: string;
+  /** if that is a container */
+  taskId: string;
+  /** ms */
+  since: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3650,6 +3672,9 @@ export const NodeDescription: MessageFns<NodeDescription> = {
     if (message.serverVolumes !== undefined) {
       ServerVolumes.encode(message.serverVolumes, writer.uint32(338).fork()).join();
     }
+    if (message.pressures !== undefined) {
+      PressureList.encode(message.pressures, writer.uint32(346).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -3934,6 +3959,14 @@ export const NodeDescription: MessageFns<NodeDescription> = {
             message.serverVolumes = ServerVolumes.decode(reader, reader.uint32());
             continue;
           }
+          case 43: {
+            if (tag !== 346) {
+              break;
+            }
+
+            message.pressures = PressureList.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4041,6 +4074,9 @@ export const NodeDescription: MessageFns<NodeDescription> = {
       : undefined;
     message.serverVolumes = (object.serverVolumes !== undefined && object.serverVolumes !== null)
       ? ServerVolumes.fromPartial(object.serverVolumes)
+      : undefined;
+    message.pressures = (object.pressures !== undefined && object.pressures !== null)
+      ? PressureList.fromPartial(object.pressures)
       : undefined;
     return message;
   },
@@ -4390,6 +4426,192 @@ export const NodeDescription_VolumeStacksEntry: MessageFns<NodeDescription_Volum
     const message = createBaseNodeDescription_VolumeStacksEntry();
     message.key = object.key ?? "";
     message.value = object.value ?? "";
+    return message;
+  },
+};
+
+function createBasePressureList(): PressureList {
+  return { items: [] };
+}
+
+export const PressureList: MessageFns<PressureList> = {
+  encode(message: PressureList, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.items) {
+      Pressure.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PressureList {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePressureList();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.items.push(Pressure.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PressureList>): PressureList {
+    return PressureList.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PressureList>): PressureList {
+    const message = createBasePressureList();
+    message.items = object.items?.map((e) => Pressure.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBasePressure(): Pressure {
+  return { resource: "", consumer: "", taskId: "", since: 0 };
+}
+
+export const Pressure: MessageFns<Pressure> = {
+  encode(message: Pressure, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.resource !== "") {
+      writer.uint32(10).string(message.resource);
+    }
+    if (message.consumer !== "") {
+      writer.uint32(18).string(message.consumer);
+    }
+    if (message.taskId !== "") {
+      writer.uint32(26).string(message.taskId);
+    }
+    if (message.since !== 0) {
+      writer.uint32(32).uint64(message.since);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Pressure {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePressure();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.resource = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.consumer = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.taskId = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.since = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Pressure>): Pressure {
+    return Pressure.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Pressure>): Pressure {
+    const message = createBasePressure();
+    message.resource = object.resource ?? "";
+    message.consumer = object.consumer ?? "";
+    message.taskId = object.taskId ?? "";
+    message.since = object.since ?? 0;
     return message;
   },
 };

@@ -18,6 +18,7 @@ import { serverName } from "#base/node/pki.ts";
 import {
   type MethodDefinition,
   methodPath,
+  PACKED_LINES_HEADER,
   REQUEST_ID_HEADER,
   type Request,
   type Response,
@@ -27,8 +28,9 @@ import {
 import { errorOfCall } from "#proto/rpc/lost-connection.ts";
 import { NO_PROXY } from "#proto/rpc/no-proxy.ts";
 import { hasPieces, joinResponse, PIECES_HEADER } from "#proto/rpc/pieces.ts";
+import { prepareGrpc } from "#proto/rpc/prepare-grpc.ts";
+import { tuneClientWindows } from "#proto/rpc/receive-window.ts";
 import { encodeRequest, MAX_REQUEST_BYTES } from "#proto/rpc/request.ts";
-import { deferResets } from "#proto/rpc/reset-stream.ts";
 import { fromServiceError } from "#proto/rpc/status.ts";
 
 export type RpcOptions = {
@@ -38,6 +40,8 @@ export type RpcOptions = {
   readonly requestId?: string;
   /** For whom the call is made, see USER_HEADER. */
   readonly user?: string | undefined;
+  /** See PACKED_LINES_HEADER. */
+  readonly packsLines?: boolean;
   /** Called when a call with a response stream has ended, even if the caller is not reading from it at that moment. */
   readonly onOver?: () => void;
 };
@@ -67,7 +71,8 @@ export const openChannel = (
   security: ChannelCredentials = credentials.createInsecure(),
   options: ClientOptions = {},
 ): Client => {
-  deferResets();
+  prepareGrpc();
+  tuneClientWindows();
   return new Client(address, security, {
     ...NO_PROXY,
     "grpc.max_receive_message_length": MAX_RESPONSE_BYTES,
@@ -174,6 +179,7 @@ const callerOf = (definition: RpcDefinition, method: MethodDefinition, channel: 
   return (input: unknown, options: RpcOptions = {}): unknown => {
     const metadata = new Metadata();
     if (options.requestId !== undefined) metadata.set(REQUEST_ID_HEADER, options.requestId);
+    if (options.packsLines) metadata.set(PACKED_LINES_HEADER, "1");
     if (options.user) metadata.set(USER_HEADER, encodeURIComponent(options.user));
     const limits: CallOptions = options.deadlineMs === undefined ? {} : { deadline: Date.now() + options.deadlineMs };
     let sendError: unknown;

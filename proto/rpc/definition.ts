@@ -41,6 +41,9 @@ export const USER_HEADER = "tswarm-user";
 /** Header with a random id that all attempts of one change share. The managers apply the change only once. */
 export const REQUEST_ID_HEADER = "tswarm-request-id";
 
+/** Header of `Logs`, with which the server may answer with `PackedLines`. */
+export const PACKED_LINES_HEADER = "tswarm-packed-lines";
+
 /** Header with the cluster version of the client (proto/versions.ts). */
 export const CLIENT_VERSION_HEADER = "tswarm-client-version";
 

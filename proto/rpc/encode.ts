@@ -1,4 +1,5 @@
 import { BinaryWriter } from "@bufbuild/protobuf/wire";
+import { noteTraffic } from "#base/node/buffer-garbage.ts";
 
 /** A larger buffer is given back after its message. */
 const MAX_KEPT_BYTES = 512 << 10;
@@ -15,6 +16,7 @@ export const encodeWith = (write: (writer: BinaryWriter) => { finish(): Uint8Arr
   // If `write` throws, the writer contains a part of the message and can't be used again.
   idle = undefined;
   const { buffer, byteOffset, byteLength } = write(writer).finish();
+  noteTraffic(byteLength);
   if (byteLength <= MAX_KEPT_BYTES) idle = writer;
   return Buffer.from(buffer, byteOffset, byteLength);
 };

@@ -15,6 +15,7 @@ import {
 } from "#proto/rpc/definition.ts";
 import { fromErrorDetail, fromStatus, TRAILER } from "#proto/rpc/error-detail.ts";
 import { LOST } from "#proto/rpc/lost-connection.ts";
+import { tuneClientWindows } from "#proto/rpc/receive-window.ts";
 import { encodeRequest } from "#proto/rpc/request.ts";
 import { resetStream } from "#proto/rpc/reset-stream.ts";
 import { CLUSTER_VERSION } from "#proto/versions.ts";
@@ -102,6 +103,7 @@ export async function* call(
   { signal, headers: metadata, maxResponseBytes = Number.POSITIVE_INFINITY, onTime }: CallOptions = {},
 ): AsyncGenerator<unknown> {
   if (signal?.aborted) throw new TswarmError("cancelled", "cancelled");
+  tuneClientWindows();
   const stream = session.request({
     ":method": "POST",
     ":path": methodPath(definition, method),

@@ -2,6 +2,7 @@
 // forwarded unchanged to another process: agents forward calls to a manager, followers to the leader. Thrown errors are
 // sent as gRPC statuses with details.
 
+import type { Http2Stream } from "node:http2";
 import { finished } from "node:stream";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { PeerCertificate } from "node:tls";
@@ -23,6 +24,7 @@ import {
   CLIENT_VERSION_HEADER,
   type MethodDefinition,
   methodPath,
+  PACKED_LINES_HEADER,
   REQUEST_ID_HEADER,
   type Request,
   type Response,
@@ -35,6 +37,7 @@ import {
 import { encodeMessage } from "#proto/rpc/encode.ts";
 import { hasPieces, PIECES_HEADER, splitResponse } from "#proto/rpc/pieces.ts";
 import { type CountingReader, noReadLimit, type ReadLimit } from "#proto/rpc/read-limit.ts";
+import { tuneWindow } from "#proto/rpc/receive-window.ts";
 import { forwardedError, toServiceError } from "#proto/rpc/status.ts";
 import { decodeCompletely } from "#proto/rpc/unknown-fields.ts";
 
@@ -66,6 +69,8 @@ export type RpcContext = {
   readonly clientVersion?: number;
   /** Equal for all attempts of one change, and different for other callers and methods. Absent unless the caller sent an id. */
   readonly requestId?: string | undefined;
+  /** See PACKED_LINES_HEADER. */
+  readonly packsLines?: boolean;
   /** The headers of the call. */
   readonly metadata?: Metadata;
   /** Aborted when the call is cancelled or has ended, or when its connection is lost. */
@@ -195,8 +200,7 @@ export const peerOf = (call: Pick<Call, "getAuthContext">): Peer | undefined => 
 const HTTP2 = { noError: 0, cancel: 8 } as const;
 
 /** The HTTP/2 stream of a call. Private in grpc-js, but servers have no other way to reset a stream. */
-const http2Stream = (call: Call): { readonly closed: boolean; close(code: number): void } =>
-  (call as unknown as { call: { stream: { closed: boolean; close(code: number): void } } }).call.stream;
+const http2Stream = (call: Call): Http2Stream => (call as unknown as { call: { stream: Http2Stream } }).call.stream;
 
 /** Writes the responses of a call and tracks when they were sent. */
 const createWriter = (call: Call, { hasHeaders = false } = {}) => {
@@ -419,6 +423,8 @@ const requestIdOf = (call: Call, method: string, caller: string): string | undef
   throw fieldError("invalid", REQUEST_ID_HEADER, "it is not 16 to 64 letters, digits and dashes", "Send a random UUID");
 };
 
+const packsLinesOf = ({ metadata }: Call): boolean => metadata.get(PACKED_LINES_HEADER).length > 0;
+
 const claimOf = ({ metadata }: Call, { users }: ServiceOptions): UserClaim => ({
   token:
     users &&
@@ -448,7 +454,14 @@ const notForViewers = (method: string): TswarmError =>
  */
 const forward = (call: Call, path: string, channel: Client, caller: Peer | null | undefined): void => {
   const metadata = new Metadata();
-  for (const header of [TOKEN_HEADER, VIEWER_HEADER, USER_HEADER, PIECES_HEADER, REQUEST_ID_HEADER])
+  for (const header of [
+    TOKEN_HEADER,
+    VIEWER_HEADER,
+    USER_HEADER,
+    PIECES_HEADER,
+    PACKED_LINES_HEADER,
+    REQUEST_ID_HEADER,
+  ])
     for (const value of call.metadata.get(header)) metadata.add(header, value);
   const clientVersion = clientVersionOf(call.metadata);
   if (clientVersion !== undefined) metadata.set(CLIENT_VERSION_HEADER, String(clientVersion));
@@ -511,16 +524,28 @@ const serve = async (
   try {
     // Read the certificate before the first `await`: it is not available after the connection has closed.
     caller = certified = peerOf(call) ?? options.expired?.get(call.getPeer());
+    const isAnonymous = http2Stream(call).session?.encrypted === true && peerOf(call) === undefined;
+    if (!isAnonymous) tuneWindow(http2Stream(call));
     const own = await findOwnHandler(call, method, options.own?.[name]);
     if (own !== undefined) {
-      const context = { peer: options.local, address: call.getPeer(), signal: controller.signal, reset: () => {} };
+      const packsLines = packsLinesOf(call);
+      const context = {
+        peer: options.local,
+        address: call.getPeer(),
+        packsLines,
+        signal: controller.signal,
+        reset: () => {},
+      };
       await handle(call, writer, method, own, context, { isForUsers: true });
       call.end();
       return;
     }
     const claim = claimOf(call, options);
     const [header] = options.forwardTo ? call.metadata.get(FORWARDED) : [];
-    if (options.needsToken || header === undefined) await authenticate(call, claim, options);
+    if (options.needsToken || header === undefined) {
+      await authenticate(call, claim, options);
+      if (isAnonymous && claim.token !== undefined) tuneWindow(http2Stream(call));
+    }
     const channel = await options.forwardTo?.(name);
     if (channel) {
       if (handlers && call.metadata.get(FORWARDED).length > 0)
@@ -554,6 +579,7 @@ const serve = async (
       address: header === undefined ? call.getPeer() : String(call.metadata.get(CALLER_ADDRESS)[0] ?? ""),
       requestId: requestIdOf(call, name, user ? `user/${user.account}` : (peer?.nodeId ?? "")),
       clientVersion: clientVersionOf(call.metadata),
+      packsLines: packsLinesOf(call),
       metadata: call.metadata,
       signal: controller.signal,
       reset: () => http2Stream(call).close(HTTP2.cancel),

@@ -3,9 +3,12 @@
 import type { Socket } from "node:net";
 import type { TunnelFrame } from "#proto/gen/tools.ts";
 
-/** The sender pauses at this much unacknowledged data. Its last frame may exceed it. */
+/** At first, the sender pauses at this much unacknowledged data. Its last frame may exceed it. */
 const WINDOW_BYTES = 256 << 10;
-const ACKNOWLEDGE_BYTES = WINDOW_BYTES / 4;
+/** A receiver whose reader keeps up widens the window, by acknowledging more than it has got. */
+const MAX_WINDOW_BYTES = 8 << 20;
+/** By how much the connections of this process may still widen their windows. */
+let spareBytes = 64 << 20;
 
 export type TunnelEvent = NonNullable<TunnelFrame["event"]>;
 
@@ -20,16 +23,24 @@ export const resetSocket = (socket: Socket): void => {
 /**
  * Connects an open socket, which must allow half-open connections, with the other end of the tunnel. Returns the function that
  * takes the events from there.
+ * @param untilRoom resolves when little waits to be sent, so that the data of one connection does not delay the others
  */
-export const joinSocket = (socket: Socket, send: (event: TunnelEvent) => void): ((event: TunnelEvent) => void) => {
+export const joinSocket = (
+  socket: Socket,
+  send: (event: TunnelEvent) => void,
+  untilRoom: () => Promise<void>,
+): ((event: TunnelEvent) => void) => {
   let inFlight = 0;
   let written = 0;
+  let receiveWindow = WINDOW_BYTES;
   let isReset = false;
   socket.setNoDelay();
+  const resumeIfAllowed = (): void => void untilRoom().then(() => inFlight < WINDOW_BYTES && socket.resume());
   socket.on("data", (data: Buffer) => {
     inFlight += data.length;
-    if (inFlight >= WINDOW_BYTES) socket.pause();
     send({ $case: "data", value: data });
+    socket.pause();
+    resumeIfAllowed();
   });
   const sendEnd = (): void => send({ $case: "end", value: true });
   if (socket.readableEnded) sendEnd();
@@ -37,19 +48,27 @@ export const joinSocket = (socket: Socket, send: (event: TunnelEvent) => void): 
   // "close" follows.
   socket.on("error", () => {});
   socket.on("close", () => {
+    spareBytes += receiveWindow - WINDOW_BYTES;
     if (!isReset && !(socket.readableEnded && socket.writableFinished))
       send({ $case: "reset", value: socket.errored?.message ?? "the connection was closed" });
   });
   socket.resume();
 
+  const acknowledge = (): void => {
+    const keepsUp = socket.writableLength === 0 && !socket.destroyed;
+    const wider = keepsUp ? Math.min(2 * written, MAX_WINDOW_BYTES - receiveWindow, spareBytes) : 0;
+    spareBytes -= wider;
+    receiveWindow += wider;
+    send({ $case: "acknowledged", value: written + wider });
+    written = 0;
+  };
   const write = (data: Buffer): void => {
-    if (socket.writableLength > 2 * WINDOW_BYTES) socket.destroy(new Error("the sender has exceeded the window"));
+    if (socket.writableLength > receiveWindow + WINDOW_BYTES)
+      socket.destroy(new Error("the sender has exceeded the window"));
     else
       socket.write(data, () => {
         written += data.length;
-        if (written < ACKNOWLEDGE_BYTES) return;
-        send({ $case: "acknowledged", value: written });
-        written = 0;
+        if (written >= receiveWindow / 8) acknowledge();
       });
   };
   return (event) => {
@@ -57,7 +76,7 @@ export const joinSocket = (socket: Socket, send: (event: TunnelEvent) => void): 
     else if (event.$case === "end") socket.end();
     else if (event.$case === "acknowledged") {
       inFlight -= event.value;
-      if (inFlight < WINDOW_BYTES) socket.resume();
+      resumeIfAllowed();
     } else if (event.$case === "reset") {
       isReset = true;
       resetSocket(socket);

@@ -75,7 +75,7 @@ export const ALLOWED: Readonly<Record<string, readonly string[]>> = {
   "control-plane/allocator": ["proto/versions.ts", "net/model", "net/ipam", "specs", "control-plane/state"],
   "control-plane/scheduler": ["net/model", "specs", "control-plane/state", "control-plane/allocator/address-room.ts"],
   "control-plane": ["proto", "net/model", "net/ipam", "specs", "client", "diagnosis"],
-  "engine-api/translate": ["net/model", "specs", "engine-api/http/query.ts"],
+  "engine-api/translate": ["net/model", "specs", "engine-api/http/query.ts", "engine-api/http/framing.ts"],
   "engine-api": ["proto", "net/model", "specs", "client"],
   "node-agent/tasks/steps": ["proto/node-view", "specs"],
   "node-agent/cluster/membership/state": [],

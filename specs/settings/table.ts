@@ -742,7 +742,7 @@ const resources: readonly Setting[] = [
     api: { container: "HostConfig.PidsLimit", task: "Resources.Limits.Pids" },
     title: "Process limit",
     text: "maximum number of processes in a container",
-    preset: "no limit",
+    preset: "a quarter of the node's",
     example: "9",
   }),
   setting("task.container.oomScoreAdj", integer, {

@@ -66,11 +66,11 @@ describe("flags of tsctl build", () => {
     async function* input() {
       for (let i = 0; i < 3; i++) {
         seen.push(receivedBytes);
-        yield Buffer.concat([Buffer.from("fd377a585a00", "hex")], 1_000);
+        yield Buffer.concat([Buffer.from("fd377a585a00", "hex")], 200_000);
       }
     }
     await build(["-"], { input: input() });
-    expect(seen).to.deep.equal([0, 1_000, 2_000]);
+    expect(seen).to.deep.equal([0, 200_000, 400_000]);
   });
 
   it("--push pushes each name, and needs one", async () => {

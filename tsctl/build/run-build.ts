@@ -6,7 +6,7 @@ import { type BuildImageRequest, type BuildImageResponse, BuildStart, type SshDa
 import type { Sources } from "#tsctl/build/sources.ts";
 import { connectAgents } from "#tsctl/build/ssh-agents.ts";
 import type { Cli } from "#tsctl/cli.ts";
-import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
+import { exitSafely } from "#tsctl/exit-safely.ts";
 
 export type Build = {
   readonly start: Partial<BuildStart>;
@@ -43,7 +43,7 @@ const show = (cli: Cli, output: Output, names: readonly string[]): void => {
 
 /** Returns the digest of the image. */
 export const runBuild = async (cli: Cli, build: Build, isQuiet: boolean): Promise<string> => {
-  await disableOptimizer();
+  exitSafely();
   const { files, ...dockerfile } = build.sources;
   const start = BuildStart.fromPartial({ ...build.start, ...dockerfile, sshAgents: [...build.sockets.keys()] });
   const answersOfAgents = createQueue<SshData>();

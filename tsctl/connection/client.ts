@@ -12,6 +12,7 @@ import { untilLeaderAnswers } from "#client/retry.ts";
 import type { RpcClient, RpcOptions } from "#proto/rpc/client.ts";
 import {
   type MethodDefinition,
+  PACKED_LINES_HEADER,
   REQUEST_ID_HEADER,
   type RpcDefinition,
   TOKEN_HEADER,
@@ -144,9 +145,13 @@ export const connectOver = (socket: Duplex, onTime?: (time: number) => void): Co
     };
     const methods: Record<string, unknown> = {};
     for (const [name, method] of Object.entries(definition.methods)) {
-      const open = (input: unknown, { signal, requestId }: RpcOptions): AsyncGenerator<unknown> => {
+      const open = (input: unknown, { signal, requestId, packsLines }: RpcOptions): AsyncGenerator<unknown> => {
         const requests = method.requestStream ? (input as AsyncIterable<unknown>) : singleRequest(input);
-        const sent = requestId === undefined ? headers : { ...headers, [REQUEST_ID_HEADER]: requestId };
+        const sent = {
+          ...headers,
+          [REQUEST_ID_HEADER]: requestId,
+          [PACKED_LINES_HEADER]: packsLines ? "1" : undefined,
+        };
         const answers = call(session, definition, method, requests, { signal, headers: sent, onTime });
         return method.requestStream ? answers : withNamedFields(answers, method, input);
       };

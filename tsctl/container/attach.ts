@@ -4,7 +4,7 @@ import type { Verb } from "#tsctl/cli.ts";
 import { connectTerminal } from "#tsctl/connect-terminal.ts";
 import { detachKeysOption } from "#tsctl/container/detach-keys.ts";
 import { sigProxyOption } from "#tsctl/container/options.ts";
-import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
+import { exitSafely } from "#tsctl/exit-safely.ts";
 
 type Options = { detachKeys: string; sigProxy: boolean; stdin: boolean };
 
@@ -17,7 +17,7 @@ export const containerAttach: Verb = (program, cli) =>
       const control = await cli.control();
       const { task } = await control.getTask({ ref });
       if (hasEnded(task)) throw new TswarmError("conflict", `${ref} has ended. Start it first: tsctl start -a ${ref}`);
-      await disableOptimizer();
+      exitSafely();
       const { tty = false, openStdin = false } = task!.spec?.container ?? {};
       const interactive = stdin && openStdin;
       const size = tty ? cli.terminalSize() : undefined;

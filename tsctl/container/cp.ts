@@ -6,7 +6,7 @@ import type { Cli, Verb } from "#tsctl/cli.ts";
 import { type CopySource, copyTarget, splitPath } from "#tsctl/container/files/copy-target.ts";
 import { askFiles, statFile } from "#tsctl/container/files/files.ts";
 import { renameEntries } from "#tsctl/container/files/rename-entries.ts";
-import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
+import { exitSafely } from "#tsctl/exit-safely.ts";
 import { printArchive } from "#tsctl/output/archive.ts";
 
 type Options = { archive?: true; followLink?: true };
@@ -100,7 +100,7 @@ Examples:
   tsctl cp web.1:/var/log - | tar -t`,
     )
     .action(async (source: string, destination: string, options: Options) => {
-      await disableOptimizer();
+      exitSafely();
       const [from, to] = [containerPath(source), containerPath(destination)];
       if ((from === undefined) === (to === undefined))
         throw fieldError("invalid", "source", "one of both paths must be in a container", "Write it as CONTAINER:PATH");

@@ -5,7 +5,7 @@ import { waitUntilRemoved } from "#tsctl/connection/wait-until-removed.ts";
 import { followContainer, waitUntilStarted } from "#tsctl/container/follow.ts";
 import { runOptions } from "#tsctl/container/options.ts";
 import { completeRequest, createContainer, readRequest } from "#tsctl/container/request.ts";
-import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
+import { exitSafely } from "#tsctl/exit-safely.ts";
 
 type Flags = RunFlags & { cidfile?: string; detachKeys: string; sigProxy: boolean };
 
@@ -37,7 +37,7 @@ Examples:
         cli.exit(await waitUntilStarted(cli, task));
         return;
       }
-      await disableOptimizer();
+      exitSafely();
       const outputs = (flags.attach ?? ["stdout", "stderr"]).filter((stream) => stream !== "stdin");
       if (outputs.length === 0) cli.out.write(`${task.id}\n`);
       const code = await followContainer(cli, task, { ...flags, tty, interactive, outputs });

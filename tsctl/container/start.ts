@@ -3,7 +3,7 @@ import type { Verb } from "#tsctl/cli.ts";
 import { detachKeysOption } from "#tsctl/container/detach-keys.ts";
 import { followContainer, waitUntilStarted } from "#tsctl/container/follow.ts";
 import { sigProxyOption } from "#tsctl/container/options.ts";
-import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
+import { exitSafely } from "#tsctl/exit-safely.ts";
 import { refusedOptions } from "#tsctl/flags/refused-options.ts";
 import { forEachName } from "#tsctl/output/each.ts";
 
@@ -32,7 +32,7 @@ export const containerStart: Verb = (program, cli) =>
       if (others.length > 0)
         throw new TswarmError("invalid", "--attach: only one container can be attached. Start the others without it.");
       cli.interrupt();
-      await disableOptimizer();
+      exitSafely();
       const { task } = await control.startContainer({ ref, awaitAttach: true });
       const tty = task!.spec?.container?.tty ?? false;
       cli.exit((await followContainer(cli, task!, { tty, interactive, detachKeys, sigProxy })) ?? 0);

@@ -58,7 +58,7 @@ export const containerUpdate: Verb = (program, cli) =>
     .option("--cpuset-cpus <cpus>", "CPUs that the container may use, for example 0-2")
     .option("--cpuset-mems <nodes>", "NUMA nodes whose memory the container may use, for example 0")
     .option("--blkio-weight <n>", "weight of the container when disks are busy, from 10 to 1000")
-    .option("--pids-limit <n>", "maximum number of processes; -1 means unlimited")
+    .option("--pids-limit <n>", "maximum number of processes; -1 means the default")
     .option("--limit-ingress <rate>", "maximum rate of receiving, such as 100mbit; 0 means unlimited")
     .option("--limit-egress <rate>", "maximum rate of sending; 0 means unlimited")
     .option("--restart <policy>", "no, on-failure[:attempts], always or unless-stopped")

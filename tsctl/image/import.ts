@@ -1,7 +1,7 @@
 import { fieldError } from "#base/errors.ts";
 import { upload } from "#client/archives.ts";
 import type { Verb } from "#tsctl/cli.ts";
-import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
+import { exitSafely } from "#tsctl/exit-safely.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 import { collect } from "#tsctl/output/list.ts";
 
@@ -20,7 +20,7 @@ export const imageImport: Verb = (noun, cli) =>
       if (file === "-" && cli.in.isTTY)
         throw fieldError("invalid", "file", "standard input is a terminal", "Name a file, or pipe an archive");
       const { change: changes, message: comment = "", platform = "" } = options;
-      await disableOptimizer();
+      exitSafely();
       const start = { image: image ?? "", comment, changes, platform };
       const { digest, warning } = await (await cli.local()).importImage(upload(start, cli.pieces(file)));
       if (warning) warn(cli, warning);

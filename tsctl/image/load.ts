@@ -1,7 +1,7 @@
 import { TswarmError } from "#base/errors.ts";
 import { inPieces } from "#client/archives.ts";
 import type { Verb } from "#tsctl/cli.ts";
-import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
+import { exitSafely } from "#tsctl/exit-safely.ts";
 import { refusedOptions } from "#tsctl/flags/refused-options.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 
@@ -21,7 +21,7 @@ export const imageLoad: Verb = (noun, cli) =>
           "invalid",
           "no archive was specified. Use --input FILE, or pipe an archive to this command.",
         );
-      await disableOptimizer();
+      exitSafely();
       const { loaded, warning } = await (await cli.local()).loadImage(inPieces(cli.pieces(options.input)));
       if (warning) warn(cli, warning);
       if (options.quiet) return;

@@ -4,7 +4,7 @@ import { MAX_SNAP_LENGTH } from "#specs/network/capture.ts";
 import { parseDuration, parseInteger, parseSize } from "#specs/quantities.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { type ContextChoice, isSshHost, resolveContext } from "#tsctl/context.ts";
-import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
+import { exitSafely } from "#tsctl/exit-safely.ts";
 
 type Flags = {
   write?: string;
@@ -77,6 +77,6 @@ Examples:
       const interfaceName = flags.interface === "any" ? "" : flags.interface;
       const ownPorts = sshPorts(cli, command.optsWithGlobals());
       const { record } = await import("#tsctl/net/packets/record.ts");
-      await disableOptimizer();
+      exitSafely();
       await record(cli, { target, filter: filter.join(" "), snapLength, interfaceName, ownPorts }, options);
     });

@@ -2,7 +2,7 @@
 import { Option } from "commander";
 import { fieldError } from "#base/errors.ts";
 import type { Cli } from "#tsctl/cli.ts";
-import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
+import { exitSafely } from "#tsctl/exit-safely.ts";
 
 export type OutputOption = { readonly output?: string };
 
@@ -24,7 +24,7 @@ export const writeArchive = async (
 ): Promise<void> => {
   if (output === undefined && cli.out.isTTY)
     throw fieldError("invalid", "--output", "the archive can't be shown on a terminal", "Name a file with -o FILE");
-  await disableOptimizer();
+  exitSafely();
   if (output === undefined) await printArchive(cli, await open());
   else await cli.save(output, await open());
 };

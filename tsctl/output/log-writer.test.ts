@@ -8,7 +8,9 @@ describe("log writer", () => {
     const to = (list: Uint8Array[]) => ({ write: (data: string | Uint8Array) => list.push(Buffer.from(data)) });
     const write = createLogWriter({ out: to(written.out), err: to(written.err) } as unknown as Cli);
     const line = (taskId: string, data: string | Uint8Array, partial = false, stderr = false) =>
-      write({ taskId, nodeId: "n", atUs: 1, stderr, data: Buffer.from(data as string), partial }, `${taskId}| `);
+      write([{ taskId, nodeId: "n", atUs: 1, stderr, data: Buffer.from(data as string), partial }], () =>
+        Buffer.from(`${taskId}| `),
+      );
     return { line, out: () => Buffer.concat(written.out), err: () => Buffer.concat(written.err) };
   };
 

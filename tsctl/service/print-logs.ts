@@ -2,13 +2,14 @@
 
 import type { Command } from "commander";
 import { fieldError } from "#base/errors.ts";
+import { microsecondText } from "#base/text/microseconds.ts";
 import { createTimeMerge } from "#base/time-merge.ts";
 import { readLogs } from "#client/streams.ts";
 import type { LogLine } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { logAttributes } from "#specs/container/logging.ts";
 import type { Cli } from "#tsctl/cli.ts";
-import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
+import { exitSafely } from "#tsctl/exit-safely.ts";
 import { askTime, parseTime } from "#tsctl/flags/time.ts";
 import { escapeLine, warn } from "#tsctl/output/control-characters.ts";
 import { createLogWriter } from "#tsctl/output/log-writer.ts";
@@ -31,12 +32,6 @@ export const parseTail = (written: string): number => {
   if (written === "all") return -1;
   if (/^\d+$/.test(written) && Number.isSafeInteger(Number(written))) return Number(written);
   throw fieldError("invalid", "--tail", `"${written}" is not a number of lines`, 'Write a number, or "all"');
-};
-
-/** Formats microseconds since the epoch as in RFC 3339. */
-const stamp = (atUs: number): string => {
-  const micros = String(atUs % 1_000).padStart(3, "0");
-  return new Date(Math.floor(atUs / 1_000)).toISOString().replace("Z", `${micros}Z`);
 };
 
 /** Limits the cache of task names. Following a service that keeps failing yields new tasks without end. */
@@ -112,19 +107,24 @@ export const printLogs = async (cli: Cli, refs: readonly string[], options: LogO
     stdout: true,
     stderr: true,
   };
-  await disableOptimizer();
+  exitSafely();
   const names = createNames(cli, options);
   const write = createLogWriter(cli);
   let width = 0;
   let isIncomplete = false;
+  /** What stands between the time and the text in the lines of a task. */
+  const labelOf = (line: LogLine): Buffer => {
+    const name = options.raw || names.isAlone(line) ? "" : names.of(line, options);
+    width = Math.max(width, name.length);
+    const details = options.details ? names.detailsOf(line) : "";
+    return Buffer.from(escapeLine(`${name === "" ? "" : `${name.padEnd(width)} | `}${details}`));
+  };
   const print = (lines: readonly LogLine[]): void => {
-    for (const line of lines) {
-      const time = options.timestamps ? `${stamp(line.atUs)} ` : "";
-      const name = options.raw || names.isAlone(line) ? "" : names.of(line, options);
-      width = Math.max(width, name.length);
-      const details = options.details ? names.detailsOf(line) : "";
-      write(line, escapeLine(`${time}${name === "" ? "" : `${name.padEnd(width)} | `}${details}`));
-    }
+    const labels = new Map<string, Buffer>();
+    write(lines, (line) => {
+      const label = labels.get(line.taskId) ?? labels.getOrInsert(line.taskId, labelOf(line));
+      return options.timestamps ? Buffer.concat([Buffer.from(`${microsecondText(line.atUs)}Z `), label]) : label;
+    });
   };
   const addSource = createTimeMerge(({ atUs }: LogLine) => atUs, print);
   const read = async (ref: string): Promise<void> => {

@@ -6,7 +6,7 @@ import { needTerminal } from "#tsctl/connect-terminal.ts";
 import { waitUntilRemoved } from "#tsctl/connection/wait-until-removed.ts";
 import { detachKeysOption } from "#tsctl/container/detach-keys.ts";
 import { followContainer } from "#tsctl/container/follow.ts";
-import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
+import { exitSafely } from "#tsctl/exit-safely.ts";
 import { commandAfterFlags } from "#tsctl/flags/command-after-flags.ts";
 import { environment } from "#tsctl/flags/environment.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
@@ -50,7 +50,7 @@ const run = async (cli: Cli, service: string, args: string[], flags: Flags): Pro
     interactive,
   });
   warn(cli, ...warnings);
-  await disableOptimizer();
+  exitSafely();
   const code = await followContainer(cli, task!, {
     tty,
     interactive,

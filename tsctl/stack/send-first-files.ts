@@ -5,7 +5,7 @@ import type { Shipment } from "#specs/stack/shipping/ship.ts";
 import { isWritten, withChoice } from "#specs/stack/shipping/sources.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { askFiles } from "#tsctl/container/files/files.ts";
-import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
+import { exitSafely } from "#tsctl/exit-safely.ts";
 import { escapeLine } from "#tsctl/output/control-characters.ts";
 import { humanSize } from "#tsctl/output/human.ts";
 import { lineDisplay } from "#tsctl/output/progress.ts";
@@ -43,7 +43,7 @@ export const sendFirstFiles = async (
   nodeIds: Readonly<Record<string, string>>,
   { quiet }: { readonly quiet?: true },
 ): Promise<void> => {
-  await disableOptimizer();
+  exitSafely();
   const finished: string[] = [];
   const orFail = async <T>({ source }: Shipment, work: () => T | Promise<T>): Promise<T> => {
     try {

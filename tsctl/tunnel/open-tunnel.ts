@@ -1,11 +1,14 @@
 // The client's end of a tunnel to one task.
 import type { Socket } from "node:net";
 import { TswarmError } from "#base/errors.ts";
+import { messageBytes } from "#base/message-bytes.ts";
 import { createQueue } from "#base/queue.ts";
 import type { Control } from "#client/connection.ts";
 import { streamEnded } from "#client/retry.ts";
 import type { TunnelInput, TunnelStarted } from "#proto/gen/tools.ts";
 import { joinSocket, resetSocket, type TunnelEvent } from "#proto/rpc/tunnel.ts";
+
+const MAX_WAITING_BYTES = 512 << 10;
 
 export type Tunnel = TunnelStarted & {
   /** False when new connections need another tunnel. */
@@ -23,8 +26,7 @@ export const openTunnel = async (
   signal: AbortSignal,
   onBroken: (error: TswarmError) => void,
 ): Promise<Tunnel> => {
-  // The windows of the connections limit its size.
-  const inputs = createQueue<TunnelInput>();
+  const inputs = createQueue<TunnelInput>(messageBytes);
   inputs.push({ input: { $case: "start", value: ref } });
   const started = Promise.withResolvers<TunnelStarted>();
   const connections = new Map<number, Connection>();
@@ -72,7 +74,10 @@ export const openTunnel = async (
           forget(id);
           return;
         }
-        connections.set(id, { receive: joinSocket(socket, send), fail: () => resetSocket(socket) });
+        connections.set(id, {
+          receive: joinSocket(socket, send, () => inputs.waitForRoom(MAX_WAITING_BYTES)),
+          fail: () => resetSocket(socket),
+        });
         socket.on("close", () => forget(id));
       };
       const onAnswer = (event: TunnelEvent): void => {

@@ -1,6 +1,6 @@
 import { fieldError } from "#base/errors.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
-import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
+import { exitSafely } from "#tsctl/exit-safely.ts";
 import { fillVolume, readVolume } from "#tsctl/volume/transfer.ts";
 
 /** The managers would advise --node, which here is the destination. */
@@ -26,7 +26,7 @@ export const volumeClone: Verb = (noun, cli) =>
     .option("--from <node>", "the node with the volume, if several have one with this name")
     .option("--node <node>", "the node for the copy (default: where it exists, else the connected node)")
     .action(async (name: string, copy: string, options: { from?: string; node?: string }) => {
-      await disableOptimizer();
+      exitSafely();
       if (!options.from) await requireOneSource(cli, name);
       await fillVolume(cli, copy, options, readVolume(cli, name, options.from ?? ""));
       cli.out.write(`${copy}\n`);

@@ -2,7 +2,7 @@ import { Option } from "commander";
 import { fieldError } from "#base/errors.ts";
 import { AT_HELP } from "#tsctl/backup/snapshot-time.ts";
 import type { Verb } from "#tsctl/cli.ts";
-import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
+import { exitSafely } from "#tsctl/exit-safely.ts";
 import { restoreSnapshot, type SnapshotOptions } from "#tsctl/volume/restore-snapshot.ts";
 import { fillVolume } from "#tsctl/volume/transfer.ts";
 import { timeoutOption } from "#tsctl/waiting.ts";
@@ -45,7 +45,7 @@ Examples:
         throw fieldError("invalid", "--snapshot", "--detach and --timeout need it", "Leave them out for an archive");
       if (options.input === "-" && cli.in.isTTY)
         throw fieldError("invalid", "--input", "standard input is a terminal", "Name a file, or pipe an archive");
-      await disableOptimizer();
+      exitSafely();
       await fillVolume(cli, name, options, cli.pieces(options.input));
       cli.out.write(`${name}\n`);
     });

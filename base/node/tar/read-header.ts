@@ -3,7 +3,7 @@
 import { fieldError } from "#base/errors.ts";
 import { decodeName } from "#base/node/file-names.ts";
 import { SPARSE_NAME } from "./pax.ts";
-import { BLOCK, type EntryType, TYPE_FLAGS } from "./write-header.ts";
+import { BLOCK, checksumOf, type EntryType, TYPE_FLAGS } from "./write-header.ts";
 
 /** Names are as in file-names.ts. */
 export type TarHeader = {
@@ -36,15 +36,25 @@ const ZEROS = Buffer.alloc(BLOCK);
 const damaged = (): Error => new Error("a header is wrong");
 
 /** Returns a field up to its first zero byte, as latin1 text. */
-export const textAt = (bytes: Buffer, offset: number, length: number): string =>
-  bytes.toString("latin1", offset, offset + length).split("\0", 1)[0]!;
+export const textAt = (bytes: Buffer, offset: number, length: number): string => {
+  let end = offset;
+  while (end < offset + length && bytes[end]) end++;
+  return end === offset ? "" : bytes.toString("latin1", offset, end);
+};
+
+const isBlank = (byte: number | undefined): boolean => byte === 0 || byte === 0x20;
 
 /** Reads octal digits. If the first bit is set, the other bits are a number in two's complement. */
 export const numberAt = (block: Buffer, offset: number, length: number): number => {
   if (block[offset]! < 0x80) {
-    const digits = block.toString("latin1", offset, offset + length).replace(/^[\0 ]+|[\0 ].*$/gs, "");
-    if (!/^[0-7]*$/.test(digits)) throw damaged();
-    return Number.parseInt(`0${digits}`, 8);
+    let [at, octal] = [offset, 0];
+    while (at < offset + length && isBlank(block[at])) at++;
+    for (; at < offset + length && !isBlank(block[at]); at++) {
+      const digit = block[at]! - 0x30;
+      if (!(digit >= 0 && digit < 8)) throw damaged();
+      octal = 8 * octal + digit;
+    }
+    return octal;
   }
   const value = Number(BigInt.asIntN(8 * length - 1, BigInt(`0x${block.toString("hex", offset, offset + length)}`)));
   if (!Number.isSafeInteger(value)) throw damaged();
@@ -54,11 +64,8 @@ export const numberAt = (block: Buffer, offset: number, length: number): number 
 /** Returns the type flag of a header, or undefined for a block of zeros. Throws if the checksum is wrong. */
 export const flagOf = (block: Buffer): string | undefined => {
   if (block.equals(ZEROS)) return undefined;
-  let sum = 0;
-  // The header's own checksum counts as 8 spaces.
-  for (let at = 0; at < BLOCK; at++) sum += at >= 148 && at < 156 ? 0x20 : block[at]!;
-  if (sum !== numberAt(block, 148, 8)) throw damaged();
-  return block.toString("latin1", 156, 157);
+  if (checksumOf(block) !== numberAt(block, 148, 8)) throw damaged();
+  return String.fromCharCode(block[156]!);
 };
 
 /** Returns a size or an id. Throws for other values. */

@@ -70,6 +70,11 @@ export class View {
       volumeStacks: ofOwnVolumes(all.volumeStacks),
       volumesWithOptions: all.volumesWithOptions.filter((name) => scope.ownsVolume(name)),
       hostPorts: [],
+      pressures: all.pressures && {
+        items: all.pressures.items.map((item) =>
+          this.hasEnd(item.taskId) ? item : { ...item, consumer: "", taskId: "" },
+        ),
+      },
       portErrors: [],
       proxy: all.proxy && { ...all.proxy, routeErrors: {} },
     };

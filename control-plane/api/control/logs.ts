@@ -15,11 +15,10 @@ import type { LogLine, LogsRequest, LogsResponse } from "#proto/gen/control.ts";
 import type { AgentLogsRequest } from "#proto/gen/dispatcher.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { createLogCursor } from "#proto/model/log-cursor.ts";
+import { linesOf, logMessages } from "#proto/model/log-lines.ts";
 import { hasEnded, observed } from "#proto/model/task.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
-/** Approximate maximum size of a message to the client. The lines of many nodes may become ready at the same time. */
-const BYTES_PER_MESSAGE = 256 << 10;
 /** How long lines of other nodes wait for a node that sends nothing. Its lines may be out of order after that. */
 const SILENCE_MS = 2_000;
 
@@ -39,19 +38,6 @@ const whyNoLog = (state: ReadTx, { spec, nodeId }: Task): string | undefined => 
   return state.get("node", nodeId) === undefined ? "its node was removed" : undefined;
 };
 
-/** Splits lines into messages of about BYTES_PER_MESSAGE. */
-function* inMessages(lines: readonly LogLine[]): Generator<LogLine[]> {
-  let start = 0;
-  let bytes = 0;
-  for (const [i, { data }] of lines.entries()) {
-    bytes += data.length;
-    if (bytes < BYTES_PER_MESSAGE && i < lines.length - 1) continue;
-    yield lines.slice(start, i + 1);
-    start = i + 1;
-    bytes = 0;
-  }
-}
-
 /**
  * Streams the log of one task, or of all tasks of a service: first the existing lines, ordered by time, then new ones.
  * With `follow`, the stream ends when the task has ended or the service was removed, and all lines were read. If a node
@@ -63,7 +49,7 @@ export async function* streamLogs(
   broker: Pick<Broker, "follow">,
   clock: Clock,
   request: LogsRequest,
-  { signal, peer }: RpcContext,
+  { signal, peer, packsLines = false }: RpcContext,
 ): AsyncGenerator<LogsResponse> {
   const { follow, tail, since, until, stdout, stderr, seen, oneRun } = request;
   const writer = resolveWriter(state, request.ref, peer?.nodeId);
@@ -71,7 +57,7 @@ export async function* streamLogs(
   const join = createTimeMerge<LogLine>(
     ({ atUs }) => atUs,
     (due) => {
-      for (const lines of inMessages(due)) merged.push({ lines, warnings: [] });
+      for (const message of logMessages(due, packsLines)) merged.push(message);
     },
   );
   const readings = new Set<Reading>();
@@ -134,6 +120,7 @@ export async function* streamLogs(
         stdout,
         stderr,
         seen: Object.fromEntries(known),
+        packed: true,
       };
       return { $case: "logs", value };
     };
@@ -145,7 +132,7 @@ export async function* streamLogs(
       giveUpIfLost(reading);
     };
     // A node must not be able to send lines for tasks of other nodes.
-    const isRequested = ({ taskId }: LogLine): boolean => taskIds.includes(taskId);
+    const requested = new Set(taskIds);
     readings.add(reading);
     try {
       for await (const { frame } of broker.follow(nodeId, toRequest, onLost, reading.controller.signal)) {
@@ -156,8 +143,9 @@ export async function* streamLogs(
           if (follow && part.tail >= 0) range = newLines;
         }
         if (frame?.$case !== "logs") continue;
-        const lines = frame.value.lines.filter((line) => isRequested(line) && cursor.isNew(line));
-        if (lines.length > 0) await source.push(lines.map((line) => ({ ...line, nodeId })));
+        const lines = linesOf(frame.value).filter((line) => requested.has(line.taskId) && cursor.isNew(line));
+        for (const line of lines) line.nodeId = nodeId;
+        if (lines.length > 0) await source.push(lines);
         await merged.waitForRoom(MAX_WAITING_BYTES);
         cancelSilence = clock.after(SILENCE_MS, source.caughtUp);
       }

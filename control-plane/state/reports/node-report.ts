@@ -28,6 +28,7 @@ import {
   type NodeDescription,
   type NodeImage,
   PortProtocol,
+  type PressureList,
   type ProxyStatus,
   type Resources,
   TaskState,
@@ -310,6 +311,15 @@ const readDiskWarning = ({ path, spacePercent, inodePercent, since }: DiskWarnin
   since: time(since),
 });
 
+const readPressures = ({ items }: PressureList): PressureList => ({
+  items: items.slice(0, 16).map(({ resource, consumer, taskId, since }) => ({
+    resource: oneLine(resource, 32),
+    consumer: oneLine(consumer, 256),
+    taskId: oneLine(taskId, 64),
+    since: time(since),
+  })),
+});
+
 /** X25519 keys have 32 bytes, and agents use salts of 16 bytes. */
 const readKey = ({ epoch, publicKey, spiSalt, worn, behindNat }: EncryptionKey): EncryptionKey | undefined =>
   Number.isSafeInteger(epoch) && epoch > 0 && publicKey.length === 32 && spiSalt.length === 16
@@ -404,6 +414,7 @@ export const acceptDescription = (given: NodeDescription): AcceptedDescription =
     encryptionKeys: read.list("encryptionKeys", given.encryptionKeys, 8, readKey),
     ...(given.cgroupFeatures && { cgroupFeatures: readFeatures(given.cgroupFeatures) }),
     ...(given.floating && { floating: readFloating(given.floating, read) }),
+    ...(given.pressures && { pressures: readPressures(given.pressures) }),
     ...(given.diskWarning && { diskWarning: readDiskWarning(given.diskWarning, read) }),
     ...(given.proxy && { proxy: readProxy(given.proxy, read) }),
     ...(given.linkMac !== undefined && { linkMac: read.text("linkMac", given.linkMac, WORD, 128) }),

@@ -3,6 +3,7 @@ import { someOf } from "#base/text/some-of.ts";
 import type { Cluster, Node } from "#diagnosis/records/cluster.ts";
 import { isWithoutNode } from "#diagnosis/records/slots.ts";
 import { driftSentence } from "#proto/model/drift-sentence.ts";
+import { pressureText } from "#proto/model/pressure.ts";
 import { commandLine } from "../command-line.ts";
 import { collected, declareKind, type Fault, groupsOf, type Kind, merged } from "../kind.ts";
 import { restoresFor, restoresText } from "../stranded-volumes.ts";
@@ -175,6 +176,26 @@ const diskFilling = declareKind({
     }),
 });
 
+const nodeOverloaded = declareKind({
+  code: "node_overloaded",
+  severity: "wrong",
+  example: { ...NODE, resource: "cpu", consumer: "web.1", isContainer: true as boolean },
+  title: ({ node, resource }) => `${node} is overloaded (${resource})`,
+  text: pressureText,
+  remedy({ resource, consumer, isContainer, ssh }) {
+    if (resource === "connections") return commandLine`ssh ${ssh} sysctl net.netfilter.nf_conntrack_max`;
+    if (!isContainer) return commandLine`ssh -t ${ssh} top`;
+    return resource === "logs" ? commandLine`tsctl logs --tail 20 ${consumer}` : commandLine`tsctl stats ${consumer}`;
+  },
+  find: ({ nodes }) =>
+    nodes.flatMap((node) =>
+      (node.pressures ?? []).map(({ resource, consumer, taskId, since }) => ({
+        ...onNode(node, since, { resource, consumer, isContainer: taskId !== "" }),
+        mayBeOlder: true,
+      })),
+    ),
+});
+
 const drainStuck = declareKind({
   code: "drain_stuck",
   severity: "wrong",
@@ -222,4 +243,11 @@ const busFailing = declareKind({
 });
 
 export const MANAGER_KINDS: readonly Kind[] = [managersImpaired, busFailing];
-export const NODE_KINDS: readonly Kind[] = [nodeDown, nodeDegraded, diskFilling, drainStuck, nodesConnecting];
+export const NODE_KINDS: readonly Kind[] = [
+  nodeDown,
+  nodeDegraded,
+  diskFilling,
+  nodeOverloaded,
+  drainStuck,
+  nodesConnecting,
+];

@@ -8,7 +8,7 @@ import { acrossLeaders } from "#client/retry.ts";
 import { readLogs } from "#client/streams.ts";
 import { followTask } from "#client/watch.ts";
 import { detachKeysOf } from "#engine-api/http/detach-keys.ts";
-import { errorFrame, frame, RAW_STREAM, streamType } from "#engine-api/http/framing.ts";
+import { errorFrame, RAW_STREAM, streamType } from "#engine-api/http/framing.ts";
 import { flagOf } from "#engine-api/http/query.ts";
 import { type Answer, type Api, type Call, managersOf, type Route } from "#engine-api/http/route.ts";
 import { sizeFrom } from "#engine-api/routes/container/exec.ts";
@@ -44,13 +44,11 @@ async function* logOf(
   isRaw: boolean,
 ): AsyncGenerator<Uint8Array> {
   const attributes = flagOf(query, "details") ? logAttributes(container) : undefined;
+  const detailsOf = attributes && ((line: LogLine) => detailsText({ ...attributes, ...originOf?.(line) }));
   const missing: string[] = [];
   for await (const { lines, warnings } of readLogs(managersOf(api, request.follow), { ...request, ref }, signal)) {
     if (!request.follow) missing.push(...warnings);
-    for (const line of lines) {
-      const text = logText(line, timestamps, attributes && detailsText({ ...attributes, ...originOf?.(line) }));
-      yield isRaw ? text : frame(text, line.stderr);
-    }
+    if (lines.length > 0) yield logText(lines, { timestamps, detailsOf, isRaw });
   }
   if (missing.length === 0) return;
   // Without frames, only a broken connection shows a failure.

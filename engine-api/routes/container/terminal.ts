@@ -2,6 +2,7 @@
 import type { Duplex } from "node:stream";
 import { createLatch } from "#base/latch.ts";
 import { messageBytes } from "#base/message-bytes.ts";
+import { joinedChunks } from "#base/node/joined-chunks.ts";
 import { createQueue } from "#base/queue.ts";
 import { sendInput } from "#client/terminal-input.ts";
 import { frame } from "#engine-api/http/framing.ts";
@@ -89,8 +90,7 @@ export const openTerminal = (options: TerminalOptions): Terminal => {
 
   /** Sends what the client types, until it closes its half of the connection. It may still read the output then. */
   const readClient = async (connection: Duplex, onDetach: () => void): Promise<void> => {
-    const typed = connection.iterator({ destroyOnReturn: false });
-    if (await sendInput(typed, inputs, detachKeys, MAX_WAITING_BYTES)) onDetach();
+    if (await sendInput(joinedChunks(connection), inputs, detachKeys, MAX_WAITING_BYTES)) onDetach();
   };
 
   // Output may arrive before anybody reads it.

@@ -1,8 +1,10 @@
 // Serves `tsctl exec`: runs a command in a container of this node. The stream transports its input, output and signals,
 // and the size of its terminal.
 
+import type { Readable } from "node:stream";
 import { fieldError } from "#base/errors.ts";
 import { createLatch, type Latch } from "#base/latch.ts";
+import { joinedChunks } from "#base/node/joined-chunks.ts";
 import type { Queue } from "#base/queue.ts";
 import { MAX_WAITING_BYTES, type StreamContext } from "#node-agent/api/streams/stream-context.ts";
 import type { ExecHandle, ExecSpec } from "#node-agent/containers/runtime/runtime.ts";
@@ -51,11 +53,11 @@ export const forwardInput = async (
 /** Sends what a program writes to one of its outputs, with backpressure. */
 export const forwardOutput = async (
   out: Queue<AgentFrame>,
-  stream: NodeJS.ReadableStream,
+  stream: Readable,
   $case: "stdout" | "stderr",
 ): Promise<void> => {
-  for await (const data of stream) {
-    out.push({ frame: { $case: "exec", value: { output: { $case, value: Buffer.from(data as Buffer) } } } });
+  for await (const data of joinedChunks(stream)) {
+    out.push({ frame: { $case: "exec", value: { output: { $case, value: data } } } });
     await out.waitForRoom(MAX_WAITING_BYTES);
   }
 };

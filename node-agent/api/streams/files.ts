@@ -5,6 +5,7 @@ import { fieldError, TswarmError } from "#base/errors.ts";
 import { withFd } from "#base/linux/descriptors.ts";
 import { isMounted } from "#base/linux/mount-table.ts";
 import type { Queue } from "#base/queue.ts";
+import { inPieces } from "#client/archives.ts";
 import { frozenWriters } from "#node-agent/api/streams/backups.ts";
 import { commitContainer } from "#node-agent/api/streams/commit.ts";
 import { readFiles } from "#node-agent/api/streams/read-files.ts";
@@ -178,9 +179,9 @@ export const serveFiles = async (
   if (request === undefined) throw new TswarmError("unsupported", "this node's version does not support this request");
   const send = (output: Output): void => out.push({ frame: { $case: "files", value: { output } } });
   const sendArchive = async (archive: AsyncIterable<Uint8Array>): Promise<void> => {
-    for await (const piece of archive) {
+    for await (const { data } of inPieces(archive)) {
       if (signal.aborted) return;
-      send({ $case: "data", value: Buffer.from(piece) });
+      send({ $case: "data", value: data });
       await out.waitForRoom(MAX_WAITING_BYTES);
     }
   };

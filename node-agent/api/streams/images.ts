@@ -1,11 +1,9 @@
 // Serves requests of the leader about images: resolves a name at its registry, sends an image for another node, or removes images.
 import type { Queue } from "#base/queue.ts";
+import { inPieces } from "#client/archives.ts";
 import { MAX_WAITING_BYTES, type StreamContext } from "#node-agent/api/streams/stream-context.ts";
 import { imageUse } from "#node-agent/reports/usage/disk.ts";
 import type { AgentFrame, AgentImageRequest } from "#proto/gen/dispatcher.ts";
-
-/** Larger messages would delay others on the same connection. */
-const MAX_PIECE = 256 << 10;
 
 export const serveImage = async (
   { request }: AgentImageRequest,
@@ -29,11 +27,9 @@ export const serveImage = async (
     return;
   }
   const { digest = "", present = [] } = request?.value ?? {};
-  for await (const chunk of await images.save([digest], present))
-    for (let at = 0; at < chunk.length; at += MAX_PIECE) {
-      if (signal.aborted) return;
-      const data = Buffer.from(chunk.subarray(at, at + MAX_PIECE));
-      out.push({ frame: { $case: "image", value: { result: { $case: "data", value: data } } } });
-      await out.waitForRoom(MAX_WAITING_BYTES);
-    }
+  for await (const { data } of inPieces(await images.save([digest], present))) {
+    if (signal.aborted) return;
+    out.push({ frame: { $case: "image", value: { result: { $case: "data", value: data } } } });
+    await out.waitForRoom(MAX_WAITING_BYTES);
+  }
 };

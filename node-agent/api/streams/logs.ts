@@ -8,28 +8,7 @@ import { MAX_WAITING_BYTES, type StreamContext } from "#node-agent/api/streams/s
 import { readLogs } from "#node-agent/containers/logs/read-logs.ts";
 import type { LogLine } from "#proto/gen/control.ts";
 import type { AgentFrame, AgentLogsRequest } from "#proto/gen/dispatcher.ts";
-
-const LINES_PER_MESSAGE = 256;
-const BYTES_PER_MESSAGE = 256 << 10;
-
-/** Combines lines that are available at the same time into one message. */
-const createSender = (out: Queue<AgentFrame>) => {
-  let lines: LogLine[] = [];
-  let bytes = 0;
-  const flush = () => {
-    if (lines.length > 0) out.push({ frame: { $case: "logs", value: { lines, warnings: [] } } });
-    lines = [];
-    bytes = 0;
-  };
-  const send = (due: readonly LogLine[]) => {
-    for (const line of due) {
-      if (lines.push(line) === 1) setImmediate(flush);
-      bytes += line.data.length;
-      if (lines.length >= LINES_PER_MESSAGE || bytes >= BYTES_PER_MESSAGE) flush();
-    }
-  };
-  return { send, flush };
-};
+import { logMessages } from "#proto/model/log-lines.ts";
 
 /** Aborted when the container has no process any more, and its log has all that the process wrote. */
 const endOfRun = (runtime: StreamContext["runtime"], taskId: string, pid: number): AbortSignal => {
@@ -50,7 +29,9 @@ export const sendLogs = async (
 ): Promise<void> => {
   const { tasks, runtime } = context;
   const nodeId = context.nodeId();
-  const { send, flush } = createSender(out);
+  const send = (lines: readonly LogLine[]): void => {
+    for (const value of logMessages(lines, request.packed ?? false)) out.push({ frame: { $case: "logs", value } });
+  };
   const join = createTimeMerge<LogLine>(({ atUs }) => atUs, send);
   const { follow, stdout, stderr, seen, until, oneRun } = request;
   /** Aborted at the time `until`, when a followed log is complete for this client. */
@@ -71,16 +52,16 @@ export const sendLogs = async (
     const onCurrent = () => {
       source.caughtUp();
       if (--behind > 0) return;
-      flush();
       out.push({ frame: { $case: "logsCurrent", value: true } });
     };
     const { logPath, pid, ended: taskEnded } = tasks.get(taskId)!;
     const ended = AbortSignal.any([taskEnded, over.signal, ...(oneRun ? [endOfRun(runtime, taskId, pid)] : [])]);
     const options = { ...rangeOf(taskId), follow, until, stdout, stderr, signal, ended, onCurrent };
     try {
-      for await (const line of readLogs(logPath, options)) {
-        // Copy the data: it is a view into a block of the file, which would stay in memory as long as the line.
-        await source.push([{ ...line, taskId, nodeId, data: Buffer.from(line.data) }]);
+      for await (const lines of readLogs(logPath, options)) {
+        await source.push(
+          lines.map(({ atUs, stderr, data, partial }) => ({ taskId, nodeId, atUs, stderr, data, partial })),
+        );
         await out.waitForRoom(MAX_WAITING_BYTES);
       }
     } finally {
@@ -88,5 +69,4 @@ export const sendLogs = async (
     }
   };
   await Promise.all(taskIds.map(sendTask)).finally(cancelEnd);
-  flush();
 };

@@ -70,7 +70,7 @@ export const serveTunnel = async (
       if (connections.get(id) !== connection) return resetSocket(socket);
       send({ $case: "opened", value: true });
       connection.socket = socket.on("close", () => connections.delete(id));
-      connection.receive = joinSocket(socket, send);
+      connection.receive = joinSocket(socket, send, () => out.waitForRoom(MAX_WAITING_BYTES));
     } catch (error) {
       connections.delete(id);
       send(

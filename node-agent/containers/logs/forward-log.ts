@@ -104,14 +104,15 @@ export const forwardLog = ({ logPath, sink, ended, logger }: ForwardOptions): Fo
     const wasSent = createSkip(position);
     const all = { follow: true, tail: -1, since: 0, stdout: true, stderr: true };
     let count = 0;
-    for await (const line of readLogs(logPath, { ...all, signal, ended, onLost: warnOfRotation })) {
-      // The file of the last line that was sent was deleted while the agent was down.
-      if (count === 0 && position.count > 0 && line.atUs > position.atUs) warnOfRotation();
-      if (++count % LINES_PER_TURN === 0) await waitForTurn();
-      if (wasSent(line)) continue;
-      lines.push(line);
-      await lines.waitForRoom(BATCH_BYTES);
-    }
+    for await (const read of readLogs(logPath, { ...all, signal, ended, onLost: warnOfRotation }))
+      for (const line of read) {
+        // The file of the last line that was sent was deleted while the agent was down.
+        if (count === 0 && position.count > 0 && line.atUs > position.atUs) warnOfRotation();
+        if (++count % LINES_PER_TURN === 0) await waitForTurn();
+        if (wasSent(line)) continue;
+        lines.push(line);
+        await lines.waitForRoom(BATCH_BYTES);
+      }
   };
 
   const send = async (lines: readonly LogPiece[]): Promise<void> => {

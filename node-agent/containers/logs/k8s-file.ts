@@ -11,55 +11,66 @@ export type LogPiece = {
   readonly atUs: number;
   readonly stderr: boolean;
   /** Without the newline. */
-  readonly data: Uint8Array;
+  readonly data: Buffer;
   /** The line continues in the next piece of this stream. */
   readonly partial: boolean;
 };
 
 const SPACE = 0x20;
+const DOT = 0x2e;
+const ZERO = 0x30;
 const PARTIAL = 0x50;
+const STDOUT = Buffer.from(" stdout ");
+const STDERR = Buffer.from(" stderr ");
+/** The length of "2026-11-21T02:49:23". */
+const SECOND_BYTES = 19;
 
-// The last result of Date.parse, which takes most of the time. Many lines have the same second.
-let lastSecond = "";
-let lastSecondUs = 0;
-
-const timestampUs = (text: string): number => {
-  const second = text.slice(0, 19);
-  if (second !== lastSecond) {
-    const zone = /(Z|[+-]\d\d:\d\d)$/.exec(text)?.[0] ?? "Z";
-    lastSecondUs = Date.parse(second + zone) * 1000;
-    lastSecond = second;
-  }
-  const fraction = /^\.(\d{1,6})/.exec(text.slice(19))?.[1] ?? "0";
-  return lastSecondUs + Number(fraction.padEnd(6, "0"));
+// This file compares bytes in loops. A call of Buffer's methods, or a string, would cost more for so few.
+const hasAt = (block: Buffer, at: number, wanted: Buffer): boolean => {
+  for (let i = 0; i < wanted.length; i++) if (block[at + i] !== wanted[i]) return false;
+  return true;
 };
 
-/** Drops leading NUL bytes. After a power loss, a file can have a hole that reads as NUL bytes, before a valid line. */
-const withoutHole = (line: Uint8Array): Uint8Array => {
-  if (line[0] !== 0) return line;
-  const start = line.findIndex((byte) => byte !== 0);
-  return start < 0 ? line : line.subarray(start);
+const isDigit = (byte = 0): boolean => byte >= ZERO && byte < ZERO + 10;
+
+/** The last result of Date.parse, which would take most of the time. Many lines have the same second. */
+let last = { second: Buffer.alloc(SECOND_BYTES), zone: Buffer.alloc(0), atUs: Number.NaN };
+
+const secondUs = (block: Buffer, start: number, zoneStart: number, zoneEnd: number): number => {
+  if (
+    zoneEnd - zoneStart === last.zone.length &&
+    hasAt(block, start, last.second) &&
+    hasAt(block, zoneStart, last.zone)
+  )
+    return last.atUs;
+  const second = Buffer.copyBytesFrom(block, start, SECOND_BYTES);
+  const zone = Buffer.from(block.subarray(zoneStart, zoneEnd));
+  last = { second, zone, atUs: Date.parse(`${second}${zone}`) * 1_000 };
+  return last.atUs;
 };
 
 /**
- * Parses a line of the file, without its newline. Undefined when it is malformed, for example after a crash of the
- * host.
+ * Parses the line of the file between `from` and `end`, without its newline. Undefined when it is malformed, for example after a
+ * crash of the host.
  */
-export const parseLine = (written: Uint8Array): LogPiece | undefined => {
-  const line = withoutHole(written);
-  const afterTime = line.indexOf(SPACE);
-  const afterStream = line.indexOf(SPACE, afterTime + 1);
-  if (afterTime < 19 || afterStream < 0 || line[afterStream + 2] !== SPACE) return undefined;
-  const head = Buffer.from(line.buffer, line.byteOffset, afterStream).toString("latin1");
-  const stream = head.slice(afterTime + 1);
-  const atUs = timestampUs(head.slice(0, afterTime));
-  if ((stream !== "stdout" && stream !== "stderr") || Number.isNaN(atUs)) return undefined;
-  return {
-    atUs,
-    stderr: stream === "stderr",
-    partial: line[afterStream + 1] === PARTIAL,
-    data: line.subarray(afterStream + 3),
-  };
+export const parseLine = (block: Buffer, from = 0, end = block.length): LogPiece | undefined => {
+  let start = from;
+  // After a power loss, a file can have a hole that reads as NUL bytes, before a valid line.
+  while (start < end && block[start] === 0) start++;
+  let at = start + SECOND_BYTES;
+  let fractionUs = 0;
+  if (block[at] === DOT)
+    for (let weight = 100_000; isDigit(block[++at]); weight = (weight / 10) | 0)
+      fractionUs += (block[at]! - ZERO) * weight;
+  const zoneStart = at;
+  while (at < end && block[at] !== SPACE) at++;
+  const tag = at + STDOUT.length;
+  if (tag + 2 > end || block[tag + 1] !== SPACE) return undefined;
+  const stderr = !hasAt(block, at, STDOUT);
+  if (stderr && !hasAt(block, at, STDERR)) return undefined;
+  const atUs = secondUs(block, start, zoneStart, at) + fractionUs;
+  if (Number.isNaN(atUs)) return undefined;
+  return { atUs, stderr, partial: block[tag] === PARTIAL, data: block.subarray(tag + 2, end) };
 };
 
 /** Longer lines are passed on in parts of about this size. */
@@ -82,7 +93,7 @@ export const createJoiner = (): { push(piece: LogPiece): LogPiece | undefined; r
   return {
     push(piece) {
       const { atUs, stderr, partial, data } = piece;
-      const started = open.get(stderr);
+      const started = open.size === 0 ? undefined : open.get(stderr);
       if (!started && !partial) return piece;
       const line = started ?? { atUs, parts: [], bytes: 0 };
       // Copy the bytes, because the reader reuses its buffer.

@@ -1,8 +1,9 @@
 import { appendFileSync, mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import { type ReadOptions, readLogs } from "./read-logs.ts";
+import type { ReadOptions } from "./read-logs.ts";
 import { rotate } from "./rotate.ts";
+import { eachLine } from "./testing/each-line.ts";
 
 const START = Date.UTC(2026, 10, 21);
 /** A line of the log file, written at second n. */
@@ -30,20 +31,31 @@ describe("readLogs", () => {
   });
   const texts = async (changes: Partial<ReadOptions> = {}) => {
     const found: string[] = [];
-    for await (const { data } of readLogs(path, all(changes))) found.push(Buffer.from(data).toString());
+    for await (const { data } of eachLine(path, all(changes))) found.push(Buffer.from(data).toString());
     return found;
   };
   /** Reads `count` lines, and calls `onLine` with the number of lines after each one. */
   const follow = async (count: number, changes: Partial<ReadOptions>, onLine: (n: number) => void) => {
     const abort = new AbortController();
     const found: string[] = [];
-    for await (const { data } of readLogs(path, all({ follow: true, signal: abort.signal, ...changes }))) {
+    for await (const { data } of eachLine(path, all({ follow: true, signal: abort.signal, ...changes }))) {
       found.push(Buffer.from(data).toString());
       onLine(found.length);
       if (found.length === count) abort.abort();
     }
     return found;
   };
+
+  it("finds the lines since a time in large files, also before a stretch with a wrong clock", async () => {
+    const lines = (from: number, count: number) =>
+      Array.from({ length: count }, (_, i) => line(from + i, `${from + i} `.padEnd(1_000)));
+    writeFileSync(`${path}.1`, lines(0, 3_000).join(""));
+    writeFileSync(path, [...lines(3_000, 4_000), ...lines(-9_000, 5_000), ...lines(7_000, 10)].join(""));
+    for (const first of [1, 1_500, 2_999, 3_000, 5_432, 7_009]) {
+      const found = (await texts({ since: START + first * 1_000 })).map(Number);
+      expect([found[0], found.length]).to.deep.equal([first, 7_010 - first]);
+    }
+  });
 
   it("returns nothing when there is no file", async () => {
     expect(await texts()).to.deep.equal([]);
@@ -195,7 +207,7 @@ describe("readLogs", () => {
       const found: string[] = [];
       writeFileSync(path, line(0, "0"));
       const options = all({ follow: true, signal: abort.signal, onLost: (count) => (files += count) });
-      for await (const { data } of readLogs(path, options)) {
+      for await (const { data } of eachLine(path, options)) {
         found.push(Buffer.from(data).toString());
         for (let n = 1; found.length === 1 && n <= rotations; n++) {
           await rotate({ path, files: 3, reopen: async () => writeFileSync(path, line(n, String(n))) });

@@ -8,6 +8,7 @@ import { basename, dirname } from "node:path";
 import { attempt } from "#base/attempt.ts";
 import { createJoiner, type LogPiece, parseLine } from "./k8s-file.ts";
 import { ignoreMissing } from "./rotate.ts";
+import { startOfSince } from "./since.ts";
 import { BLOCK_BYTES, NEWLINE, startOfTail } from "./tail.ts";
 
 export type ReadOptions = {
@@ -31,13 +32,13 @@ export type ReadOptions = {
 };
 
 /**
- * Returns a generator function for the lines of a file. Each call continues where the last one ended, or at the given
+ * Returns a generator function for blocks of whole lines of a file. Each call continues where the last one ended, or at the given
  * offset, and reads to the current end of the file. `carry` keeps an unfinished line for the next call.
  */
-const createLines = (handle: FileHandle) => {
+const createBlocks = (handle: FileHandle) => {
   let offset = 0;
   let carry = Buffer.alloc(0);
-  return async function* (from = offset): AsyncGenerator<Uint8Array> {
+  return async function* (from = offset): AsyncGenerator<Buffer> {
     offset = from;
     // Somebody has emptied the file to free space. What is in it now is new.
     if ((await handle.stat()).size < offset) {
@@ -51,12 +52,9 @@ const createLines = (handle: FileHandle) => {
       offset += bytesRead;
       const read = block.subarray(0, bytesRead);
       const data = carry.length === 0 ? read : Buffer.concat([carry, read]);
-      let start = 0;
-      for (let end = data.indexOf(NEWLINE); end >= 0; end = data.indexOf(NEWLINE, start)) {
-        yield data.subarray(start, end);
-        start = end + 1;
-      }
-      carry = data.subarray(start);
+      const end = data.lastIndexOf(NEWLINE) + 1;
+      carry = data.subarray(end);
+      yield data.subarray(0, end);
     }
   };
 };
@@ -74,7 +72,7 @@ const rotatedNumbers = async (path: string): Promise<number[]> => {
 type LogFile = {
   readonly handle: FileHandle;
   readonly inode: number;
-  readonly lines: (from?: number) => AsyncGenerator<Uint8Array>;
+  readonly blocks: (from?: number) => AsyncGenerator<Buffer>;
 };
 
 /** Opens the files of a log, from oldest to newest. The caller closes them. */
@@ -88,7 +86,7 @@ const openLog = async (path: string): Promise<LogFile[]> => {
     if (!handle) continue;
     const { ino } = await handle.stat();
     if (files.some(({ inode }) => inode === ino)) await handle.close();
-    else files.unshift({ handle, inode: ino, lines: createLines(handle) });
+    else files.unshift({ handle, inode: ino, blocks: createBlocks(handle) });
   }
   return files;
 };
@@ -135,19 +133,29 @@ const watchLog = (path: string, signals: readonly AbortSignal[]) => {
 };
 
 /**
- * Yields the selected lines. A log that does not exist yet is empty. Ends without an error when `signal` is aborted.
+ * Yields the selected lines, as many at once as one read has found. A log that does not exist yet is empty. Ends without an error
+ * when `signal` is aborted.
  */
-export async function* readLogs(path: string, options: ReadOptions): AsyncGenerator<LogPiece> {
+export async function* readLogs(path: string, options: ReadOptions): AsyncGenerator<LogPiece[]> {
   const { signal, ended, since, until = Infinity, follow } = options;
   const joiner = createJoiner();
   const isInRange = ({ atUs }: LogPiece) => atUs >= since * 1_000 && atUs <= until * 1_000;
   const wanted = (record: LogPiece) => (record.stderr ? options.stderr : options.stdout) && isInRange(record);
-  const records = async function* (lines: AsyncIterable<Uint8Array>) {
-    for await (const line of lines) {
-      if (signal.aborted) return;
-      const piece = parseLine(line);
+  const recordsIn = (block: Buffer): LogPiece[] => {
+    const found: LogPiece[] = [];
+    for (let start = 0, end = 0; start < block.length; start = end + 1) {
+      end = block.indexOf(NEWLINE, start);
+      const piece = parseLine(block, start, end);
       const record = piece && joiner.push(piece);
-      if (record && wanted(record)) yield record;
+      if (record && wanted(record)) found.push(record);
+    }
+    return found;
+  };
+  const records = async function* (blocks: AsyncIterable<Buffer>) {
+    for await (const block of blocks) {
+      if (signal.aborted) return;
+      const found = recordsIn(block);
+      if (found.length > 0) yield found;
     }
   };
   // Start to watch before reading, in order not to miss a change in between.
@@ -158,7 +166,7 @@ export async function* readLogs(path: string, options: ReadOptions): AsyncGenera
     for (;;) {
       const [file, next] = files;
       if (!file) return;
-      yield* records(from > 0 ? file.lines(from) : file.lines());
+      yield* records(from > 0 ? file.blocks(from) : file.blocks());
       from = 0;
       if (!next) return;
       files.shift();
@@ -167,10 +175,8 @@ export async function* readLogs(path: string, options: ReadOptions): AsyncGenera
   };
   try {
     files = await openLog(path);
-    const start = await startOfTail(
-      files.map(({ handle }) => handle),
-      options,
-    );
+    const handles = files.map(({ handle }) => handle);
+    const start = await (options.tail < 0 && since > 0 ? startOfSince(handles, since) : startOfTail(handles, options));
     for (const { handle } of files.splice(0, start.file)) await handle.close();
     yield* readThrough(start.offset);
     options.onCurrent?.();
@@ -192,7 +198,8 @@ export async function* readLogs(path: string, options: ReadOptions): AsyncGenera
       } else if (!current) files = await openLog(path);
       yield* readThrough();
     }
-    if (!signal.aborted) yield* joiner.rest().filter(wanted);
+    const unfinished = joiner.rest().filter(wanted);
+    if (!signal.aborted && unfinished.length > 0) yield unfinished;
   } finally {
     changes?.close();
     for (const { handle } of files) await handle.close();

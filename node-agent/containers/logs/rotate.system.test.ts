@@ -17,7 +17,7 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import { type RotateOptions, rotate, startLogRotation } from "./rotate.ts";
+import { pauseMs, type RotateOptions, rotate, startLogRotation } from "./rotate.ts";
 
 describe("log rotation", () => {
   let dir: string;
@@ -141,6 +141,23 @@ describe("log rotation", () => {
         writer.close();
         expect(contents()).to.deep.equal({ ...rest, log: "new" });
       });
+
+  it("keeps fewer files if they are much larger than their limit", async () => {
+    writeFileSync(`${path}.1`, "a".repeat(60));
+    writeFileSync(path, "b".repeat(120));
+    const asked = Promise.withResolvers<void>();
+    const rotation = start({ files: 3, reopen: async () => asked.resolve(), onError: asked.reject });
+    await asked.promise;
+    await rotation.finish();
+    expect(contents()).to.deep.equal({ log: "", "log.1": "b".repeat(120) });
+  });
+
+  it("checks before the fastest writer can reach twice the limit, and rarely if there is much room", () => {
+    const limits = { maxBytes: 10e6, files: 3 };
+    expect(pauseMs(limits, 9e6, 0)).to.equal(31);
+    expect(pauseMs(limits, 0, 500e3)).to.be.closeTo(20, 0.1);
+    expect(pauseMs({ maxBytes: 1e9, files: 3 }, 0, 1)).to.equal(1_000);
+  });
 
   it("does not ask for a new log when its folder is gone, because conmon would end", async () => {
     let reopened = 0;

@@ -1,11 +1,13 @@
-// Rotates a container's log. conmon's own --log-size-max would delete the old file, so the agent renames the files and
+// Rotates a container's log. conmon's own --log-size-max would delete the old file, and does not notice a rotation. So the agent renames the files and
 // makes conmon open a new one. No output is lost, because conmon writes to the renamed file until then.
 //
 // Somebody may delete, move or replace the file, for example with logrotate or `sed -i`. conmon would write to the old
 // one forever, so it must open a new one then too.
-import { type Stats, watch } from "node:fs";
+import { type FSWatcher, type Stats, watch } from "node:fs";
 import { appendFile, rename, rm, stat } from "node:fs/promises";
 import { dirname } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { createLatch } from "#base/latch.ts";
 import { unlessMissing } from "#base/node/files.ts";
 
 export type RotateOptions = {
@@ -20,13 +22,17 @@ export type RotateOptions = {
   readonly onError: (error: unknown) => void;
 };
 export type Rotation = {
+  /** How much the log has grown, up to the last check. */
+  writtenBytes(): number;
   close(): void;
   /** Closes it after the writer has ended, which may have been too early to create the new file. Never rejects. */
   finish(): Promise<void>;
 };
 
-/** The minimum time between two checks of the size. A log without new output is not checked. */
-const CHECK_MS = 1000;
+/** The range of the time between two checks of the size. A log without new output is not checked. */
+const PAUSE_MS = { least: 10, most: 1_000 } as const;
+/** conmon writes no faster than this. */
+const MAX_BYTES_PER_MS = 1e6;
 
 export const ignoreMissing = (error: NodeJS.ErrnoException): undefined => {
   if (error.code !== "ENOENT") throw error;
@@ -51,68 +57,104 @@ export const rotate = async ({
   if (files === 1) await rm(`${path}.1`, { force: true });
 };
 
+/** A fast writer makes files larger than their limit. Then fewer of them are kept, but always the newest. */
+const removeSurplus = async ({ path, files, maxBytes }: RotateOptions): Promise<void> => {
+  let bytes = 0;
+  for (let n = 1; n < files; n++) {
+    const isSurplus = bytes >= (files - 1) * maxBytes;
+    bytes += (await statIfExists(`${path}.${n}`))?.size ?? 0;
+    if (isSurplus && bytes > files * maxBytes) await rm(`${path}.${n}`, { force: true });
+  }
+};
+
+/** How long the next check can wait: until the file is full at its present rate, or the log has twice its limit at any rate. */
+export const pauseMs = (
+  { maxBytes, files }: Pick<RotateOptions, "maxBytes" | "files">,
+  size: number,
+  bytesPerMs: number,
+): number => {
+  const room = Math.max(0, maxBytes - size);
+  const safeMs = Math.min((room + 1) / bytesPerMs, (room + files * maxBytes) / MAX_BYTES_PER_MS);
+  return Math.min(Math.max(safeMs, PAUSE_MS.least), PAUSE_MS.most);
+};
+
 /**
  * Watches a log with inotify and rotates it when it is larger than `maxBytes`, or not the writer's file. Checks it once
  * at the start.
  */
 export const startLogRotation = (options: RotateOptions): Rotation => {
   const { path, maxBytes, reopen, isOpen, onError } = options;
-  let closed = false;
-  let timer: NodeJS.Timeout | undefined;
-  let watcher: { close(): void } | undefined;
-  /** The inode of the writer's file, if it is known. */
-  let inode: number | undefined;
-  let checked = Promise.resolve();
-  /** A rotation has taken the file away, and no check has seen the new one yet. */
-  let awaitsFile = false;
+  const closed = createLatch();
+  /** The writer's file at the last check, if it is known. */
+  let known: { readonly inode: number; readonly size: number; readonly at: number } | undefined;
+  let writtenBytes = 0;
+  let bytesPerMs = 0;
+  /** When the writer was asked for a new file, if no check has seen that yet. */
+  let askedAt: number | undefined;
 
-  const check = async () => {
-    timer = undefined;
+  /** Returns whether the writer has the file at the path. */
+  const check = async (): Promise<boolean> => {
     const file = await statIfExists(path);
-    if (closed) return;
-    if (file && (file.ino === inode || isOpen(file)) && file.size <= maxBytes) {
-      inode = file.ino;
-      awaitsFile = false;
-      if (!watcher) startWatching();
-      return;
+    const now = performance.now();
+    if (closed.isOpen()) return false;
+    if (file && (file.ino === known?.inode || isOpen(file))) {
+      // What an earlier agent has left is no growth.
+      const before = known ?? { size: askedAt === undefined ? file.size : 0, at: askedAt ?? 0 };
+      const grown = Math.max(0, file.size - before.size);
+      writtenBytes += grown;
+      bytesPerMs = grown / (now - before.at);
+      known = { inode: file.ino, size: file.size, at: now };
+      askedAt = undefined;
+      if (file.size <= maxBytes) return true;
     }
-    awaitsFile = true;
-    if (file) await rotate(options);
+    // A second request, right after conmon has followed the first, would replace the new file.
+    if (!file && askedAt !== undefined && now - askedAt < PAUSE_MS.most) return false;
+    known = undefined;
+    askedAt = now;
+    if (file) await rotate(options).then(() => removeSurplus(options));
     else if (await statIfExists(dirname(path))) await reopen();
-    // The watch follows the old file, so start a new one. If the writer has not created the new file yet, the next check
-    // may ask again: conmon handles all requests that are waiting at once.
-    inode = undefined;
-    watcher?.close();
-    watcher = undefined;
-    if (!closed) startWatching();
+    return false;
   };
-  const scheduleCheck = () => {
-    timer ??= setTimeout(tryToCheck, CHECK_MS).unref();
-  };
-  const tryToCheck = () => {
-    checked = check().catch((error) => {
+
+  /** Returns the pause before the next check. The watch ends with its first event, because a busy log has thousands a second. */
+  const checkAndAwaitChange = async (): Promise<number> => {
+    const changed = Promise.withResolvers<void>();
+    let watcher: FSWatcher | undefined;
+    const onChange = (): void => {
+      watcher?.close();
+      changed.resolve();
+    };
+    try {
+      // Without a watch, for example if the host has no free inotify instance, the log is still checked.
+      watcher = unlessMissing(() => watch(path, { persistent: false }, onChange).on("error", onChange));
+    } catch (error) {
       onError(error);
-      // If the watch failed, for example because the host has no free inotify instance, only a timer triggers the next
-      // check.
-      if (!closed && !watcher) scheduleCheck();
-    });
+      return (await check()) ? PAUSE_MS.most : PAUSE_MS.least;
+    }
+    try {
+      if (!(await check())) return Math.max(PAUSE_MS.least, performance.now() - (askedAt ?? 0));
+      if (watcher) await closed.untilOpen(changed.promise);
+      return pauseMs(options, known!.size, bytesPerMs);
+    } finally {
+      watcher?.close();
+    }
   };
-  const startWatching = () => {
-    watcher = unlessMissing(() => watch(path, { persistent: false }, scheduleCheck).on("error", onError)) ?? watcher;
-    // The watch does not report what was written before it began.
-    scheduleCheck();
+
+  const run = async (): Promise<void> => {
+    while (!closed.isOpen()) {
+      const ms = await checkAndAwaitChange().catch((error) => {
+        onError(error);
+        return PAUSE_MS.most;
+      });
+      await closed.untilOpen(sleep(Math.min(ms, PAUSE_MS.most), undefined, { ref: false }));
+    }
   };
-  const close = () => {
-    closed = true;
-    clearTimeout(timer);
-    watcher?.close();
-  };
-  const finish = async () => {
-    close();
-    await checked;
+  const ended = run();
+  const finish = async (): Promise<void> => {
+    closed.open();
+    await ended;
     // The mode is that of conmon's files.
-    if (awaitsFile) await appendFile(path, "", { mode: 0o640 }).catch(ignoreMissing).catch(onError);
+    if (askedAt !== undefined) await appendFile(path, "", { mode: 0o640 }).catch(ignoreMissing).catch(onError);
   };
-  tryToCheck();
-  return { close, finish };
+  return { writtenBytes: () => writtenBytes, close: closed.open, finish };
 };

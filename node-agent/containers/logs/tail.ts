@@ -6,6 +6,9 @@ import { parseLine } from "./k8s-file.ts";
 export const BLOCK_BYTES = 64 << 10;
 export const NEWLINE = 0x0a;
 
+/** An index into the files of a log, and an offset in that file. */
+export type LogPosition = { readonly file: number; readonly offset: number };
+
 type Wanted = {
   readonly tail: number;
   readonly stdout: boolean;
@@ -17,7 +20,7 @@ type Wanted = {
 /**
  * Yields the lines of a file backwards, with their offsets. Skips a last line without newline, which is being written.
  */
-async function* linesBackward(handle: FileHandle): AsyncGenerator<{ offset: number; line: Uint8Array }> {
+async function* linesBackward(handle: FileHandle): AsyncGenerator<{ offset: number; line: Buffer }> {
   let position = (await handle.stat()).size;
   let rest = Buffer.alloc(0);
   let complete = false;
@@ -38,14 +41,13 @@ async function* linesBackward(handle: FileHandle): AsyncGenerator<{ offset: numb
 }
 
 /**
- * Returns where to start reading for the last `tail` lines: an index into `files`, which are sorted from oldest to
- * newest, and an offset in that file. A line in several pieces counts once. Output without a newline at the very end
- * counts as a line.
+ * Returns where to start reading for the last `tail` lines. `files` are sorted from oldest to newest. A line in several
+ * pieces counts once. Output without a newline at the very end counts as a line.
  */
 export const startOfTail = async (
   files: readonly FileHandle[],
   { tail, stdout, stderr, until = Infinity }: Wanted,
-): Promise<{ file: number; offset: number }> => {
+): Promise<LogPosition> => {
   const last = files.length - 1;
   if (tail < 0 || last < 0) return { file: 0, offset: 0 };
   let start = { file: last, offset: (await files[last]!.stat()).size };

@@ -51,6 +51,18 @@ export const containerGroup = (cgroupParent: string, { version, root } = detectC
   return `/${cgroupParent}`;
 };
 
+/** Creates a group. With v1, only in the hierarchies of these controllers, if the host has them. */
+export const createCgroup = ({ version, root }: CgroupLayout, path: string, controllers: readonly string[]): void => {
+  const hierarchies = version === 2 ? [root] : controllers.map((name) => join(root, name)).filter(existsSync);
+  for (const hierarchy of hierarchies) mkdirSync(join(hierarchy, path), { recursive: true });
+};
+
+/** The names of the groups directly below a group. */
+export const childGroups = (layout: CgroupLayout, path: string): string[] =>
+  (attempt(() => readdirSync(fileOf(layout, "cpu", path, ""), { withFileTypes: true })) ?? [])
+    .filter((entry) => entry.isDirectory())
+    .map(({ name }) => name);
+
 /** The files to which a process writes "0" to join the group. */
 export const joinFiles = (layout: CgroupLayout, path: string): string[] =>
   foldersOf(layout, path)
@@ -135,6 +147,36 @@ export const setLimits = (layout: CgroupLayout, path: string, limits: Limits): v
   if (cpusetMems !== "") set("cpuset", "cpuset.mems", cpusetMems);
   set("pids", "pids.max", pids === 0 ? "max" : `${pids}`);
   setDiskWeight(layout, path, limits.diskWeight ?? 0);
+};
+
+/** Does nothing if one of the groups does not exist. */
+export const copyCpuLimits = (layout: CgroupLayout, from: string, to: string): void => {
+  for (const file of layout.version === 2
+    ? ["cpu.max", "cpu.weight"]
+    : ["cpu.cfs_period_us", "cpu.cfs_quota_us", "cpu.shares"]) {
+    const value = read(layout, "cpu", from, file);
+    if (value !== undefined) write(layout, "cpu", to, file, value);
+  }
+};
+
+export type SharedLimits = { readonly memoryBytes: number; readonly pids: number };
+
+const limitFile = ({ version }: CgroupLayout, name: keyof SharedLimits): [controller: string, file: string] =>
+  name === "pids" ? ["pids", "pids.max"] : ["memory", version === 2 ? "memory.max" : "memory.limit_in_bytes"];
+
+/** 0 means no limit. */
+export const limitsOfGroup = (layout: CgroupLayout, path: string): SharedLimits => {
+  const limitOf = (name: keyof SharedLimits): number => {
+    const [controller, file] = limitFile(layout, name);
+    return limit(read(layout, controller, path, file));
+  };
+  return { memoryBytes: limitOf("memoryBytes"), pids: limitOf("pids") };
+};
+
+/** Returns false if the kernel refuses it, or the group lacks the controller. */
+export const limitGroup = (layout: CgroupLayout, path: string, name: keyof SharedLimits, value: number): boolean => {
+  const [controller, file] = limitFile(layout, name);
+  return write(layout, controller, path, file, `${value}`);
 };
 
 /** Sets a weight from 10 to 1000 for all schedulers of disks. Does nothing for 0. Throws `unsupported` if none has weights. */
@@ -247,15 +289,15 @@ const MIN_MEMORY_BYTES = 16 << 20;
 
 const mebibytes = (bytes: number): number => Math.floor(bytes / 2 ** 20);
 
+/** The memory of a group without its cached files. The kernel also frees those that are read often when a container needs memory. */
+export const unreclaimableBytes = (layout: CgroupLayout, path: string): number =>
+  cgroupStats(layout, path).memoryBytes -
+  field(read(layout, "memory", path, "memory.stat"), `${layout.version === 2 ? "" : "total_"}active_file`);
+
 /** Says which limit of a group or of its parents leaves no room for another container. Empty if there is room. */
 export const exhaustedLimit = (layout: CgroupLayout, path: string): string => {
-  const { pids, memoryLimitBytes, ...usage } = cgroupStats(layout, path);
-  // The kernel also frees the files that are read often when a container needs memory.
-  const files = field(
-    read(layout, "memory", path, "memory.stat"),
-    `${layout.version === 2 ? "" : "total_"}active_file`,
-  );
-  const memoryBytes = usage.memoryBytes - files;
+  const { pids, memoryLimitBytes } = cgroupStats(layout, path);
+  const memoryBytes = unreclaimableBytes(layout, path);
   const mostPids = limit(read(layout, "pids", path, "pids.max"));
   if (mostPids > 0 && pids > mostPids - MIN_PIDS)
     return `the control group ${path} has ${pids} processes and threads, and its limit is ${mostPids} (pids.max)`;

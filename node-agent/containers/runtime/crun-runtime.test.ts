@@ -20,7 +20,7 @@ import { cFunction } from "#base/linux/glibc.ts";
 import { MNT_DETACH, MS_BIND, mount, umount } from "#base/linux/mount.ts";
 import { isAlive } from "#base/linux/pidfd.ts";
 import { reap } from "#base/linux/spawn.ts";
-import { readLogs } from "#node-agent/containers/logs/read-logs.ts";
+import { eachLine } from "#node-agent/containers/logs/testing/each-line.ts";
 import { Mount } from "#proto/gen/types.ts";
 import { taskError } from "#proto/model/task-error.ts";
 import { detectCgroups } from "./cgroup.ts";
@@ -109,7 +109,7 @@ function suite() {
   const logs = async (path: string, tail = -1) => {
     const lines: string[] = [];
     const { signal } = new AbortController();
-    for await (const { stderr, data } of readLogs(path, {
+    for await (const { stderr, data } of eachLine(path, {
       follow: false,
       tail,
       since: 0,
@@ -133,7 +133,7 @@ function suite() {
     const abort = new AbortController();
     const { signal } = abort;
     const all = { follow: true, tail: -1, since: 0, stdout: true, stderr: true, signal, ended: signal };
-    for await (const { data } of readLogs(path, all)) if (Buffer.from(data).includes(text)) break;
+    for await (const { data } of eachLine(path, all)) if (Buffer.from(data).includes(text)) break;
     abort.abort();
   };
   /** The paths of a container's cgroups. */
@@ -571,7 +571,7 @@ function suite() {
     const lines: string[] = [];
     const { signal } = abort;
     const all = { follow: true, tail: -1, since: 0, stdout: true, stderr: true, signal, ended: signal };
-    for await (const { data } of readLogs(started.logPath, all)) {
+    for await (const { data } of eachLine(started.logPath, all)) {
       lines.push(Buffer.from(data).toString());
       if (lines.at(-1) === "the-end") break;
     }

@@ -26,6 +26,7 @@ import { resolveCdi } from "./cdi.ts";
 import {
   cgroupProcesses,
   cgroupStats,
+  copyCpuLimits,
   cpuDetails,
   detectCgroups,
   endCgroup,
@@ -48,6 +49,8 @@ import { openExitDir, removeExitDir } from "./exit-dir.ts";
 import { ExitWatcher } from "./exit-watcher.ts";
 import { runHook } from "./hook.ts";
 import { hostFacts } from "./host-facts.ts";
+import { JOB_GROUP } from "./job-group.ts";
+import { chargeLogging, logGroupOf } from "./log-group.ts";
 import { watchMemoryEvents } from "./memory-events.ts";
 import { cgroupPathOf, isTerm, SHARED_MEMORY } from "./oci/bundle.ts";
 import { deniesUnfilteredSockets } from "./oci/seccomp.ts";
@@ -93,11 +96,15 @@ type Entry = ContainerRecord & {
   /** Undefined if the container had ended before this agent started. */
   readonly oomWatch: OomWatch | undefined;
   exited?: ExitStatus;
+  /** Resolves when conmon has moved to its own control group. */
+  charged?: Promise<void>;
 };
 
 /** Longer ones of Node.js end at once. */
 const LONGEST_TIMER_MS = 2 ** 31 - 1;
 const SIGTERM = 15;
+/** Moving a process delays all starts of processes on the host. So it waits until a burst of starts is over, and skips short runs. */
+const CHARGE_LOGGING_MS = 1_000;
 
 /**
  * Opens the runtime, adopts the containers of an earlier agent, and removes those that it had not finished creating.
@@ -225,7 +232,9 @@ export class CrunRuntime implements Runtime {
 
   async limit(id: string, limits: Limits): Promise<void> {
     this.#running(id);
-    setLimits(this.#cgroups, this.#cgroup(id), limits);
+    const group = this.#cgroup(id);
+    setLimits(this.#cgroups, group, { ...limits, pids: limits.pids || this.#host.defaultPids });
+    copyCpuLimits(this.#cgroups, group, logGroupOf(group));
   }
 
   attach(id: string): AttachHandle {
@@ -329,6 +338,11 @@ export class CrunRuntime implements Runtime {
     return { ...stats, memoryDetails: memoryDetails(...group), cpuDetails: cpuDetails(...group) };
   }
 
+  /** About how many bytes each container has logged since this agent's start. */
+  loggedBytes(): Map<string, number> {
+    return new Map(this.#rotations.entries().map(([id, rotation]) => [id, rotation.writtenBytes()]));
+  }
+
   /** Whether a container runs, and may open sockets that send past the filters on its own links. */
   hasUnfilteredSockets(id: string): boolean {
     const entry = this.#entries.get(id);
@@ -360,7 +374,8 @@ export class CrunRuntime implements Runtime {
   async teardown(): Promise<void> {
     await Promise.all(this.#ids().map((id) => this.remove(id)));
     removeStrayFiles(this.#cgroups, `/${this.#options.cgroupParent}`);
-    removeEmptyCgroup(this.#cgroups, `/${this.#options.cgroupParent}`);
+    for (const group of [`/${JOB_GROUP}`, ""])
+      removeEmptyCgroup(this.#cgroups, `/${this.#options.cgroupParent}${group}`);
     const { execDir, exitDir } = this.#options;
     for (const folder of [this.#crun.root, execDir]) rmSync(folder, { recursive: true, force: true });
     removeExitDir(exitDir);
@@ -426,7 +441,17 @@ export class CrunRuntime implements Runtime {
     });
     this.#entries.set(id, entry);
     if (record.logLimits && isAlive(entry.conmon)) this.#rotations.set(id, this.#rotateLog(entry, record.logLimits));
+    setTimeout(() => this.#chargeLogging(entry), CHARGE_LOGGING_MS).unref();
     return entry;
+  }
+
+  #chargeLogging(entry: Entry): void {
+    const { id, conmon } = entry;
+    if (this.#entries.get(id) !== entry || !isAlive(conmon)) return;
+    entry.charged = chargeLogging(this.#cgroups, this.#cgroup(id), conmon).catch((error) => {
+      if (isAlive(conmon))
+        this.#options.logger.warn("failed to move conmon out of the agent's control group", { container: id, error });
+    });
   }
 
   #watchOomKills(id: string, record: ContainerRecord): OomWatch {
@@ -466,6 +491,8 @@ export class CrunRuntime implements Runtime {
       freeze(...group, false);
       await endCgroup(...group);
     }
+    await this.#entries.get(id)?.charged;
+    await endCgroup(this.#cgroups, logGroupOf(this.#cgroup(id)));
     rmSync(join(this.#crun.root, id), { recursive: true, force: true });
     this.#rotations.get(id)?.close();
     this.#rotations.delete(id);

@@ -9,10 +9,11 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { ReadStream } from "node:tty";
 import { attempt } from "#base/attempt.ts";
 import { TswarmError } from "#base/errors.ts";
-import { closeFd, openPairs, pipe, setWindowSize } from "#base/linux/descriptors.ts";
+import { closeFd, openPairs, pipe, setWindowSize, widenPipe } from "#base/linux/descriptors.ts";
 import { processId, signalGroup, signalNumber } from "#base/linux/pidfd.ts";
 import { cleanMessage } from "#base/linux/program.ts";
 import { type Child, PROGRAM_ENV, spawn, spawnAndClose } from "#base/linux/spawn.ts";
+import { JOINED_BYTES } from "#base/node/joined-chunks.ts";
 import { checkMappedUser } from "#node-agent/containers/runtime/oci/user-namespace.ts";
 import { crunErrorInfo, startFailureCode } from "#proto/model/crun-error.ts";
 import { listenForTerminal } from "./console-socket.ts";
@@ -82,7 +83,7 @@ export const startExec = async (target: ExecTarget, spec: ExecSpec): Promise<Exe
   if (stateRoot !== undefined) target.copyStateAs(wanted.user.uid, stateRoot);
   const argv = [...target.crun(paths.log, stateRoot), `--process=${paths.process}`, `--pid-file=${paths.pid}`];
 
-  const stdout = new PassThrough();
+  const stdout = new PassThrough({ readableHighWaterMark: JOINED_BYTES });
   const stderr = new PassThrough();
   const { child, stdin, outputDone, resize } = tty
     ? startWithTerminal([...argv, `--console-socket=${paths.socket}`, target.id], paths.socket, stdout, spec.size)
@@ -158,6 +159,7 @@ const startWithPipes = (argv: string[], stdout: PassThrough, stderr: PassThrough
     containerPipe,
     containerPipe,
   );
+  for (const fd of [inRead, outRead]) widenPipe(fd);
   let child: Child;
   try {
     child = spawnAndClose(argv, [inRead, outWrite, errWrite], PROGRAM_ENV);

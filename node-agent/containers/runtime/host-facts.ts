@@ -7,6 +7,7 @@ import { findProgram } from "#base/linux/spawn.ts";
 import { detectCgroups } from "./cgroup.ts";
 import type { HostFacts } from "./oci/bundle.ts";
 import { capabilitiesOfMask } from "./oci/capabilities.ts";
+import { defaultPids, hostPids } from "./reserve.ts";
 
 /** Statically linked programs only, because they run in every image. */
 const INITS = ["tini-static", "catatonit", "docker-init"];
@@ -27,6 +28,7 @@ export const hostFacts = (cgroupParent: string): HostFacts => {
     // Every process may raise its score, but lowering it needs CAP_SYS_RESOURCE.
     minOomScoreAdj: capabilities.includes("CAP_SYS_RESOURCE") ? -1000 : ownScore,
     maxOpenFiles: openFiles === undefined || openFiles === "unlimited" ? 2 ** 20 : Number(openFiles),
+    defaultPids: defaultPids(hostPids()),
     hasSwappiness: detectCgroups().version === 1,
     cgroupParent,
     initPath: [...INITS.flatMap((name) => findProgram(name) ?? []), INIT_OF_PODMAN].find(existsSync),

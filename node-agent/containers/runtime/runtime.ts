@@ -2,6 +2,7 @@
 // transition. `CrunRuntime` runs real containers, `FakeRuntime` is for tests of the agent. Containers keep running when
 // the agent ends. `list` finds them again.
 
+import type { Readable } from "node:stream";
 import type { CodedText } from "#base/coded-text.ts";
 import type { UserNamespace } from "#node-agent/containers/userns/namespace.ts";
 import type { CpuDetails, MemoryDetails } from "#proto/gen/control.ts";
@@ -153,9 +154,9 @@ export type ExecHandle = {
   /** `end()` makes the process read end of file. */
   readonly stdin: NodeJS.WritableStream;
   /** With a terminal, all output. */
-  readonly stdout: NodeJS.ReadableStream;
+  readonly stdout: Readable;
   /** With a terminal, an empty stream. */
-  readonly stderr: NodeJS.ReadableStream;
+  readonly stderr: Readable;
   /** Does nothing without a terminal. */
   resize(size: TerminalSize): void;
   /**
@@ -184,8 +185,8 @@ export type AttachHandle = {
   /** `end()` makes the process read end of file, if its standard input is only for one client. */
   readonly stdin: NodeJS.WritableStream;
   /** With a terminal, all output. Both outputs end with the container, after `detach`, or when conmon has ended. */
-  readonly stdout: NodeJS.ReadableStream;
-  readonly stderr: NodeJS.ReadableStream;
+  readonly stdout: Readable;
+  readonly stderr: Readable;
   resize(size: TerminalSize): void;
   detach(): void;
 };

@@ -1,8 +1,9 @@
-// A component of the agent that fails while the control groups of this host leave no room for another container. Then the
-// node is degraded and gets no new tasks, which would all fail.
+// A component of the agent that keeps the node's reserve, and fails while the control groups of this host leave no room for another
+// container. Then the node is degraded and gets no new tasks, which would all fail.
 import { readFileSync } from "node:fs";
 import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
+import { sleepWith } from "#base/sleep.ts";
 import type { Component } from "#base/supervisor.ts";
 import { detectCgroups, exhaustedLimit } from "./cgroup.ts";
 
@@ -13,19 +14,13 @@ const ownGroup = (): string => /^(?:0:|\d+:pids):(.*)$/m.exec(readFileSync("/pro
 
 /** @param cgroupParent the parent group of the containers, such as "tswarm" */
 export const watchLimits =
-  (cgroupParent: string, clock: Clock, layout = detectCgroups()): Component =>
-  (signal) =>
-    new Promise((resolve, reject) => {
-      let cancel = (): void => {};
-      const own = ownGroup();
-      const check = (): void => {
-        const reason = exhaustedLimit(layout, `/${cgroupParent}`) || exhaustedLimit(layout, own);
-        if (reason === "") cancel = clock.after(PERIOD_MS, check);
-        else reject(new TswarmError("exhausted", reason));
-      };
-      signal.addEventListener("abort", () => {
-        cancel();
-        resolve();
-      });
-      check();
-    });
+  (cgroupParent: string, clock: Clock, keepReserve: () => void, layout = detectCgroups()): Component =>
+  async (signal) => {
+    const own = ownGroup();
+    for (const sleep = sleepWith(clock); !signal.aborted; await sleep(PERIOD_MS, signal)) {
+      // The agent must not limit itself.
+      if (!`${own}/`.startsWith(`/${cgroupParent}/`)) keepReserve();
+      const reason = exhaustedLimit(layout, `/${cgroupParent}`) || exhaustedLimit(layout, own);
+      if (reason !== "") throw new TswarmError("exhausted", reason);
+    }
+  };

@@ -1,4 +1,4 @@
-// Starts the components that notice when this node can't start tasks, and those that look after its disks.
+// Starts the components that notice when this node can't start tasks, and those that look after its disks and its load.
 import { statSync } from "node:fs";
 import { join } from "node:path";
 import type { Clock } from "#base/clock.ts";
@@ -15,12 +15,13 @@ import { type Check, onNewEvidence, repeatCheck } from "#node-agent/reports/heal
 import { readDiskSpace } from "#node-agent/reports/usage/disk-space.ts";
 import { createDiskWatch, type DiskWatch } from "#node-agent/reports/usage/disk-watch.ts";
 import { createImageGc } from "#node-agent/reports/usage/image-gc.ts";
+import { createPressureWatch, type PressureSources } from "#node-agent/reports/usage/pressure-watch.ts";
 import { findServiceImages } from "#node-agent/reports/usage/service-images.ts";
 import type { Registry } from "#node-agent/storage/images/registry.ts";
 import type { ImageStore } from "#node-agent/storage/images/store.ts";
 import type { ContainerFeed } from "#node-agent/tasks/reconcile/container-feed.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
-import { type NodeDescription, type Task, TaskState } from "#proto/gen/types.ts";
+import { type NodeDescription, type Pressure, type Task, TaskState } from "#proto/gen/types.ts";
 
 const RUNTIME_PROGRAMS = ["crun", "conmon"];
 
@@ -32,6 +33,7 @@ export type HealthParts = {
   readonly builder: Pick<Builder, "isBuilding">;
   readonly containers: Pick<ContainerFeed, "list">;
   readonly host: Pick<HostReconciler, "check">;
+  readonly consumers: PressureSources;
 };
 
 export type NodeHealth = {
@@ -41,7 +43,7 @@ export type NodeHealth = {
   reported(update: TaskStatusUpdate): void;
   /** To be called when nothing of a task is left on this node. */
   removed(task: Task): void;
-  describe(): Pick<NodeDescription, "diskWarning" | "addressMissing">;
+  describe(): Pick<NodeDescription, "diskWarning" | "addressMissing" | "pressures">;
   readonly fullestDisk: DiskWatch["fullest"];
   /** The number of unused images that this process has removed. */
   removedImages(): number;
@@ -68,7 +70,7 @@ const hasFailedToStart = ({ status }: TaskStatusUpdate): boolean =>
   status?.state === TaskState.TASK_REJECTED || (status?.state === TaskState.TASK_FAILED && status.startedAt === 0);
 
 export const createNodeHealth = ({ config, supervisor, clock, logger, onChange }: NodeHealthOptions): NodeHealth => {
-  const { dataDir, runDir, imageGc } = config;
+  const { dataDir, runDir, imageGc, cgroupParent, overloadWarningMs: lastingMs } = config;
   const imagesDir = join(dataDir, "images");
   const taskFolders = [dataDir, join(dataDir, "tasks"), join(dataDir, "containers"), runDir];
   const disks = createDiskWatch({
@@ -85,6 +87,7 @@ export const createNodeHealth = ({ config, supervisor, clock, logger, onChange }
   /** A failed start is a reason for the expensive checks. Only they decide whether the node is to blame. */
   let failedStarts = 0;
   let gc: ReturnType<typeof createImageGc> | undefined;
+  let pressures = (): Pressure[] => [];
   let isAddressMissing = (): boolean => false;
 
   const afterFailedStart = (check: Check): Check => onNewEvidence(() => String(failedStarts), check, "0");
@@ -115,6 +118,11 @@ export const createNodeHealth = ({ config, supervisor, clock, logger, onChange }
       isAddressMissing = address.isMissing;
       stops.push(address.stop, optional.keep("disk watch", disks.run).stop);
       for (const [name, check] of Object.entries(checksFor(parts))) supervisor.keep(name, repeatCheck(check, clock));
+      if (lastingMs !== undefined) {
+        const watch = createPressureWatch({ ...parts.consumers, cgroupParent, lastingMs, clock, logger, onChange });
+        pressures = watch.pressures;
+        stops.push(optional.keep("overload watch", watch.run).stop);
+      }
       if (imageGc === undefined) return;
       gc = createImageGc({
         config: imageGc,
@@ -133,7 +141,11 @@ export const createNodeHealth = ({ config, supervisor, clock, logger, onChange }
       if (hasFailedToStart(update)) failedStarts++;
     },
     removed: (task) => gc?.taskRemoved(task),
-    describe: () => ({ diskWarning: disks.warning(), addressMissing: isAddressMissing() || undefined }),
+    describe: () => ({
+      diskWarning: disks.warning(),
+      addressMissing: isAddressMissing() || undefined,
+      pressures: pressures().length > 0 ? { items: pressures() } : undefined,
+    }),
     fullestDisk: disks.fullest,
     removedImages: () => gc?.removed() ?? 0,
     stop() {

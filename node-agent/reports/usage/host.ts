@@ -5,7 +5,7 @@ import type { Counters } from "#node-agent/containers/usage/counters.ts";
 import { hostTraffic } from "#node-agent/containers/usage/traffic.ts";
 
 /** /proc/stat counts in hundredths of a second on all architectures that tswarm supports. */
-const US_PER_TICK = 10_000;
+export const US_PER_TICK = 10_000;
 /** /proc/diskstats counts sectors of this size, whatever the size of the disk's own sectors is. */
 const SECTOR_BYTES = 512;
 

@@ -5,24 +5,28 @@ import {
   fstatSync,
   lstatSync,
   openSync,
+  read,
   readFileSync,
   readlinkSync,
+  readSync,
   type Stats,
   statfsSync,
 } from "node:fs";
-import { type FileHandle, open } from "node:fs/promises";
 import { dirname } from "node:path";
+import { promisify } from "node:util";
 import { O_PATH } from "#base/linux/files.ts";
 import { getXattr } from "#base/linux/special-files.ts";
 import { decodeName, namesIn, type RawPath } from "#base/node/file-names.ts";
 import { type EntryType, type NewEntry, paddingFor, tarEnd, tarHeader } from "#base/node/tar/write-header.ts";
 import { checkLength, pathIn, unlessGone } from "#node-agent/containers/runtime/places.ts";
 import { capabilityInContainer, idInContainer } from "#node-agent/containers/userns/file-ids.ts";
+import { createTimeSharing, SMALL_FILE_BYTES } from "#node-agent/storage/container-files/small-files.ts";
 import { isOpaque, isWhiteout } from "#node-agent/storage/images/layers/find-in-layers.ts";
 
 type Pieces = AsyncGenerator<Uint8Array>;
 
 const PIECE = 256 << 10;
+const readLater = promisify(read);
 
 /** Filesystems whose files only exist in the kernel or in memory (linux/magic.h). */
 const KERNEL_FILESYSTEMS: ReadonlySet<number> = new Set([
@@ -72,20 +76,23 @@ const markOf = (name: string): Buffer =>
   tarHeader({ type: "file", name, mode: 0o644, uid: 0, gid: 0, mtime: new Date(0) });
 
 /** Undefined if it is no file any more. */
-const openFile = async (path: RawPath): Promise<FileHandle | undefined> => {
+const openFile = (path: RawPath): number | undefined => {
   const place = unlessGone(() => openSync(path, O_PATH | constants.O_NOFOLLOW));
   if (place === undefined) return undefined;
   using cleanup = new DisposableStack();
   cleanup.adopt(place, closeSync);
   // The container may just have put a device here, and opening one has effects on the host.
-  return fstatSync(place).isFile() ? await open(`/proc/self/fd/${place}`, constants.O_RDONLY) : undefined;
+  return fstatSync(place).isFile() ? openSync(`/proc/self/fd/${place}`, constants.O_RDONLY) : undefined;
 };
 
 /** The archive must get as many bytes as the header says, even if the file becomes shorter or longer meanwhile. */
-async function* contentOf(file: FileHandle, size: number): Pieces {
+async function* contentOf(file: number, size: number): Pieces {
   for (let left = size; left > 0;) {
     const piece = Buffer.allocUnsafe(Math.min(left, PIECE));
-    const { bytesRead } = await file.read(piece, 0, piece.length);
+    const bytesRead =
+      size <= SMALL_FILE_BYTES
+        ? readSync(file, piece)
+        : (await readLater(file, piece, 0, piece.length, null)).bytesRead;
     const bytes = bytesRead === 0 ? piece.fill(0) : piece.subarray(0, bytesRead);
     left -= bytes.length;
     yield bytes;
@@ -106,6 +113,7 @@ const isMountPoint = (path: RawPath): boolean =>
 
 class Packer {
   readonly #options: PackOptions;
+  readonly #shareTime = createTimeSharing();
   /** The first name of each file with several ones. */
   readonly #linked = new Map<string, string>();
 
@@ -121,6 +129,7 @@ class Packer {
   async *pack(path: RawPath, name: string, parentDevice?: number): Pieces {
     if (this.#options.omitted?.has(name)) return;
     checkLength(name);
+    await this.#shareTime();
     const stat = unlessGone(() => lstatSync(path));
     const type = stat && typeOf(stat);
     if (stat === undefined || type === undefined) return;
@@ -160,16 +169,18 @@ class Packer {
   }
 
   async *#packFile(path: RawPath, name: string): Pieces {
-    await using file = await openFile(path);
+    const file = openFile(path);
     if (file === undefined) return;
-    const stat = await file.stat();
+    using cleanup = new DisposableStack();
+    cleanup.adopt(file, closeSync);
+    const stat = fstatSync(file);
     const first = stat.nlink > 1 ? this.#linked.get(`${stat.dev}:${stat.ino}`) : undefined;
     if (first !== undefined) {
       yield tarHeader({ ...this.#entryOf("link", name, stat), linkname: first });
       return;
     }
     if (stat.nlink > 1) this.#linked.set(`${stat.dev}:${stat.ino}`, name);
-    const capability = getXattr(path, CAPABILITY);
+    const capability = getXattr(file, CAPABILITY);
     const xattrs = capability && { [CAPABILITY]: capabilityInContainer(capability, this.#options.firstId ?? 0) };
     yield tarHeader({ ...this.#entryOf("file", name, stat), size: stat.size, xattrs });
     yield* contentOf(file, stat.size);

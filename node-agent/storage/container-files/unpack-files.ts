@@ -5,6 +5,9 @@ import {
   close,
   closeSync,
   constants,
+  fchmodSync,
+  fchownSync,
+  futimesSync,
   lchownSync,
   linkSync,
   lstatSync,
@@ -15,6 +18,7 @@ import {
   symlinkSync,
   unlinkSync,
   writeFile,
+  writeFileSync,
 } from "node:fs";
 import { posix } from "node:path";
 import { promisify } from "node:util";
@@ -29,6 +33,7 @@ import { xattrsOf } from "#base/node/tar/read-entries.ts";
 import type { TarHeader } from "#base/node/tar/read-header.ts";
 import { makeFolder, openFolder, pathIn, unlessGone } from "#node-agent/containers/runtime/places.ts";
 import { capabilityOnNode, idOnNode } from "#node-agent/containers/userns/file-ids.ts";
+import { createTimeSharing, SMALL_FILE_BYTES } from "#node-agent/storage/container-files/small-files.ts";
 import { archiveError } from "#node-agent/storage/images/archive-error.ts";
 import { tarEntries } from "#node-agent/storage/images/layers/tar-entries.ts";
 import { ownerOf } from "#node-agent/storage/images/layers/unpack-layer.ts";
@@ -86,6 +91,8 @@ class Unpacker {
   readonly #options: UnpackOptions;
   /** Times of folders are set last, because new entries change them. */
   readonly #folders = new Map<string, Date>();
+  /** The folder of the previous entry, if that was a file. The next file is usually in it too. */
+  #lastFolder: { readonly name: string; readonly fd: number } | undefined;
 
   constructor(root: number, target: string, options: UnpackOptions) {
     this.#root = root;
@@ -103,13 +110,14 @@ class Unpacker {
     // GNU tar writes a link to itself for a file that it gets twice.
     if (header.type === "link" && relativeName(header.linkname, this.#options.isRoot) === name) return;
     const owner = this.#ownerOf(header);
+    if (header.type === "file") return this.#addFile(name, header, owner, content);
+    this.closeLastFolder();
     using cleanup = new DisposableStack();
     const folder = cleanup.adopt(this.#openParent(name), closeFd);
     const path = pathIn(folder, posix.basename(name));
     if (!creatingAs(this.#firstId, () => this.#makeRoom(path, name, isFolder))) {
-      if (header.type === "file") await this.#writeFile(path, content);
-      else if (header.type === "link") return creatingAs(this.#firstId, () => this.#link(header.linkname, path));
-      else creatingAs(this.#firstId, () => this.#makeEmpty(path, header));
+      if (header.type === "link") return creatingAs(this.#firstId, () => this.#link(header.linkname, path));
+      creatingAs(this.#firstId, () => this.#makeEmpty(path, header));
     }
     if (name !== "." || this.#options.ownsFolder) this.#applyOwner(path, header, owner);
     if (isFolder && name !== ".") this.#folders.set(name, ownerOf(header).mtime);
@@ -144,17 +152,62 @@ class Unpacker {
     return false;
   }
 
-  async #writeFile(path: RawPath, content: AsyncIterable<Uint8Array>): Promise<void> {
+  /** Creates a file in place of what has its name. */
+  #createFile(name: string): { readonly file: number; readonly path: RawPath } {
+    const folderName = posix.dirname(name);
+    if (this.#lastFolder?.name !== folderName) {
+      this.closeLastFolder();
+      this.#lastFolder = { name: folderName, fd: this.#openParent(name) };
+    }
+    const path = pathIn(this.#lastFolder.fd, posix.basename(name));
     const { O_WRONLY, O_CREAT, O_EXCL, O_NOFOLLOW } = constants;
-    const file = creatingAs(this.#firstId, () => openSync(path, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW, 0o600));
+    const create = (): number => openSync(path, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW, 0o600);
+    const file = creatingAs(this.#firstId, () => {
+      try {
+        return create();
+      } catch (error) {
+        if ((error as NodeJS.ErrnoException).code !== "EEXIST") throw error;
+        this.#makeRoom(path, name, false);
+        return create();
+      }
+    });
+    return { file, path };
+  }
+
+  async #addFile(
+    name: string,
+    header: TarHeader,
+    { uid, gid }: Owner,
+    content: AsyncIterable<Uint8Array>,
+  ): Promise<void> {
+    const { mode, mtime } = ownerOf(header);
+    const isSmall = header.size <= SMALL_FILE_BYTES;
+    const { file, path } = this.#createFile(name);
     try {
       for await (const piece of content) {
         this.#options.guard?.(piece.length);
-        await promisify(writeFile)(file, piece);
+        if (isSmall) writeFileSync(file, piece);
+        else await promisify(writeFile)(file, piece);
       }
+      // First, because it clears set-user-ID bits and capabilities.
+      fchownSync(file, uid, gid);
+      this.#applyCapability(path, header);
+      fchmodSync(file, mode);
+      futimesSync(file, mtime, mtime);
     } finally {
-      await promisify(close)(file);
+      if (isSmall) closeSync(file);
+      else await promisify(close)(file);
     }
+  }
+
+  #applyCapability(path: RawPath, header: TarHeader): void {
+    const capability = header.pax.size === 0 ? undefined : xattrsOf(header)[CAPABILITY];
+    if (capability !== undefined) setXattr(path, CAPABILITY, capabilityOnNode(capability, this.#firstId));
+  }
+
+  closeLastFolder(): void {
+    if (this.#lastFolder !== undefined) closeFd(this.#lastFolder.fd);
+    this.#lastFolder = undefined;
   }
 
   #makeEmpty(path: RawPath, header: TarHeader): void {
@@ -186,8 +239,7 @@ class Unpacker {
     // First, because it clears set-user-ID bits and capabilities.
     lchownSync(path, uid, gid);
     if (header.type !== "symlink") {
-      const capability = xattrsOf(header)[CAPABILITY];
-      if (capability !== undefined) setXattr(path, CAPABILITY, capabilityOnNode(capability, this.#firstId));
+      this.#applyCapability(path, header);
       // chmod(2) follows links, and the container may just have put one here.
       using cleanup = new DisposableStack();
       const file = cleanup.adopt(openSync(path, O_PATH | constants.O_NOFOLLOW), closeSync);
@@ -210,11 +262,17 @@ export const unpackFiles = async (
   options: UnpackOptions,
 ): Promise<void> => {
   const unpacker = new Unpacker(root, folder, options);
+  const shareTime = createTimeSharing();
   try {
-    for await (const { header, content } of tarEntries(source, options.needsEnd)) await unpacker.add(header, content);
+    for await (const { header, content } of tarEntries(source, options.needsEnd)) {
+      await unpacker.add(header, content);
+      await shareTime();
+    }
   } catch (error) {
     const { syscall, code } = error as NodeJS.ErrnoException;
     throw syscall === undefined || code === "ENAMETOOLONG" ? archiveError(error) : error;
+  } finally {
+    unpacker.closeLastFolder();
   }
   unpacker.finish();
 };

@@ -60,6 +60,9 @@ type Saved = {
   readonly owner?: string | undefined;
 };
 
+/** The nodes share this machine with other tests, whose load must not change their findings. Later flags override it. */
+const IGNORE_LOAD = "--overload-warning=off";
+
 const statePath = (dir: string): string => join(dir, "cluster.json");
 const environmentPath = ({ dir }: NodeLayout): string => join(dir, "environment.json");
 
@@ -150,7 +153,7 @@ const attach = (saved: Saved, logLevel: string): TestCluster => {
       `--hostname=${node.name}`,
       `--log-level=${logLevel}`,
       // Earlier versions don't have these flags.
-      ...(root === ROOT ? diskFlags(node.dir) : []),
+      ...(root === ROOT ? [...diskFlags(node.dir), IGNORE_LOAD] : []),
       ...flags,
     ]);
   };

@@ -1,11 +1,12 @@
 // Hosts of a test cluster that consist of a network, mount and UTS namespace with an own directory and cgroup.
 import { type ChildProcess, spawn } from "node:child_process";
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { publishNamespace } from "#base/node/manager-address.ts";
 import { imageStore } from "#test-cluster/harness/images/image-store.ts";
 import type { Hosts } from "#test-cluster/harness/namespaces/hosts.ts";
 import type { ClusterLayout, HostLayout, NodeLayout } from "#test-cluster/harness/namespaces/layout.ts";
+import { preferCgroup, spareFromOomKiller } from "#test-cluster/harness/namespaces/priorities.ts";
 import { isAlive, joinCgroup, killCgroup, run, sleep } from "#test-cluster/harness/namespaces/system.ts";
 
 /** Holds the id of the process that keeps a host's namespaces alive. */
@@ -36,6 +37,8 @@ const startHolder = async (node: HostLayout): Promise<void> => {
   child.unref();
   const pid = child.pid!;
   joinCgroup(`${node.cgroup}/host`, pid);
+  // Against the node's containers, and against the other programs of this machine.
+  for (const group of [`${node.cgroup}/host`, dirname(node.cgroup)]) preferCgroup(group);
   // Each program replaces itself with the next one under the same process id. The last one is `sleep`.
   for (let tries = 0; readFileSync(`/proc/${pid}/comm`, "utf8").trim() !== "sleep"; tries++) {
     if (tries > 500) throw new Error(`the namespaces of ${node.name} were not created within 5 s`);
@@ -129,6 +132,7 @@ export const namespaceHosts: Hosts = {
   async startAgent(node, agent) {
     rmSync(node.socket, { force: true });
     const pid = startInNode(node, agent, "agent.log");
+    spareFromOomKiller(pid);
     writeFileSync(agentFile(node), String(pid));
     for (const deadline = Date.now() + 120_000; !existsSync(node.socket); await sleep(10)) {
       if (!isAlive(pid))

@@ -13,7 +13,7 @@ import type { TableName } from "#control-plane/state/types.ts";
 import { nodeDisk } from "#control-plane/store/log/raft/node-disk.ts";
 import { createNodeStore, nodePaths } from "#node-agent/cluster/membership/node-store.ts";
 import { loadView } from "#node-agent/cluster/session/view.ts";
-import { readLogs } from "#node-agent/containers/logs/read-logs.ts";
+import { eachLine } from "#node-agent/containers/logs/testing/each-line.ts";
 import { openRuntime } from "#node-agent/containers/runtime/crun-runtime.ts";
 import { migrateFolders } from "#node-agent/migrations/migrate.ts";
 import { desiredNetworks } from "#node-agent/network/desired/desired-networks.ts";
@@ -163,7 +163,7 @@ for (const name of Object.keys(SAMPLES))
 
       const { signal } = new AbortController();
       const all = { follow: false, tail: -1, since: 0, stdout: true, stderr: true, signal, ended: signal };
-      const log = await Array.fromAsync(readLogs(taskPaths(join(worker, "tasks"), ended.id).log, all));
+      const log = await Array.fromAsync(eachLine(taskPaths(join(worker, "tasks"), ended.id).log, all));
       expect(log.map(({ data }) => Buffer.from(data).toString())).to.include("bye");
 
       const folders = { stateDir: join(worker, "containers"), execDir: join(dir, "exec"), exitDir: join(dir, "exits") };

@@ -11,6 +11,7 @@ const host: HostFacts = {
   capabilities: ALL_CAPABILITIES,
   maxOpenFiles: 4096,
   minOomScoreAdj: -1000,
+  defaultPids: 8_192,
   cgroupParent: "tswarm",
   hasSwappiness: true,
   initPath: "/usr/bin/tini",
@@ -42,8 +43,9 @@ describe("ociConfig", () => {
     expect(linux.sysctl).to.deep.equal({});
   });
 
-  it("has only the limits that are set", () => {
-    expect(ociConfig(spec(), root, host).linux.resources).to.have.all.keys("devices");
+  it("has only the limits that are set, and the default for processes", () => {
+    expect(ociConfig(spec(), root, host).linux.resources).to.have.all.keys("devices", "pids");
+    expect(ociConfig(spec(), root, host).linux.resources.pids).to.deep.equal({ limit: 8_192 });
     const limits = { memoryBytes: 1e6, nanoCpus: 1.5e9, pids: 9 };
     expect(ociConfig(spec({ limits }), root, host).linux.resources).to.deep.include({
       memory: { limit: 1e6, swap: 2e6 },

@@ -21,6 +21,8 @@ export type HostFacts = {
   readonly maxOpenFiles: number;
   /** The lowest oom_score_adj that the agent can give to containers. */
   readonly minOomScoreAdj: number;
+  /** The limit of processes for a container that has none of its own. */
+  readonly defaultPids: number;
   /** Whether control groups have their own swappiness. Those of version 2 don't. */
   readonly hasSwappiness: boolean;
   /** The parent cgroup of all containers, relative to the root of each hierarchy, without leading or trailing slash. */
@@ -230,7 +232,7 @@ const cpuResources = ({
 
 const resources = (
   spec: ContainerSpec,
-  { hasSwappiness }: HostFacts,
+  { hasSwappiness, defaultPids }: HostFacts,
   granted: readonly GrantedDevice[],
 ): OciResources => {
   const { memoryBytes, memorySwapBytes, memorySwappiness = -1, pids } = spec.limits;
@@ -244,7 +246,7 @@ const resources = (
     devices: deviceRules(spec, granted),
     ...(Object.keys(memory).length > 0 && { memory }),
     ...(Object.keys(cpu).length > 0 && { cpu }),
-    ...(pids > 0 && { pids: { limit: pids } }),
+    pids: { limit: pids || defaultPids },
   };
 };
 

@@ -327,6 +327,11 @@ const NETWORKING = [
 
 const AGENT = [
   area(
+    `node-agent/containers/runtime/{cgroup,reserve,log-group,job-group,watch-limits}.ts node-agent/containers/logs/rotate.ts
+     node-agent/reports/usage/{pressure,pressure-watch,consumers}.ts deploy/systemd/**`,
+    "e2e/nodes/busy-host.long release/install/busy-host",
+  ),
+  area(
     "node-agent/*.ts base/closing.ts node-agent/cluster/manager/** node-agent/cluster/membership/**",
     `faults/nemesis/agents e2e/security/{autolock,ca-rotation}.long e2e/nodes/recovery.long
      release/hosts/node-on-its-own`,
@@ -359,7 +364,7 @@ const AGENT = [
   area(
     `node-agent/api/** node-agent/containers/logs/** node-agent/tasks/reconcile/container-feed.ts
      node-agent/api/streams/* base/flow-control/**`,
-    "e2e/clients/{slow-clients,remote-clients}.long release/scale/streams",
+    "e2e/clients/{slow-clients,remote-clients,large-streams}.long release/scale/streams",
   ),
   area(
     `node-agent/reports/description/** net/kernel/host-routes.ts node-agent/reports/metrics/**

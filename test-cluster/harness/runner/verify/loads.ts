@@ -21,6 +21,8 @@ const PLAIN_DEBIAN = { lock: "plain Debian" };
 /** The files that differ from the others of their suite. */
 export const LOADS: Readonly<Record<string, Partial<Load>>> = {
   "e2e/clients/slow-clients.long": { minutes: 2, cores: 0.25 },
+  "e2e/nodes/busy-host.long": { minutes: 3, spareCores: Number.POSITIVE_INFINITY },
+  "release/install/busy-host": { minutes: 15, ...PLAIN_DEBIAN, ...CALM },
   "e2e/data/backups.long": { minutes: 6 },
   "e2e/data/damaged-backups.long": { minutes: 3 },
   "e2e/data/data-kinds.long": { minutes: 8 },

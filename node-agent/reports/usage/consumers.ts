@@ -1,0 +1,78 @@
+// Finds out who uses most of a resource: a container, or another program of the host. It reads all processes, so it only runs
+// while a resource is overloaded.
+import { readdirSync, readFileSync } from "node:fs";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { attempt } from "#base/attempt.ts";
+import { decodeFlow, encodeFlowDump } from "#net/codec/conntrack.ts";
+import { NETLINK_NETFILTER, NetlinkSocket } from "#net/kernel/netlink-socket.ts";
+import { type CgroupLayout, cgroupStats, childGroups } from "#node-agent/containers/runtime/cgroup.ts";
+import { withoutLogSuffix } from "#node-agent/containers/runtime/log-group.ts";
+import { US_PER_TICK } from "#node-agent/reports/usage/host.ts";
+
+/** The name of a control group below that of all containers, the name of a program outside of it, or a source address. */
+export type Consumer = `${"group" | "program" | "address"}:${string}`;
+export type Amounts = Map<Consumer, number>;
+type Resource = "cpu" | "memory" | "disk";
+
+const PROCESSES_PER_TURN = 100;
+/** The kernel lists flows in the order of their hashes, so the first ones are a random sample. */
+const SAMPLED_FLOWS = 2_000;
+
+const add = (amounts: Amounts, consumer: Consumer, amount: number): void =>
+  void amounts.set(consumer, (amounts.get(consumer) ?? 0) + amount);
+
+const sumOf = (text: string, pattern: RegExp): number =>
+  text.matchAll(pattern).reduce((sum, [, number]) => sum + Number(number), 0);
+
+/** See proc(5). Each gets a function that reads a file of the process. */
+const OF_PROCESS: Readonly<Record<Resource, (read: (file: string) => string) => number>> = {
+  cpu(read) {
+    const stat = read("stat");
+    const [user, system] = stat
+      .slice(stat.lastIndexOf(")") + 2)
+      .split(" ")
+      .slice(11);
+    return (Number(user) + Number(system)) * US_PER_TICK;
+  },
+  memory: (read) => sumOf(read("status"), /^VmRSS:\s+(\d+)/gm) * 1_024,
+  disk: (read) => sumOf(read("io"), /^(?:read|write)_bytes: (\d+)/gm),
+};
+
+/** The bytes of memory in use, or counters of CPU time and of bytes from and to disks. @param parent such as "/tswarm" */
+export const readAmounts = async (layout: CgroupLayout, parent: string, resource: Resource): Promise<Amounts> => {
+  const amounts: Amounts = new Map();
+  for (const name of childGroups(layout, parent)) {
+    const { cpuUsageUs, memoryBytes, readBytes, writtenBytes } = cgroupStats(layout, `${parent}/${name}`);
+    const amount = { cpu: cpuUsageUs, memory: memoryBytes, disk: readBytes + writtenBytes }[resource];
+    add(amounts, `group:${withoutLogSuffix(name)}`, amount);
+    await nextTurn();
+  }
+  const pids = readdirSync("/proc").filter((name) => /^\d+$/.test(name));
+  for (const [i, pid] of pids.entries()) {
+    const read = (file: string): string => readFileSync(`/proc/${pid}/${file}`, "utf8");
+    // It may have ended.
+    attempt(() => {
+      const group = read("cgroup").split(`:${parent}/`)[1]?.split(/[/\n]/, 1)[0];
+      if (group === undefined) add(amounts, `program:${read("comm").trim()}`, OF_PROCESS[resource](read));
+      // With cgroup v1, what the kernel writes from its cache counts for no group.
+      else if (resource === "disk" && layout.version === 1)
+        add(amounts, `group:${withoutLogSuffix(group)}`, sumOf(read("io"), /^write_bytes: (\d+)/gm));
+    });
+    if (i % PROCESSES_PER_TURN === 0) await nextTurn();
+  }
+  return amounts;
+};
+
+/** Counts a sample of the host's tracked connections by their source. */
+export const sampleConnections = (): Amounts => {
+  using socket = NetlinkSocket.open(null, NETLINK_NETFILTER);
+  const amounts: Amounts = new Map();
+  const messages = socket.dumpInParts(encodeFlowDump(), "dump flows").flatMap((part) => part.values());
+  for (const { payload } of messages.take(SAMPLED_FLOWS))
+    add(amounts, `address:${decodeFlow(payload).original.source}`, 1);
+  return amounts;
+};
+
+/** Undefined if nobody uses anything. */
+export const largest = (amounts: Amounts): Consumer | undefined =>
+  [...amounts].filter(([, amount]) => amount > 0).sort(([, a], [, b]) => b - a)[0]?.[0];

@@ -1,0 +1,75 @@
+// The loads of e2e/nodes/busy-host.long.test.ts with the package's unit and cgroup v2, and those that need a small host.
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "chai";
+import { eventually } from "#test-cluster/e2e/fixture.ts";
+import { AGENT_FLAG, type BusyHost, IMAGE, LOADS, startTraffic, underLoad } from "#test-cluster/e2e/nodes/busy-host.ts";
+import { ensureImages } from "#test-cluster/harness/images/images.ts";
+import { ROOT } from "#test-cluster/harness/namespaces/cluster.ts";
+import { run } from "#test-cluster/harness/namespaces/system.ts";
+import { writePackage } from "#tsctl/deb/write-package.ts";
+import { type DebianMachine, startDebianMachine } from "./debian-machine.ts";
+
+describe("a busy host with systemd", function () {
+  this.timeout(1_200_000);
+  let dir: string;
+  let machine: DebianMachine;
+  let host: BusyHost;
+
+  before(async () => {
+    dir = mkdtempSync(join(tmpdir(), "tswarm-busy-"));
+    const debFile = await writePackage(ROOT, "amd64", dir);
+    const { archive } = (await ensureImages()).images.find(({ name }) => name === IMAGE)!;
+    machine = await startDebianMachine("bookworm");
+    host = { sh: (script) => machine.sh(`set -e; ${script}`), slowness: 10 };
+    run("scp", ["-F", machine.sshConfig, debFile, "root@machine:/root/tswarm.deb"]);
+    run("scp", ["-F", machine.sshConfig, archive, "root@machine:/root/image.tar"]);
+    host.sh(`echo OPTIONS=${AGENT_FLAG} >/etc/default/tswarm-agent; dpkg -i --force-confold /root/tswarm.deb`);
+    await eventually("the agent answers", 60_000, () => host.sh("tsctl info"));
+    host.sh("tsctl cluster init --advertise-addr 10.0.2.15; tsctl image load -i /root/image.tar");
+    await startTraffic(host);
+  });
+  afterEach(function () {
+    if (this.currentTest?.state === "failed") console.log(machine.sh("journalctl -u tswarm-agent -n 40 -o cat"));
+  });
+  after(async () => {
+    await machine?.stop();
+    rmSync(dir, { recursive: true, force: true });
+  });
+
+  it("protects the agent against all other groups, and limits the containers together", () => {
+    const read = (file: string) => Number(/\d+/.exec(host.sh(`cat /sys/fs/cgroup/${file}`))?.[0]);
+    expect(read("tswarm-agent.service/cpu.weight")).to.equal(10 * read("system.slice/cpu.weight"));
+    expect(read("tswarm-agent.service/memory.min")).to.equal(192 << 20);
+    expect(read("tswarm/memory.max")).to.be.within(600 << 20, 768 << 20);
+    expect(read("tswarm/pids.max")).to.be.below(Number(host.sh("cat /proc/sys/kernel/threads-max")));
+    expect(host.sh("for pid in $(pgrep conmon); do cat /proc/$pid/cgroup; done")).to.match(
+      /^(0::\/tswarm\/\w+-log\n){2}$/,
+    );
+  });
+
+  for (const load of [LOADS.none, LOADS.program, LOADS.cpu, LOADS.memory, LOADS.forks])
+    it(`answers with ${load.name}`, async () => {
+      const { answered, failed, nodeEvents, removalMs } = await underLoad(host, load, () => {});
+      console.log(`      ${answered} requests, and ${Math.round(removalMs)} ms for the removal`);
+      expect(failed).to.equal(0);
+      expect(answered).to.be.above(0);
+      expect(nodeEvents).not.to.match(/down|disconnected/);
+    });
+
+  it("names the container that fills the table of conntrack", async () => {
+    const flood = "while :; do for port in $(seq 1000 1299); do nc -w 1 10.0.2.15 $port; done; done 2>/dev/null";
+    host.sh(
+      `sysctl net.netfilter.nf_conntrack_tcp_timeout_close=600; tsctl run -d --name flood ${IMAGE} sh -c '${flood}'`,
+    );
+    const count = () => Number(host.sh("cat /proc/sys/net/netfilter/nf_conntrack_count"));
+    await eventually("there are many connections", 120_000, () => count() > 400);
+    host.sh(`tsctl pause flood; sysctl net.netfilter.nf_conntrack_max=${Math.round(count() * 1.03)}`);
+    await eventually("status names it", 120_000, () =>
+      expect(host.sh("tsctl status || true")).to.match(
+        /overloaded \(connections\)[\s\S]*largest\s+consumer\s+is\s+flood/,
+      ),
+    );
+  });
+});
