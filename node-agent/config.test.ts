@@ -42,6 +42,8 @@ describe("the agent's flags", () => {
     "--image-gc-low=off",
     "--image-gc-min-age=soon",
     "--disk-warning=0.9",
+    "--reserved-memory=900t",
+    "--overload-warning=soon",
   ])
     it(`refuse ${flag}`, () => expect(() => parseAgentConfig([flag])).to.throw(`${flag.split("=")[0]}: `));
 

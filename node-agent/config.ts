@@ -1,5 +1,5 @@
 // The agent's command line flags. It has no other configuration. Test clusters use the same flags.
-import { hostname } from "node:os";
+import { hostname, totalmem } from "node:os";
 import { join } from "node:path";
 import { type ParseArgsOptionsConfig, parseArgs } from "node:util";
 import { fieldError, TswarmError, throwIfInvalid } from "#base/errors.ts";
@@ -10,7 +10,7 @@ import { TRANSIT_V4 } from "#net/model/own-prefixes.ts";
 import type { GenericResource } from "#proto/gen/types.ts";
 import { parseNodeResources } from "#specs/generic-resources.ts";
 import { transitRangeIssues } from "#specs/network/address-ranges.ts";
-import { parseDuration } from "#specs/quantities.ts";
+import { parseDuration, parseSize } from "#specs/quantities.ts";
 
 const DEFAULT_RUN_DIR = "/run/tswarm";
 
@@ -31,6 +31,8 @@ export type AgentConfig = {
   readonly socket: string;
   /** Name of the parent cgroup of the containers. */
   readonly cgroupParent: string;
+  /** Undefined: by the size of the host. */
+  readonly reservedBytes?: number | undefined;
   /** Defaults to the current name of the host. It can change while the agent runs, so don't store it. */
   readonly hostname: string;
   /** The new address of a node that is already in a cluster. Empty: the address stays the same. */
@@ -68,6 +70,7 @@ Options:
   --run-dir DIR                    Directory for sockets and network namespaces (default /run/tswarm)
   --socket PATH                    Path of the socket for tsctl (default RUN-DIR/tswarm.sock)
   --cgroup-parent NAME             Parent cgroup of the containers (default tswarm)
+  --reserved-memory SIZE           Memory that containers must leave to the host, such as 1g or 0 (default: a sixteenth)
   --hostname NAME                  Name of the node (default: the name of the host)
   --label KEY=VALUE                Engine label for placement constraints (repeatable)
   --node-generic-resource KIND=VALUE
@@ -100,6 +103,7 @@ export const AGENT_FLAGS = {
   "run-dir": { type: "string", default: DEFAULT_RUN_DIR },
   socket: { type: "string" },
   "cgroup-parent": { type: "string", default: "tswarm" },
+  "reserved-memory": { type: "string" },
   hostname: { type: "string" },
   "advertise-addr": { type: "string", default: "" },
   label: { type: "string", multiple: true, default: [] },
@@ -159,6 +163,14 @@ const parseMs = (flag: string, text: string): number => {
   const ms = parseDuration(text);
   if (ms !== undefined && ms >= 0) return ms;
   throw fieldError("invalid", flag, `"${text}" is not a duration`, "Write it like 30s, 2m or 24h");
+};
+
+const parseReserve = (text: string | undefined): number | undefined => {
+  if (text === undefined) return undefined;
+  const bytes = parseSize(text);
+  if (bytes !== undefined && bytes >= 0 && bytes <= 0.9 * totalmem()) return bytes;
+  const reason = `"${text}" is not a size of at most nine tenths of this host's memory`;
+  throw fieldError("invalid", "--reserved-memory", reason, "Write it like 512m or 2g");
 };
 
 const DEFAULT_GC_GAP_PERCENT = 5;
@@ -223,6 +235,7 @@ export const parseAgentConfig = (argv: readonly string[]): AgentConfig => {
     runDir: values["run-dir"],
     socket: values.socket ?? join(values["run-dir"], "tswarm.sock"),
     cgroupParent: values["cgroup-parent"],
+    reservedBytes: parseReserve(values["reserved-memory"]),
     get hostname() {
       return values.hostname ?? hostname();
     },

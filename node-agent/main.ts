@@ -195,11 +195,11 @@ const startNetwork = ({ config, logger, supervisor, descriptionChanges, membersh
 };
 type Traffic = ReturnType<typeof startNetwork>;
 
-const openAgentRuntime = ({ config: { dataDir, runDir, cgroupParent }, logger, supervisor }: Core) => {
+const openAgentRuntime = ({ config: { dataDir, runDir, cgroupParent, reservedBytes }, logger, supervisor }: Core) => {
   const cgroups = detectCgroups();
   // If groups can't be created, the component below reports it.
   attempt(() => openJobGroup(cgroups, cgroupParent));
-  const reserve = (): void => keepReserve(cgroups, `/${cgroupParent}`, join(runDir, "container-limit"));
+  const reserve = (): void => keepReserve(cgroups, `/${cgroupParent}`, join(runDir, "container-limit"), reservedBytes);
   supervisor.keep("control groups", watchLimits(cgroupParent, realClock, reserve));
   return openRuntime({
     stateDir: join(dataDir, "containers"),

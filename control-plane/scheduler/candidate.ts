@@ -4,6 +4,7 @@
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Node, Resources, Task } from "#proto/gen/types.ts";
 import { TaskState } from "#proto/gen/types.ts";
+import { reservableMemory } from "#proto/model/node.ts";
 import { changedAt, hasEnded, isLive, observed } from "#proto/model/task.ts";
 import { Tenants } from "./anti-affinity.ts";
 import { FreeResources } from "./generic-resources.ts";
@@ -52,7 +53,7 @@ export const candidateOf = (
   const candidate: Candidate = {
     node,
     freeCpus: node.description?.resources?.nanoCpus ?? 0,
-    freeMemory: node.description?.resources?.memoryBytes ?? 0,
+    freeMemory: reservableMemory(node),
     generic: new FreeResources(node),
     ports: new HostPorts(node, tasks, inMesh),
     tenants: new Tenants(),

@@ -178,6 +178,12 @@ describe("scheduler", () => {
     );
   });
 
+  it("promises no memory that the node keeps for itself", () => {
+    const node = makeNode("n1");
+    const state = withNodes({ ...node, description: { ...node.description!, containerMemoryBytes: 1e9 } });
+    expect(place(state, "web", 2, { reservations: { memoryBytes: 6e8 } })).to.have.members(["n1", ""]);
+  });
+
   it("requires the parent interface and the kernel driver of a network", () => {
     const named = (id: string, hostname: string, capabilities = {}) => {
       const node = makeNode(id);

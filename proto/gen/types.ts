@@ -436,6 +436,10 @@ export interface NodeDescription {
   serverVolumes?:
     | ServerVolumes
     | undefined;
+  /** the limit of all containers together, if they have one */
+  containerMemoryBytes?:
+    | number
+    | undefined;
   /** absent while no resource is overloaded */
   pressures?: PressureList | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -3672,6 +3676,9 @@ export const NodeDescription: MessageFns<NodeDescription> = {
     if (message.serverVolumes !== undefined) {
       ServerVolumes.encode(message.serverVolumes, writer.uint32(338).fork()).join();
     }
+    if (message.containerMemoryBytes !== undefined) {
+      writer.uint32(352).uint64(message.containerMemoryBytes);
+    }
     if (message.pressures !== undefined) {
       PressureList.encode(message.pressures, writer.uint32(346).fork()).join();
     }
@@ -3959,6 +3966,14 @@ export const NodeDescription: MessageFns<NodeDescription> = {
             message.serverVolumes = ServerVolumes.decode(reader, reader.uint32());
             continue;
           }
+          case 44: {
+            if (tag !== 352) {
+              break;
+            }
+
+            message.containerMemoryBytes = longToNumber(reader.uint64());
+            continue;
+          }
           case 43: {
             if (tag !== 346) {
               break;
@@ -4075,6 +4090,7 @@ export const NodeDescription: MessageFns<NodeDescription> = {
     message.serverVolumes = (object.serverVolumes !== undefined && object.serverVolumes !== null)
       ? ServerVolumes.fromPartial(object.serverVolumes)
       : undefined;
+    message.containerMemoryBytes = object.containerMemoryBytes ?? undefined;
     message.pressures = (object.pressures !== undefined && object.pressures !== null)
       ? PressureList.fromPartial(object.pressures)
       : undefined;

@@ -38,6 +38,10 @@ export const isManager = (node: Node | undefined): boolean => node?.spec?.role =
 export const componentErrors = (node: Node | undefined): readonly string[] =>
   isReady(node) ? (node?.description?.componentErrors ?? []) : [];
 
+/** The memory that the tasks of a node can reserve. */
+export const reservableMemory = ({ description }: Node): number =>
+  Math.min(description?.resources?.memoryBytes ?? 0, description?.containerMemoryBytes ?? Number.POSITIVE_INFINITY);
+
 /** Such as "93% of the space for /var/lib/tswarm is in use". Names what runs out first. Empty without a warning. */
 export const diskWarningText = (warning: DiskWarning | undefined): string => {
   if (warning === undefined) return "";

@@ -57,8 +57,16 @@ class ReceiveWindow {
   add(stream: Http2Stream): void {
     this.#streams++;
     stream.once("close", () => this.#streams--);
+    this.#shareMemory();
     // Unlike `on`, this does not make the stream flow.
     stream.prependListener("data", (data: Buffer) => this.#count(stream, data.length));
+  }
+
+  /** New streams begin with the window of the others. */
+  #shareMemory(): void {
+    const isTooLarge = this.#streamBytes > MIN_WINDOW_BYTES && this.#streams * this.#streamBytes > CONNECTION_BYTES;
+    if (isTooLarge && this.#isAcknowledged)
+      this.#announce(Math.max(MIN_WINDOW_BYTES, Math.floor(CONNECTION_BYTES / this.#streams / 2)));
   }
 
   #count(stream: Http2Stream, bytes: number): void {
@@ -96,6 +104,7 @@ class ReceiveWindow {
       const ms = performance.now() - sentAt;
       this.#roundTripMs = Math.min(ms, this.#roundTripMs ?? ms);
       this.#isAcknowledged = true;
+      this.#shareMemory();
     });
   }
 }

@@ -56,7 +56,9 @@ export const joinSocket = (
 
   const acknowledge = (): void => {
     const keepsUp = socket.writableLength === 0 && !socket.destroyed;
-    const wider = keepsUp ? Math.min(2 * written, MAX_WINDOW_BYTES - receiveWindow, spareBytes) : 0;
+    // A connection keeps its window while it is idle, so it must leave most of what is spare to later ones.
+    const room = Math.min(MAX_WINDOW_BYTES, Math.floor(spareBytes / 6)) - receiveWindow;
+    const wider = keepsUp ? Math.max(0, Math.min(2 * written, room)) : 0;
     spareBytes -= wider;
     receiveWindow += wider;
     send({ $case: "acknowledged", value: written + wider });

@@ -2,7 +2,7 @@
 
 import type { NodeView } from "#proto/gen/control.ts";
 import type { NodeDescription } from "#proto/gen/types.ts";
-import { nodeState } from "#proto/model/node.ts";
+import { nodeState, reservableMemory } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { humanMemory } from "#tsctl/output/human.ts";
 
@@ -19,7 +19,7 @@ export const freeResources = ({ node, reserved }: NodeView): string | undefined 
   const total = node?.description?.resources;
   if (total === undefined || nodeState(node) === "down") return undefined;
   const cpus = Math.max(0, total.nanoCpus - (reserved?.nanoCpus ?? 0)) / 1e9;
-  const memory = Math.max(0, total.memoryBytes - (reserved?.memoryBytes ?? 0));
+  const memory = Math.max(0, reservableMemory(node!) - (reserved?.memoryBytes ?? 0));
   return resourcesText(cpus, memory);
 };
 

@@ -28,7 +28,7 @@ import type {
 } from "#proto/gen/control.ts";
 import { Resources, ServiceSpec, type StopConfig, type Task, TaskState } from "#proto/gen/types.ts";
 import { checkNotPaused, isAtRest, isAutoRemoved, isOnlyCreated } from "#proto/model/container.ts";
-import { isLost } from "#proto/model/node.ts";
+import { isLost, reservableMemory } from "#proto/model/node.ts";
 import { nodeNameOr } from "#proto/model/object-names.ts";
 import { portRefusal } from "#proto/model/port-refusal.ts";
 import { hasEnded, isAssigned, isStandalone, isWanted } from "#proto/model/task.ts";
@@ -186,7 +186,7 @@ const reserveMemory = (tx: ReadTx, task: Task, memoryBytes: number): Resources =
   const node = tx.get("node", task.nodeId);
   if (node !== undefined && memoryBytes > (reservations?.memoryBytes ?? 0)) {
     const others = reservedBy(tx.tasksOfNode(node.id).filter(({ id }) => id !== task.id));
-    const free = Math.max(0, (node.description?.resources?.memoryBytes ?? 0) - others.memoryBytes);
+    const free = Math.max(0, reservableMemory(node) - others.memoryBytes);
     if (memoryBytes > free) {
       const reason = `node ${nodeNameOr(node, node.id)} has only ${memoryText(free)} that others have not reserved`;
       throw fieldError("exhausted", "task.reservations.memoryBytes", reason, "Reserve less");

@@ -414,6 +414,9 @@ export const acceptDescription = (given: NodeDescription): AcceptedDescription =
     encryptionKeys: read.list("encryptionKeys", given.encryptionKeys, 8, readKey),
     ...(given.cgroupFeatures && { cgroupFeatures: readFeatures(given.cgroupFeatures) }),
     ...(given.floating && { floating: readFloating(given.floating, read) }),
+    ...(given.containerMemoryBytes !== undefined && {
+      containerMemoryBytes: read.count("containerMemoryBytes", given.containerMemoryBytes, MOST_MEMORY),
+    }),
     ...(given.pressures && { pressures: readPressures(given.pressures) }),
     ...(given.diskWarning && { diskWarning: readDiskWarning(given.diskWarning, read) }),
     ...(given.proxy && { proxy: readProxy(given.proxy, read) }),

@@ -3,7 +3,7 @@
 //
 // Somebody may delete, move or replace the file, for example with logrotate or `sed -i`. conmon would write to the old
 // one forever, so it must open a new one then too.
-import { type FSWatcher, type Stats, watch } from "node:fs";
+import { type FSWatcher, type Stats, statSync, watch } from "node:fs";
 import { appendFile, rename, rm, stat } from "node:fs/promises";
 import { dirname } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -94,10 +94,11 @@ export const startLogRotation = (options: RotateOptions): Rotation => {
 
   /** Returns whether the writer has the file at the path. */
   const check = async (): Promise<boolean> => {
-    const file = await statIfExists(path);
+    // Synchronous, because a trip to the thread pool would be most of the cost of a check.
+    const file = statSync(path, { throwIfNoEntry: false });
     const now = performance.now();
-    if (closed.isOpen()) return false;
-    if (file && (file.ino === known?.inode || isOpen(file))) {
+    // The writer may have closed its new file already, if it is about to end.
+    if (file && (file.ino === known?.inode || askedAt !== undefined || isOpen(file))) {
       // What an earlier agent has left is no growth.
       const before = known ?? { size: askedAt === undefined ? file.size : 0, at: askedAt ?? 0 };
       const grown = Math.max(0, file.size - before.size);
@@ -116,7 +117,7 @@ export const startLogRotation = (options: RotateOptions): Rotation => {
     return false;
   };
 
-  /** Returns the pause before the next check. The watch ends with its first event, because a busy log has thousands a second. */
+  /** Returns the pause before the next check. A log that grows is not watched, because it can have thousands of events a second. */
   const checkAndAwaitChange = async (): Promise<number> => {
     const changed = Promise.withResolvers<void>();
     let watcher: FSWatcher | undefined;
@@ -126,7 +127,8 @@ export const startLogRotation = (options: RotateOptions): Rotation => {
     };
     try {
       // Without a watch, for example if the host has no free inotify instance, the log is still checked.
-      watcher = unlessMissing(() => watch(path, { persistent: false }, onChange).on("error", onChange));
+      if (bytesPerMs === 0)
+        watcher = unlessMissing(() => watch(path, { persistent: false }, onChange).on("error", onChange));
     } catch (error) {
       onError(error);
       return (await check()) ? PAUSE_MS.most : PAUSE_MS.least;
@@ -146,7 +148,9 @@ export const startLogRotation = (options: RotateOptions): Rotation => {
         onError(error);
         return PAUSE_MS.most;
       });
-      await closed.untilOpen(sleep(Math.min(ms, PAUSE_MS.most), undefined, { ref: false }));
+      // The checks of all logs share few turns of the event loop.
+      const end = Math.round((performance.now() + Math.min(ms, PAUSE_MS.most)) / PAUSE_MS.least) * PAUSE_MS.least;
+      await closed.untilOpen(sleep(Math.max(1, Math.ceil(end - performance.now())), undefined, { ref: false }));
     }
   };
   const ended = run();

@@ -22,8 +22,8 @@ export const reservedMemory = (hostBytes: number): number =>
   clamp(hostBytes / 16, Math.min(384 * MIB, hostBytes / 4), 2_048 * MIB);
 
 /** The limits of all containers together. */
-export const sharedLimits = (host: SharedLimits): SharedLimits => ({
-  memoryBytes: Math.floor((host.memoryBytes - reservedMemory(host.memoryBytes)) / MIB) * MIB,
+export const sharedLimits = (host: SharedLimits, reservedBytes = reservedMemory(host.memoryBytes)): SharedLimits => ({
+  memoryBytes: Math.floor((host.memoryBytes - reservedBytes) / MIB) * MIB,
   pids: host.pids - clamp(host.pids / 10, 512, 4_096),
 });
 
@@ -38,10 +38,10 @@ export const hostPids = (): number =>
  * Sets the limits of the group, and follows a change of the host's size. It leaves a limit that somebody else has set.
  * @param recordPath a file that lasts as long as the group, and gets the limits that were set here
  */
-export const keepReserve = (layout: CgroupLayout, path: string, recordPath: string): void => {
+export const keepReserve = (layout: CgroupLayout, path: string, recordPath: string, reservedBytes?: number): void => {
   createCgroup(layout, path, ["memory", "pids"]);
   const present = limitsOfGroup(layout, path);
-  const wanted = sharedLimits({ memoryBytes: totalmem(), pids: hostPids() });
+  const wanted = sharedLimits({ memoryBytes: totalmem(), pids: hostPids() }, reservedBytes);
   for (const name of ["memoryBytes", "pids"] as const) {
     if (present[name] === wanted[name]) continue;
     const record = `${recordPath}-${name}`;

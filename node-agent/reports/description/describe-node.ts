@@ -10,7 +10,7 @@ import { isOurHostName } from "#net/model/ifname.ts";
 import type { View } from "#node-agent/cluster/session/view.ts";
 import type { AgentConfig } from "#node-agent/config.ts";
 import { appArmorProblem } from "#node-agent/containers/apparmor/profiles.ts";
-import { cgroupFeatures, detectCgroups } from "#node-agent/containers/runtime/cgroup.ts";
+import { cgroupFeatures, detectCgroups, limitsOfGroup } from "#node-agent/containers/runtime/cgroup.ts";
 import type { HostProxy } from "#node-agent/ingress/proxy/proxy-on-host.ts";
 import type { NetworkParts } from "#node-agent/network/reconciler/parts.ts";
 import { byImportance, limitLists } from "#node-agent/reports/description/limit-lists.ts";
@@ -53,7 +53,10 @@ export type DescribeNodeOptions = {
   readonly images: ImageStore;
   readonly tasks: Pick<TaskRunner, "holders">;
   readonly volumes: Pick<Volumes, "inventory" | "serverPaths">;
-  readonly config: Pick<AgentConfig, "hostname" | "dataDir" | "labels" | "genericResources" | "transitRange">;
+  readonly config: Pick<
+    AgentConfig,
+    "hostname" | "cgroupParent" | "dataDir" | "labels" | "genericResources" | "transitRange"
+  >;
   /** The pid of the first process of each container. */
   readonly containers: readonly number[];
   readonly network: Pick<NetworkParts<HostProxy>, "host" | "proxy" | "capabilities" | "tunnels">;
@@ -86,6 +89,7 @@ export const describeNode = ({
       pids: 0,
       generic: [...config.genericResources],
     },
+    containerMemoryBytes: limitsOfGroup(detectCgroups(), `/${config.cgroupParent}`).memoryBytes || undefined,
     engineVersion: VERSION,
     clusterVersion: CLUSTER_VERSION,
     kernel: release(),

@@ -33,6 +33,15 @@ export const diskBytes = (
   return { readBytes: sum(5), writtenBytes: sum(9) };
 };
 
+/** For how many ms each device has had requests, from /proc/diskstats. */
+export const diskBusyMs = (diskstats: string): Map<string, number> =>
+  new Map(
+    diskstats
+      .match(/.+/g)
+      ?.map((line) => line.trim().split(/\s+/))
+      .map((fields) => [fields[2]!, Number(fields[12])]),
+  );
+
 /** The number of all processes and threads, from /proc/loadavg: "0.20 0.18 0.12 1/80 11206". */
 export const threadCount = (loadavg: string): number => Number(/\/(\d+) /.exec(loadavg)?.[1] ?? 0);
 

@@ -15,7 +15,7 @@ import {
   readAmounts,
   sampleConnections,
 } from "#node-agent/reports/usage/consumers.ts";
-import { busyUs } from "#node-agent/reports/usage/host.ts";
+import { busyUs, diskBusyMs } from "#node-agent/reports/usage/host.ts";
 import {
   growth,
   type HostReading,
@@ -58,6 +58,7 @@ const readHost = ({ clock, loggedBytes }: PressureOptions, cpuCount: number): Ho
   stalledUs: { cpu: stalledUs("cpu"), memory: stalledUs("memory"), io: stalledUs("io") },
   busyUs: busyUs(read("/proc/stat")),
   cpus: cpuCount,
+  diskBusyMs: diskBusyMs(read("/proc/diskstats")),
   availableBytes: freemem(),
   totalBytes: totalmem(),
   loggedBytes: loggedBytes(),

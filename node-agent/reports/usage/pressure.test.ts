@@ -7,6 +7,7 @@ const IDLE: HostReading = {
   stalledUs: { cpu: 0, memory: 0, io: 0 },
   busyUs: 0,
   cpus: 4,
+  diskBusyMs: new Map([["sda", 1e6]]),
   availableBytes: 4 * GIB,
   totalBytes: 8 * GIB,
   loggedBytes: new Map([["a", 9e9]]),
@@ -20,13 +21,13 @@ describe("overloads", () => {
     expect(foundWith({})).to.deep.equal([]);
     expect(foundWith({ busyUs: 20e6 }, { cpu: 5e6 })).to.deep.equal(["cpu"]);
     expect(foundWith({ availableBytes: GIB / 2 }, { memory: 1e6 })).to.deep.equal(["memory"]);
-    expect(foundWith({}, { io: 4e6 })).to.deep.equal(["disk"]);
+    expect(foundWith({ diskBusyMs: new Map([["sda", 1_004_000]]) }, { io: 4e6 })).to.deep.equal(["disk"]);
     expect(foundWith({ loggedBytes: new Map([["b", 30e6]]) })).to.deep.equal(["logs"]);
     expect(foundWith({ connections: 0.95 })).to.deep.equal(["connections"]);
   });
 
   it("are not a container at its own limit, or CPUs that nobody waits for", () => {
-    expect(foundWith({ busyUs: 2e6 }, { cpu: 5e6, memory: 5e6 })).to.deep.equal([]);
+    expect(foundWith({ busyUs: 2e6 }, { cpu: 5e6, memory: 5e6, io: 5e6 })).to.deep.equal([]);
     expect(foundWith({ busyUs: 20e6 }, { cpu: 1e6 })).to.deep.equal([]);
   });
 

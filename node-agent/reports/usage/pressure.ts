@@ -9,6 +9,8 @@ export type HostReading = {
   readonly stalledUs: Readonly<Record<"cpu" | "memory" | "io", number>>;
   readonly busyUs: number;
   readonly cpus: number;
+  /** By device. */
+  readonly diskBusyMs: ReadonlyMap<string, number>;
   readonly availableBytes: number;
   readonly totalBytes: number;
   /** What each container has written to its log so far, by task id. */
@@ -43,11 +45,12 @@ export const overloaded = (before: HostReading, now: HostReading): PressureResou
   const logged = growth(before.loggedBytes, now.loggedBytes)
     .values()
     .reduce((sum, bytes) => sum + bytes, 0);
+  const diskBusy = Math.max(0, ...growth(before.diskBusyMs, now.diskBusyMs).values()) / ms;
   // The kernel also counts the waits of a container at its own limit. That is no overload of the node.
   const isOverloaded: Record<PressureResource, boolean> = {
     cpu: stalls("cpu") >= CPU_STALLS && busy >= CPU_BUSY,
     memory: stalls("memory") >= MEMORY_STALLS && now.availableBytes < 2 * reservedMemory(now.totalBytes),
-    disk: stalls("io") >= DISK_STALLS,
+    disk: stalls("io") >= DISK_STALLS && diskBusy >= DISK_STALLS,
     logs: logged / ms >= LOG_BYTES_PER_MS,
     connections: now.connections >= CONNECTIONS,
   };

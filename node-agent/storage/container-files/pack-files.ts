@@ -4,6 +4,7 @@ import {
   constants,
   fstatSync,
   lstatSync,
+  open,
   openSync,
   read,
   readFileSync,
@@ -76,13 +77,20 @@ const markOf = (name: string): Buffer =>
   tarHeader({ type: "file", name, mode: 0o644, uid: 0, gid: 0, mtime: new Date(0) });
 
 /** Undefined if it is no file any more. */
-const openFile = (path: RawPath): number | undefined => {
+const openFile = async (path: RawPath): Promise<number | undefined> => {
   const place = unlessGone(() => openSync(path, O_PATH | constants.O_NOFOLLOW));
   if (place === undefined) return undefined;
   using cleanup = new DisposableStack();
   cleanup.adopt(place, closeSync);
   // The container may just have put a device here, and opening one has effects on the host.
-  return fstatSync(place).isFile() ? openSync(`/proc/self/fd/${place}`, constants.O_RDONLY) : undefined;
+  if (!fstatSync(place).isFile()) return undefined;
+  try {
+    return openSync(`/proc/self/fd/${place}`, constants.O_RDONLY | constants.O_NONBLOCK);
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== "EAGAIN") throw error;
+    // A process has a lease on the file, and may keep it for 45 s (fcntl(2)).
+    return await promisify(open)(`/proc/self/fd/${place}`, constants.O_RDONLY);
+  }
 };
 
 /** The archive must get as many bytes as the header says, even if the file becomes shorter or longer meanwhile. */
@@ -169,7 +177,7 @@ class Packer {
   }
 
   async *#packFile(path: RawPath, name: string): Pieces {
-    const file = openFile(path);
+    const file = await openFile(path);
     if (file === undefined) return;
     using cleanup = new DisposableStack();
     cleanup.adopt(file, closeSync);

@@ -44,6 +44,7 @@ export const HONEST: NodeDescription = {
     problems: { "2001:db8::50": "eth1 has no carrier" },
     hookErrors: { "192.0.2.50": "exit code 1: forbidden" },
   },
+  containerMemoryBytes: 7e9,
   pressures: { items: [{ resource: "cpu", consumer: "web.1", taskId: "task1", since: 1_800_000_000_000 }] },
   diskWarning: { path: "/var/lib/tswarm", spacePercent: 93, inodePercent: 12, since: 1_800_000_000_000 },
   addressMissing: true,
