@@ -8,6 +8,7 @@ import type { ExecInput, ExecOutput } from "#proto/gen/control.ts";
 import { parseDetachKeys } from "#specs/container/detach-keys.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";
+import { requireWholeOutput } from "#tsctl/output/cut-off.ts";
 
 /** Reading standard input pauses while more than this waits to be sent. */
 const MAX_WAITING_BYTES = 512 << 10;
@@ -47,6 +48,7 @@ export const needTerminal = (cli: Cli): void => {
  */
 export const connectTerminal = async (cli: Cli, program: Program): Promise<number | undefined> => {
   const { first, call, tty, interactive, detachKeys, isOnlyInput = false, onStarted } = program;
+  requireWholeOutput();
   const inputs = createQueue<ExecInput>(messageBytes);
   inputs.push({ input: first });
   const undo = [

@@ -1,14 +1,11 @@
 // Entry point of tsctl. `bin/tsctl` runs the bundle of this file, or the file itself if there is no bundle.
 import { dirname, join } from "node:path";
 import { escapeControls } from "#tsctl/output/control-characters.ts";
+import { endOnWriteError } from "#tsctl/output/cut-off.ts";
 import { exitWhenFlushed, processCli } from "#tsctl/process.ts";
 import { run } from "#tsctl/run.ts";
 
-// `tsctl … | head` closes the pipe early. That is not an error.
-process.stdout.on("error", (error: NodeJS.ErrnoException) => {
-  if (error.code === "EPIPE") process.exit();
-  throw error;
-});
+process.stdout.on("error", endOnWriteError);
 
 // The bundle (dist/) and this file (tsctl/) are both one folder below the project's root.
 const root = join(dirname(process.argv[1]!), "..");

@@ -7,6 +7,8 @@ import type { TunnelFrame } from "#proto/gen/tools.ts";
 const WINDOW_BYTES = 256 << 10;
 /** A receiver whose reader keeps up widens the window, by acknowledging more than it has got. */
 const MAX_WINDOW_BYTES = 8 << 20;
+/** Each has up to 64 KiB. */
+const JOINED_CHUNKS = 4;
 /** By how much the connections of this process may still widen their windows. */
 let spareBytes = 64 << 20;
 
@@ -36,18 +38,30 @@ export const joinSocket = (
   let isReset = false;
   socket.setNoDelay();
   const resumeIfAllowed = (): void => void untilRoom().then(() => inFlight < WINDOW_BYTES && socket.resume());
-  socket.on("data", (data: Buffer) => {
-    inFlight += data.length;
-    send({ $case: "data", value: data });
+  /** What was read in this turn of the event loop. It becomes one message. */
+  let unsent: Buffer[] = [];
+  const flush = (): void => {
+    if (unsent.length === 0) return;
+    send({ $case: "data", value: unsent.length === 1 ? unsent[0]! : Buffer.concat(unsent) });
+    unsent = [];
     socket.pause();
     resumeIfAllowed();
+  };
+  socket.on("data", (data: Buffer) => {
+    inFlight += data.length;
+    if (unsent.push(data) === 1) setImmediate(flush);
+    if (inFlight >= WINDOW_BYTES || unsent.length >= JOINED_CHUNKS) flush();
   });
-  const sendEnd = (): void => send({ $case: "end", value: true });
+  const sendEnd = (): void => {
+    flush();
+    send({ $case: "end", value: true });
+  };
   if (socket.readableEnded) sendEnd();
   else socket.on("end", sendEnd);
   // "close" follows.
   socket.on("error", () => {});
   socket.on("close", () => {
+    flush();
     spareBytes += receiveWindow - WINDOW_BYTES;
     if (!isReset && !(socket.readableEnded && socket.writableFinished))
       send({ $case: "reset", value: socket.errored?.message ?? "the connection was closed" });

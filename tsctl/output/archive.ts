@@ -3,6 +3,7 @@ import { Option } from "commander";
 import { fieldError } from "#base/errors.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { exitSafely } from "#tsctl/exit-safely.ts";
+import { requireWholeOutput } from "#tsctl/output/cut-off.ts";
 
 export type OutputOption = { readonly output?: string };
 
@@ -10,6 +11,7 @@ export const outputOption = (): Option =>
   new Option("-o, --output <file>", "write to this file instead of standard output");
 
 export const printArchive = async ({ out }: Cli, archive: AsyncIterable<Uint8Array>): Promise<void> => {
+  requireWholeOutput();
   for await (const bytes of archive) {
     out.write(bytes);
     await out.drained();

@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { expect } from "chai";
 import { ControlDefinition, type ExecInput, ExecStart } from "#proto/gen/control.ts";
 import { createClient, openChannel } from "#proto/rpc/client.ts";
-import { exec, startCluster } from "#test-cluster/e2e/fixture.ts";
+import { exec, ROOT, startCluster } from "#test-cluster/e2e/fixture.ts";
 import { type TestCluster, tsctl } from "#test-cluster/harness/namespaces/cluster.ts";
 import { run, sleep } from "#test-cluster/harness/namespaces/system.ts";
 
@@ -41,6 +41,16 @@ describe("large streams", function () {
       if (output.$case === "stdout") counter.bytes += output.value.length;
     }
   };
+
+  it("don't look complete if their output is cut off or can't be written", () => {
+    const client = `${ROOT}/bin/tsctl --host unix:${cluster.node("node1").socket}`;
+    const result = (script: string) => run("bash", ["-o", "pipefail", "-c", `{ ${script}; } 2>&1; echo $?`]);
+    expect(result(`${client} exec on-node2 seq 1000000 | head -1`)).to.equal("1\n141\n");
+    expect(result(`${client} cp on-node2:/bin - | head -c 0`)).to.equal("141\n");
+    expect(result(`${client} exec on-node2 seq 1000000 >/dev/full`)).to.match(
+      /^tsctl: failed to write the output: ENOSPC.*\n1\n$/,
+    );
+  });
 
   it("leave room for heartbeats and other commands on a slow link, also if it was fast before", async () => {
     using client = connect();
