@@ -7,8 +7,10 @@ export const IMAGE = "localhost/busybox:1";
 export const AGENT_FLAG = "--overload-warning=10s";
 
 export type BusyHost = {
-  /** Runs a script on the host, as a program that is not part of tswarm. `tsctl` reaches the node. */
+  /** Runs a script on the host, as a user who has logged in. `tsctl` reaches the node. */
   sh(script: string): string;
+  /** Starts a script as another service of the host, and returns a function that ends it. */
+  startService(script: string): () => void;
   /** How many times slower than usual the host is. */
   readonly slowness: number;
 };
@@ -76,7 +78,7 @@ export type Outcome<T> = {
 export const underLoad = async <T>(host: BusyHost, load: Load, observe: () => T): Promise<Outcome<T>> => {
   const since = host.sh("date +%s").trim();
   host.sh(`tsctl service create --name offender --stop-signal KILL ${IMAGE} sh -c '${load.script}'`);
-  const pid = load.onHost && host.sh(`setsid sh -c '${load.onHost}' >/dev/null 2>&1 & echo $!`).trim();
+  const stop = load.onHost && host.startService(load.onHost);
   try {
     await sleep(15_000);
     const { finding } = load;
@@ -95,6 +97,7 @@ export const underLoad = async <T>(host: BusyHost, load: Load, observe: () => T)
     const nodeEvents = host.sh(`tsctl events --since ${since} --until 0s --filter type=node`);
     return { answered: count("ok"), failed: count("failed"), nodeEvents, removalMs, observed };
   } finally {
-    host.sh(`${pid ? `kill -- -${pid};` : ""} tsctl service rm offender 2>&1 || true`);
+    if (stop) stop();
+    host.sh("tsctl service rm offender 2>&1 || true");
   }
 };

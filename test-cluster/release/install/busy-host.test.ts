@@ -22,7 +22,14 @@ describe("a busy host with systemd", function () {
     const debFile = await writePackage(ROOT, "amd64", dir);
     const { archive } = (await ensureImages()).images.find(({ name }) => name === IMAGE)!;
     machine = await startDebianMachine("bookworm");
-    host = { sh: (script) => machine.sh(`set -e; ${script}`), slowness: 10 };
+    host = {
+      sh: (script) => machine.sh(`set -e; ${script}`),
+      startService(script) {
+        machine.sh(`echo '${script}' >/run/other.sh; systemd-run --unit other sh /run/other.sh`);
+        return () => void machine.sh("systemctl stop other");
+      },
+      slowness: 10,
+    };
     run("scp", ["-F", machine.sshConfig, debFile, "root@machine:/root/tswarm.deb"]);
     run("scp", ["-F", machine.sshConfig, archive, "root@machine:/root/image.tar"]);
     host.sh(`echo OPTIONS=${AGENT_FLAG} >/etc/default/tswarm-agent; dpkg -i --force-confold /root/tswarm.deb`);
