@@ -25,7 +25,7 @@ describe("a busy host with systemd", function () {
     host = {
       sh: (script) => machine.sh(`set -e; ${script}`),
       startService(script) {
-        machine.sh(`echo '${script}' >/run/other.sh; systemd-run --unit other sh /run/other.sh`);
+        machine.sh(`echo '${script}' >/run/other.sh; systemd-run --unit other --slice other sh /run/other.sh`);
         return () => void machine.sh("systemctl stop other");
       },
       slowness: 10,
