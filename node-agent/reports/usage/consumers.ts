@@ -38,6 +38,9 @@ const OF_PROCESS: Readonly<Record<Resource, (read: (file: string) => string) => 
   disk: (read) => sumOf(read("io"), /^(?:read|write)_bytes: (\d+)/gm),
 };
 
+const identityOf = (pid: string): string =>
+  ["comm", "cgroup"].map((file) => readFileSync(`/proc/${pid}/${file}`, "utf8")).join();
+
 /** The bytes of memory in use, or counters of CPU time and of bytes from and to disks. @param parent such as "/tswarm" */
 export const readAmounts = async (layout: CgroupLayout, parent: string, resource: Resource): Promise<Amounts> => {
   const amounts: Amounts = new Map();
@@ -47,11 +50,14 @@ export const readAmounts = async (layout: CgroupLayout, parent: string, resource
     add(amounts, `group:${withoutLogSuffix(name)}`, amount);
     await nextTurn();
   }
+  // The agent and the manager are left out. With their weight, this search and the questions of `status` can make them the largest.
+  const own = identityOf("self");
   const pids = readdirSync("/proc").filter((name) => /^\d+$/.test(name));
   for (const [i, pid] of pids.entries()) {
     const read = (file: string): string => readFileSync(`/proc/${pid}/${file}`, "utf8");
     // It may have ended.
     attempt(() => {
+      if (identityOf(pid) === own) return;
       const group = read("cgroup").split(`:${parent}/`)[1]?.split(/[/\n]/, 1)[0];
       if (group === undefined) add(amounts, `program:${read("comm").trim()}`, OF_PROCESS[resource](read));
       // With cgroup v1, what the kernel writes from its cache counts for no group.
