@@ -52,7 +52,10 @@ export const LOADS = {
     script: "for i in $(seq 8); do (for j in $(seq 2000); do sleep 9999 & done; wait) & done; exec sleep 9999",
   },
   // Only for small hosts.
-  memory: { name: "a container that takes all memory", script: "while :; do tail /dev/zero; done" },
+  memory: {
+    name: "a container that takes all memory",
+    script: "while :; do dd if=/dev/zero of=/dev/null bs=900M count=1; done",
+  },
 } as const satisfies Record<string, Load>;
 
 export const startTraffic = async (host: BusyHost): Promise<void> => {

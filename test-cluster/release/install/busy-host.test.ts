@@ -65,6 +65,11 @@ describe("a busy host with systemd", function () {
       expect(nodeEvents).not.to.match(/down|disconnected/);
     });
 
+  it("has let the containers' limit of memory act, and not the host's", () => {
+    expect(host.sh("cat /sys/fs/cgroup/tswarm/memory.events")).to.match(/^oom [1-9]/m);
+    expect(host.sh("dmesg")).not.to.include("global_oom");
+  });
+
   it("names the container that fills the table of conntrack", async () => {
     const flood = "while :; do for port in $(seq 1000 1299); do nc -w 1 10.0.2.15 $port; done; done 2>/dev/null";
     host.sh(
