@@ -12,6 +12,8 @@ import { US_PER_TICK } from "#node-agent/reports/usage/host.ts";
 /** The name of a control group below that of all containers, the name of a program outside of it, or a source address. */
 export type Consumer = `${"group" | "program" | "address"}:${string}`;
 export type Amounts = Map<Consumer, number>;
+/** By the process or control group that they belong to. */
+export type Counters = Map<string, { readonly consumer: Consumer; readonly count: number }>;
 type Resource = "cpu" | "memory" | "disk";
 
 const PROCESSES_PER_TURN = 100;
@@ -42,12 +44,12 @@ const identityOf = (pid: string): string =>
   ["comm", "cgroup"].map((file) => readFileSync(`/proc/${pid}/${file}`, "utf8")).join();
 
 /** The bytes of memory in use, or counters of CPU time and of bytes from and to disks. @param parent such as "/tswarm" */
-export const readAmounts = async (layout: CgroupLayout, parent: string, resource: Resource): Promise<Amounts> => {
-  const amounts: Amounts = new Map();
+export const readCounters = async (layout: CgroupLayout, parent: string, resource: Resource): Promise<Counters> => {
+  const counters: Counters = new Map();
   for (const name of childGroups(layout, parent)) {
     const { cpuUsageUs, memoryBytes, readBytes, writtenBytes } = cgroupStats(layout, `${parent}/${name}`);
-    const amount = { cpu: cpuUsageUs, memory: memoryBytes, disk: readBytes + writtenBytes }[resource];
-    add(amounts, `group:${withoutLogSuffix(name)}`, amount);
+    const count = { cpu: cpuUsageUs, memory: memoryBytes, disk: readBytes + writtenBytes }[resource];
+    counters.set(`/${name}`, { consumer: `group:${withoutLogSuffix(name)}`, count });
     await nextTurn();
   }
   // The agent and the manager are left out. With their weight, this search and the questions of `status` can make them the largest.
@@ -55,17 +57,25 @@ export const readAmounts = async (layout: CgroupLayout, parent: string, resource
   const pids = readdirSync("/proc").filter((name) => /^\d+$/.test(name));
   for (const [i, pid] of pids.entries()) {
     const read = (file: string): string => readFileSync(`/proc/${pid}/${file}`, "utf8");
+    const put = (consumer: Consumer, count: number): void => void counters.set(pid, { consumer, count });
     // It may have ended.
     attempt(() => {
       if (identityOf(pid) === own) return;
       const group = read("cgroup").split(`:${parent}/`)[1]?.split(/[/\n]/, 1)[0];
-      if (group === undefined) add(amounts, `program:${read("comm").trim()}`, OF_PROCESS[resource](read));
+      if (group === undefined) put(`program:${read("comm").trim()}`, OF_PROCESS[resource](read));
       // With cgroup v1, what the kernel writes from its cache counts for no group.
       else if (resource === "disk" && layout.version === 1)
-        add(amounts, `group:${withoutLogSuffix(group)}`, sumOf(read("io"), /^write_bytes: (\d+)/gm));
+        put(`group:${withoutLogSuffix(group)}`, sumOf(read("io"), /^write_bytes: (\d+)/gm));
     });
     if (i % PROCESSES_PER_TURN === 0) await nextTurn();
   }
+  return counters;
+};
+
+/** What each consumer has used between two readings. Processes come and go, so each is compared with itself. */
+export const usedBetween = (before: Counters, now: Counters): Amounts => {
+  const amounts: Amounts = new Map();
+  for (const [source, { consumer, count }] of now) add(amounts, consumer, count - (before.get(source)?.count ?? 0));
   return amounts;
 };
 

@@ -9,20 +9,15 @@ import { sleepWith } from "#base/sleep.ts";
 import type { Component } from "#base/supervisor.ts";
 import { detectCgroups } from "#node-agent/containers/runtime/cgroup.ts";
 import {
-  type Amounts,
   type Consumer,
+  type Counters,
   largest,
-  readAmounts,
+  readCounters,
   sampleConnections,
+  usedBetween,
 } from "#node-agent/reports/usage/consumers.ts";
 import { busyUs, diskBusyMs } from "#node-agent/reports/usage/host.ts";
-import {
-  growth,
-  type HostReading,
-  nextOverloads,
-  type Overloads,
-  overloaded,
-} from "#node-agent/reports/usage/pressure.ts";
+import { type HostReading, nextOverloads, type Overloads, overloaded } from "#node-agent/reports/usage/pressure.ts";
 import type { Pressure, Task } from "#proto/gen/types.ts";
 import type { PressureResource } from "#proto/model/pressure.ts";
 
@@ -67,19 +62,19 @@ const readHost = ({ clock, loggedBytes }: PressureOptions, cpuCount: number): Ho
 
 const findConsumer = async (options: PressureOptions, resource: PressureResource): Promise<Consumer | undefined> => {
   if (resource === "connections") return largest(sampleConnections());
-  const measure = async (): Promise<Amounts> =>
+  const measure = async (): Promise<Counters> =>
     resource === "logs"
       ? new Map(
           options
             .loggedBytes()
             .entries()
-            .map(([id, bytes]) => [`group:${id}`, bytes]),
+            .map(([id, count]) => [id, { consumer: `group:${id}`, count }]),
         )
-      : readAmounts(detectCgroups(), `/${options.cgroupParent}`, resource);
+      : readCounters(detectCgroups(), `/${options.cgroupParent}`, resource);
   const before = await measure();
-  if (resource === "memory") return largest(before);
+  if (resource === "memory") return largest(usedBetween(new Map(), before));
   await sleepWith(options.clock)(SAMPLE_MS);
-  return largest(growth(before, await measure()));
+  return largest(usedBetween(before, await measure()));
 };
 
 const describe = (

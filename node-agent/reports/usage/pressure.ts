@@ -28,7 +28,7 @@ const LOG_BYTES_PER_MS = 5_000;
 const CONNECTIONS = 0.9;
 
 /** By how much each counter has grown. One that began again counts from zero. */
-export const growth = <K>(before: ReadonlyMap<K, number>, now: ReadonlyMap<K, number>): Map<K, number> =>
+const growth = <K>(before: ReadonlyMap<K, number>, now: ReadonlyMap<K, number>): Map<K, number> =>
   new Map(
     now.entries().map(([key, count]) => {
       const former = before.get(key) ?? 0;
