@@ -8,6 +8,7 @@ import { attempt } from "#base/attempt.ts";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { forbidCoreDumps } from "#base/linux/dumpable.ts";
 import { lockFolder } from "#base/linux/files.ts";
+import { lockCode } from "#base/linux/lock-code.ts";
 import { reuseMemoryInHeavyTraffic } from "#base/linux/reuse-memory.ts";
 import type { Logger } from "#base/log.ts";
 import { optimizeLater } from "#base/node/optimize-later.ts";
@@ -576,6 +577,7 @@ const reportDowngrade = async ({ dataDir }: AgentConfig): Promise<never> => {
 
 const main = async (): Promise<void> => {
   forbidCoreDumps();
+  lockCode();
   reuseMemoryInHeavyTraffic();
   const config = readConfig();
   await (config.checkDowngrade ? reportDowngrade(config) : runAgent(config));

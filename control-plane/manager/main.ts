@@ -9,6 +9,7 @@ import { setFlagsFromString } from "node:v8";
 import type { Client } from "@grpc/grpc-js";
 import { TswarmError } from "#base/errors.ts";
 import { newId } from "#base/ids.ts";
+import { lockCode } from "#base/linux/lock-code.ts";
 import { ensureWorkersKey } from "#base/linux/restic-workers-key.ts";
 import { reuseMemoryInHeavyTraffic } from "#base/linux/reuse-memory.ts";
 import { limitHeapGrowth } from "#base/node/buffer-garbage.ts";
@@ -375,6 +376,7 @@ const main = async (): Promise<void> => {
   });
   flushCompileCache();
   setFlagsFromString(MANAGER_BUFFER_ACCOUNTING);
+  lockCode();
   reuseMemoryInHeavyTraffic();
   optimizeLater();
   collectStartGarbage(realClock);

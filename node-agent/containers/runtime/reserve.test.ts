@@ -9,7 +9,7 @@ const MIB = 2 ** 20;
 describe("the node's reserve", () => {
   it("grows with the host, within limits", () => {
     const reserved = (mib: number) => mib - sharedLimits({ memoryBytes: mib * MIB, pids: 0 }).memoryBytes / MIB;
-    expect([512, 2_048, 16_384, 262_144].map(reserved)).to.deep.equal([128, 384, 1_024, 2_048]);
+    expect([512, 2_048, 16_384, 262_144].map(reserved)).to.deep.equal([256, 512, 1_024, 2_048]);
     expect([3_000, 32_768, 4e6].map((pids) => pids - sharedLimits({ memoryBytes: 0, pids }).pids)).to.deep.equal([
       512, 3_276, 4_096,
     ]);

@@ -17,9 +17,9 @@ const MIB = 2 ** 20;
 const clamp = (value: number, least: number, most: number): number =>
   Math.floor(Math.min(Math.max(value, least), most));
 
-/** What containers can't take: for the agent, a manager, the proxy, the kernel and sshd. */
+/** What containers can't take: for the agent, a manager, the proxy, the kernel and sshd. On a small host, these use about 400 MiB. */
 export const reservedMemory = (hostBytes: number): number =>
-  clamp(hostBytes / 16, Math.min(384 * MIB, hostBytes / 4), 2_048 * MIB);
+  clamp(hostBytes / 16, Math.min(512 * MIB, hostBytes / 2), 2_048 * MIB);
 
 /** The limits of all containers together. */
 export const sharedLimits = (host: SharedLimits, reservedBytes = reservedMemory(host.memoryBytes)): SharedLimits => ({

@@ -26,6 +26,7 @@ export type Load = {
 };
 
 const LOOPS = "for i in $(seq 12); do while :; do :; done & done; wait";
+const HOG = "while :; do dd if=/dev/zero of=/dev/null bs=900M count=1; done";
 const IDLE = "sleep 9999";
 const named = (resource: string, consumer = "offender\\.1"): RegExp =>
   new RegExp(`overloaded \\(${resource}\\)[^]*?largest\\s+consumer\\s+is\\s+${consumer}`);
@@ -52,10 +53,8 @@ export const LOADS = {
     script: "for i in $(seq 8); do (for j in $(seq 2000); do sleep 9999 & done; wait) & done; exec sleep 9999",
   },
   // Only for small hosts.
-  memory: {
-    name: "a container that takes all memory",
-    script: "while :; do dd if=/dev/zero of=/dev/null bs=900M count=1; done",
-  },
+  memory: { name: "a container that takes all memory", script: HOG },
+  programMemory: { name: "another program that takes all memory", script: IDLE, onHost: HOG },
 } as const satisfies Record<string, Load>;
 
 export const startTraffic = async (host: BusyHost): Promise<void> => {
@@ -87,7 +86,8 @@ export const underLoad = async <T>(host: BusyHost, load: Load, observe: () => T)
     const { finding } = load;
     if (finding)
       await eventually(`status matches ${finding}`, 20_000 * host.slowness, () => {
-        const status = host.sh("tsctl status || true");
+        // On a slow host, `tsctl` would be the largest consumer if it ran all the time.
+        const status = host.sh(`sleep ${host.slowness - 1}; tsctl status || true`);
         if (!finding.test(status)) throw new Error(status);
         return true;
       });

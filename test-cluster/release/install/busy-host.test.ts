@@ -4,7 +4,15 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
-import { AGENT_FLAG, type BusyHost, IMAGE, LOADS, startTraffic, underLoad } from "#test-cluster/e2e/nodes/busy-host.ts";
+import {
+  AGENT_FLAG,
+  type BusyHost,
+  IMAGE,
+  LOADS,
+  type Load,
+  startTraffic,
+  underLoad,
+} from "#test-cluster/e2e/nodes/busy-host.ts";
 import { ensureImages } from "#test-cluster/harness/images/images.ts";
 import { ROOT } from "#test-cluster/harness/namespaces/cluster.ts";
 import { run } from "#test-cluster/harness/namespaces/system.ts";
@@ -25,7 +33,9 @@ describe("a busy host with systemd", function () {
     host = {
       sh: (script) => machine.sh(`set -e; ${script}`),
       startService(script) {
-        machine.sh(`echo '${script}' >/run/other.sh; systemd-run --unit other --slice other sh /run/other.sh`);
+        machine.sh(
+          `echo '${script}' >/run/other.sh; systemd-run --unit other --slice other -p OOMPolicy=continue sh /run/other.sh`,
+        );
         return () => void machine.sh("systemctl stop other");
       },
       slowness: 10,
@@ -49,14 +59,14 @@ describe("a busy host with systemd", function () {
     const read = (file: string) => Number(/\d+/.exec(host.sh(`cat /sys/fs/cgroup/${file}`))?.[0]);
     expect(read("tswarm-agent.service/cpu.weight")).to.equal(10 * read("system.slice/cpu.weight"));
     expect(read("tswarm-agent.service/memory.min")).to.equal(192 << 20);
-    expect(read("tswarm/memory.max")).to.be.within(600 << 20, 768 << 20);
+    expect(read("tswarm/memory.max")).to.be.within(450 << 20, 512 << 20);
     expect(read("tswarm/pids.max")).to.be.below(Number(host.sh("cat /proc/sys/kernel/threads-max")));
     expect(host.sh("for pid in $(pgrep conmon); do cat /proc/$pid/cgroup; done")).to.match(
       /^(0::\/tswarm\/\w+-log\n){2}$/,
     );
   });
 
-  for (const load of [LOADS.none, LOADS.program, LOADS.cpu, LOADS.memory, LOADS.forks])
+  const itAnswersWith = (load: Load) =>
     it(`answers with ${load.name}`, async () => {
       const { answered, failed, nodeEvents, removalMs } = await underLoad(host, load, () => {});
       console.log(`      ${answered} requests, and ${Math.round(removalMs)} ms for the removal`);
@@ -65,10 +75,14 @@ describe("a busy host with systemd", function () {
       expect(nodeEvents).not.to.match(/down|disconnected/);
     });
 
+  for (const load of [LOADS.none, LOADS.memory]) itAnswersWith(load);
+
   it("has let the containers' limit of memory act, and not the host's", () => {
     expect(host.sh("cat /sys/fs/cgroup/tswarm/memory.events")).to.match(/^oom [1-9]/m);
     expect(host.sh("dmesg")).not.to.include("global_oom");
   });
+
+  for (const load of [LOADS.programMemory, LOADS.program, LOADS.cpu, LOADS.forks]) itAnswersWith(load);
 
   it("names the container that fills the table of conntrack", async () => {
     const flood = "while :; do for port in $(seq 1000 1299); do nc -w 1 10.0.2.15 $port; done; done 2>/dev/null";
