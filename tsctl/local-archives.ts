@@ -2,8 +2,10 @@
 import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { statSync } from "node:fs";
+import { dirname } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { TswarmError } from "#base/errors.ts";
+import { replaceFile } from "#tsctl/replace-file.ts";
 
 export type LocalArchives = {
   /** Undefined if there is nothing at `path`. Follows links. */
@@ -18,6 +20,11 @@ export type LocalArchives = {
   packFiles(folder: string, names: readonly string[]): AsyncIterable<Uint8Array>;
   /** @param keepOwners whether the files get the owners that the archive names, which needs root */
   unpack(folder: string, archive: AsyncIterable<Uint8Array>, keepOwners: boolean): Promise<void>;
+  /**
+   * Unpacks one file. It replaces what is at `path` only when it is whole.
+   * @param archiveAs returns an archive in which the file has this name
+   */
+  unpackFile(path: string, archiveAs: (name: string) => AsyncIterable<Uint8Array>, keepOwners: boolean): Promise<void>;
 };
 
 /** Resolves when the program has succeeded, and otherwise rejects with what it has printed. */
@@ -65,9 +72,16 @@ export const localArchives: LocalArchives = {
     const owners = keepOwners ? "--same-owner" : "--no-same-owner";
     const { stdin, done } = startTar(["-x", "-p", owners, "-f", "-", "-C", folder]);
     // If the program has ended early, its own error says why.
-    await pipeline(archive, stdin).catch((error) => {
-      if (error.code !== "EPIPE" && error.code !== "ERR_STREAM_PREMATURE_CLOSE") throw error;
+    await pipeline(archive, stdin).catch(async (error) => {
+      if (error.code === "EPIPE" || error.code === "ERR_STREAM_PREMATURE_CLOSE") return;
+      await done.catch(() => {});
+      throw error;
     });
     await done;
+  },
+  async unpackFile(path, archiveAs, keepOwners) {
+    const part = `tsctl-${process.pid}.part`;
+    const folder = dirname(path);
+    await replaceFile(path, `${folder}/${part}`, () => localArchives.unpack(folder, archiveAs(part), keepOwners));
   },
 };

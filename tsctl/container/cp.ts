@@ -77,7 +77,9 @@ const copyFromContainer = async (cli: Cli, source: ContainerPath, to: string, op
   const from = { name: splitPath(source.path).name || ".", isFolder: isFolder(info), isContent: isContent(path) };
   const target = copyTarget(from, { path: to, kind: cli.archives.kindOf(to) });
   const keepsOwners = options.archive ?? false;
-  await cli.archives.unpack(target.folder, renameEntries(archive, top, target.name, keepsOwners), keepsOwners);
+  const archiveAs = (name: string): AsyncIterable<Uint8Array> => renameEntries(archive, top, name, keepsOwners);
+  if (from.isFolder) await cli.archives.unpack(target.folder, archiveAs(target.name), keepsOwners);
+  else await cli.archives.unpackFile(`${target.folder}/${target.name}`, archiveAs, keepsOwners);
 };
 
 export const containerCp: Verb = (program, cli) =>
@@ -93,6 +95,7 @@ export const containerCp: Verb = (program, cli) =>
       "after",
       `
 The container need not run. A folder is copied into an existing one, and PATH/. copies only what is in it.
+Without --archive, files from a container lose their set-user-ID and set-group-ID bits.
 
 Examples:
   tsctl cp web.1:/etc/nginx/nginx.conf .

@@ -281,6 +281,16 @@ describe("files of a container", () => {
       await unpackWhole(whole.length);
     });
 
+    it("leaves the old file, and no part of a new one, if the archive is cut", async () => {
+      put("etc/old", "whole");
+      for (const name of ["etc/old", "etc/new"]) {
+        const cut = (await tarOf([{ name, text: "x".repeat(2_000) }])).subarray(0, 1_024);
+        expect(await unpack("/", cut).catch((e) => e.message)).to.match(/damaged, truncated/);
+      }
+      expect(readdirSync(join(rootPath, "etc"))).to.deep.equal(["old"]);
+      expect(readFileSync(join(rootPath, "etc/old"), "utf8")).to.equal("whole");
+    });
+
     it("accepts an empty body", () => unpack("/", Buffer.alloc(0)));
   });
 

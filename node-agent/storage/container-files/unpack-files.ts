@@ -1,5 +1,6 @@
 // Writes the entries of a tar archive into a folder of a container, as `docker cp` does. Links of the container are followed
 // as its own processes would follow them.
+import { randomUUID } from "node:crypto";
 import {
   chmodSync,
   close,
@@ -14,6 +15,7 @@ import {
   lutimesSync,
   mkdirSync,
   openSync,
+  renameSync,
   rmdirSync,
   symlinkSync,
   unlinkSync,
@@ -22,6 +24,7 @@ import {
 } from "node:fs";
 import { posix } from "node:path";
 import { promisify } from "node:util";
+import { attempt } from "#base/attempt.ts";
 import { fieldError } from "#base/errors.ts";
 import { closeFd } from "#base/linux/descriptors.ts";
 import { O_PATH } from "#base/linux/files.ts";
@@ -152,28 +155,37 @@ class Unpacker {
     return false;
   }
 
-  /** Creates a file in place of what has its name. */
-  #createFile(name: string): { readonly file: number; readonly path: RawPath } {
+  /** Creates a file at `path`. If something is there, the file gets another name for now. */
+  #createFile(name: string): { readonly file: number; readonly path: RawPath; readonly part: RawPath } {
     const folderName = posix.dirname(name);
     if (this.#lastFolder?.name !== folderName) {
       this.closeLastFolder();
       this.#lastFolder = { name: folderName, fd: this.#openParent(name) };
     }
-    const path = pathIn(this.#lastFolder.fd, posix.basename(name));
+    const folder = this.#lastFolder.fd;
+    const path = pathIn(folder, posix.basename(name));
     const { O_WRONLY, O_CREAT, O_EXCL, O_NOFOLLOW } = constants;
-    const create = (): number => openSync(path, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW, 0o600);
-    const file = creatingAs(this.#firstId, () => {
+    const create = (part: RawPath) => ({
+      file: openSync(part, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW, 0o600),
+      path,
+      part,
+    });
+    return creatingAs(this.#firstId, () => {
       try {
-        return create();
+        return create(path);
       } catch (error) {
         if ((error as NodeJS.ErrnoException).code !== "EEXIST") throw error;
-        this.#makeRoom(path, name, false);
-        return create();
+        return create(pathIn(folder, `.tswarm-${randomUUID()}.part`));
       }
     });
-    return { file, path };
   }
 
+  #replace(path: RawPath, name: string, part: RawPath): void {
+    if (lstatSync(path, { throwIfNoEntry: false })?.isDirectory()) this.#makeRoom(path, name, false);
+    renameSync(part, path);
+  }
+
+  /** A file whose data breaks off is removed, and does not replace the old one. */
   async #addFile(
     name: string,
     header: TarHeader,
@@ -182,7 +194,7 @@ class Unpacker {
   ): Promise<void> {
     const { mode, mtime } = ownerOf(header);
     const isSmall = header.size <= SMALL_FILE_BYTES;
-    const { file, path } = this.#createFile(name);
+    const { file, path, part } = this.#createFile(name);
     try {
       for await (const piece of content) {
         this.#options.guard?.(piece.length);
@@ -191,9 +203,13 @@ class Unpacker {
       }
       // First, because it clears set-user-ID bits and capabilities.
       fchownSync(file, uid, gid);
-      this.#applyCapability(path, header);
+      this.#applyCapability(part, header);
       fchmodSync(file, mode);
       futimesSync(file, mtime, mtime);
+      if (part !== path) creatingAs(this.#firstId, () => this.#replace(path, name, part));
+    } catch (error) {
+      attempt(() => creatingAs(this.#firstId, () => unlinkSync(part)));
+      throw error;
     } finally {
       if (isSmall) closeSync(file);
       else await promisify(close)(file);
