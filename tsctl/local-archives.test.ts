@@ -1,5 +1,5 @@
 import { execFileSync } from "node:child_process";
-import { lstatSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { lstatSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -15,15 +15,15 @@ describe("a file that is unpacked on this machine", () => {
   afterEach(() => rmSync(dir, { recursive: true }));
 
   const SIZE = 1 << 20;
-  const unpack = (isCut) =>
+  const unpack = (isCut, target = "dump", letter = "n") =>
     localArchives.unpackFile(
-      join(dir, "dump"),
+      join(dir, target),
       async function* (name) {
         yield tarHeader({ type: "file", name, size: SIZE, mode: 0o640, uid: 0, gid: 0, mtime: new Date(0) });
-        yield Buffer.alloc(SIZE / 2, "n");
+        yield Buffer.alloc(SIZE / 2, letter);
         await sleep(50);
         if (isCut) throw new Error("the connection was lost");
-        yield Buffer.alloc(SIZE / 2, "n");
+        yield Buffer.alloc(SIZE / 2, letter);
         yield tarEnd();
       },
       false,
@@ -41,6 +41,18 @@ describe("a file that is unpacked on this machine", () => {
     expect(await unpack(true).catch((error) => error.message)).to.equal("the connection was lost");
     expect(readFileSync(join(dir, "dump"), "utf8")).to.equal("old");
     expect(readdirSync(dir)).to.deep.equal(["dump"]);
+  });
+
+  it("does not mix up copies to the same folder", async () => {
+    await Promise.all(["a", "b"].map((name) => unpack(false, name, name)));
+    for (const name of ["a", "b"])
+      expect(readFileSync(join(dir, name)).equals(Buffer.alloc(SIZE, name))).to.equal(true);
+  });
+
+  it("replaces a link to a folder", async () => {
+    symlinkSync(".", join(dir, "dump"));
+    await unpack(false);
+    expect(lstatSync(join(dir, "dump")).size).to.equal(SIZE);
   });
 
   it("does not take the place of a pipe or a device", async () => {

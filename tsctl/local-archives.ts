@@ -2,7 +2,7 @@
 import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { statSync } from "node:fs";
-import { dirname } from "node:path";
+import { basename, dirname } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { TswarmError } from "#base/errors.ts";
 import { replaceFile } from "#tsctl/replace-file.ts";
@@ -80,7 +80,8 @@ export const localArchives: LocalArchives = {
     await done;
   },
   async unpackFile(path, archiveAs, keepOwners) {
-    const part = `tsctl-${process.pid}.part`;
+    // The next copy to this path removes what a killed one has left. The file's own name may be too long for a suffix.
+    const part = `tsctl-${process.getBuiltinModule("node:crypto").hash("sha256", basename(path)).slice(0, 16)}.part`;
     const folder = dirname(path);
     await replaceFile(path, `${folder}/${part}`, () => localArchives.unpack(folder, archiveAs(part), keepOwners));
   },

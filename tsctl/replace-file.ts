@@ -1,4 +1,4 @@
-import { renameSync, rmSync, statSync } from "node:fs";
+import { lstatSync, renameSync, rmSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { attempt } from "#base/attempt.ts";
 import { TswarmError } from "#base/errors.ts";
@@ -17,9 +17,9 @@ export const replaceFile = async (path: string, part: string, write: () => Promi
     }
   };
   const removePart = (): void => rmSync(part, { force: true });
-  const old = attempt(() => statSync(path));
-  // /dev/stdout may lead to a regular file.
-  if (old !== undefined && (!old.isFile() || dirname(resolve(path)) === "/dev"))
+  const old = attempt(() => lstatSync(path));
+  // Links are replaced, except those like /dev/stdout.
+  if (old !== undefined && !(old.isFile() || (old.isSymbolicLink() && dirname(resolve(path)) !== "/dev")))
     throw new TswarmError("invalid", `${path} is not a regular file, and would be replaced. Specify another file.`);
   // An interrupted command may have left a file with other permissions.
   change(removePart);

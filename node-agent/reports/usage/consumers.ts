@@ -8,12 +8,19 @@ import { NETLINK_NETFILTER, NetlinkSocket } from "#net/kernel/netlink-socket.ts"
 import { type CgroupLayout, cgroupStats, childGroups } from "#node-agent/containers/runtime/cgroup.ts";
 import { withoutLogSuffix } from "#node-agent/containers/runtime/log-group.ts";
 import { US_PER_TICK } from "#node-agent/reports/usage/host.ts";
+import { growth } from "#node-agent/reports/usage/pressure.ts";
 
 /** The name of a control group below that of all containers, the name of a program outside of it, or a source address. */
 export type Consumer = `${"group" | "program" | "address"}:${string}`;
 export type Amounts = Map<Consumer, number>;
+type Counter = {
+  readonly consumer: Consumer;
+  readonly count: number;
+  /** The process to whose counter the kernel adds this one at its end. */
+  readonly heir?: string | undefined;
+};
 /** By the process or control group that they belong to. */
-export type Counters = Map<string, { readonly consumer: Consumer; readonly count: number }>;
+export type Counters = Map<string, Counter>;
 type Resource = "cpu" | "memory" | "disk";
 
 const PROCESSES_PER_TURN = 100;
@@ -57,7 +64,12 @@ export const readCounters = async (layout: CgroupLayout, parent: string, resourc
   const pids = readdirSync("/proc").filter((name) => /^\d+$/.test(name));
   for (const [i, pid] of pids.entries()) {
     const read = (file: string): string => readFileSync(`/proc/${pid}/${file}`, "utf8");
-    const put = (consumer: Consumer, count: number): void => void counters.set(pid, { consumer, count });
+    const put = (consumer: Consumer, count: number): void =>
+      void counters.set(pid, {
+        consumer,
+        count,
+        heir: resource === "disk" ? /^PPid:\s+(\d+)/m.exec(read("status"))?.[1] : undefined,
+      });
     // It may have ended.
     attempt(() => {
       if (identityOf(pid) === own) return;
@@ -75,7 +87,9 @@ export const readCounters = async (layout: CgroupLayout, parent: string, resourc
 /** What each consumer has used between two readings. Processes come and go, so each is compared with itself. */
 export const usedBetween = (before: Counters, now: Counters): Amounts => {
   const amounts: Amounts = new Map();
-  for (const [source, { consumer, count }] of now) add(amounts, consumer, count - (before.get(source)?.count ?? 0));
+  for (const [source, { consumer, count }] of now) add(amounts, consumer, growth(before.get(source)?.count, count));
+  for (const [source, { count, heir = "" }] of before)
+    if (!now.has(source) && now.has(heir)) add(amounts, now.get(heir)!.consumer, -count);
   return amounts;
 };
 

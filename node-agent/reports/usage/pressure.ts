@@ -27,14 +27,12 @@ const DISK_STALLS = 0.5;
 const LOG_BYTES_PER_MS = 5_000;
 const CONNECTIONS = 0.9;
 
-/** By how much each counter has grown. One that began again counts from zero. */
-const growth = <K>(before: ReadonlyMap<K, number>, now: ReadonlyMap<K, number>): Map<K, number> =>
-  new Map(
-    now.entries().map(([key, count]) => {
-      const former = before.get(key) ?? 0;
-      return [key, count >= former ? count - former : count];
-    }),
-  );
+/** By how much a counter has grown. One that began again counts from zero. */
+export const growth = (former: number | undefined, count: number): number =>
+  former !== undefined && count >= former ? count - former : count;
+
+const growths = <K>(before: ReadonlyMap<K, number>, now: ReadonlyMap<K, number>): number[] =>
+  Array.from(now, ([key, count]) => growth(before.get(key), count));
 
 /** The resources that were overloaded between two readings. */
 export const overloaded = (before: HostReading, now: HostReading): PressureResource[] => {
@@ -42,10 +40,8 @@ export const overloaded = (before: HostReading, now: HostReading): PressureResou
   const stalls = (name: keyof HostReading["stalledUs"]): number =>
     (now.stalledUs[name] - before.stalledUs[name]) / 1_000 / ms;
   const busy = (now.busyUs - before.busyUs) / 1_000 / ms / now.cpus;
-  const logged = growth(before.loggedBytes, now.loggedBytes)
-    .values()
-    .reduce((sum, bytes) => sum + bytes, 0);
-  const diskBusy = Math.max(0, ...growth(before.diskBusyMs, now.diskBusyMs).values()) / ms;
+  const logged = growths(before.loggedBytes, now.loggedBytes).reduce((sum, bytes) => sum + bytes, 0);
+  const diskBusy = Math.max(0, ...growths(before.diskBusyMs, now.diskBusyMs)) / ms;
   // The kernel also counts the waits of a container at its own limit. That is no overload of the node.
   const isOverloaded: Record<PressureResource, boolean> = {
     cpu: stalls("cpu") >= CPU_STALLS && busy >= CPU_BUSY,

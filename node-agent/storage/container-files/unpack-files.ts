@@ -8,6 +8,7 @@ import {
   constants,
   fchmodSync,
   fchownSync,
+  fstatSync,
   futimesSync,
   lchownSync,
   linkSync,
@@ -181,7 +182,8 @@ class Unpacker {
   }
 
   #replace(path: RawPath, name: string, part: RawPath): void {
-    if (lstatSync(path, { throwIfNoEntry: false })?.isDirectory()) this.#makeRoom(path, name, false);
+    // ext4 would write the whole file to the disk during a rename that replaces another one.
+    this.#makeRoom(path, name, false);
     renameSync(part, path);
   }
 
@@ -208,7 +210,8 @@ class Unpacker {
       futimesSync(file, mtime, mtime);
       if (part !== path) creatingAs(this.#firstId, () => this.#replace(path, name, part));
     } catch (error) {
-      attempt(() => creatingAs(this.#firstId, () => unlinkSync(part)));
+      // Otherwise its name belongs to a later file.
+      if (fstatSync(file).nlink > 0) attempt(() => creatingAs(this.#firstId, () => unlinkSync(part)));
       throw error;
     } finally {
       if (isSmall) closeSync(file);
