@@ -66,23 +66,28 @@ describe("a busy host with systemd", function () {
     );
   });
 
-  const itAnswersWith = (load: Load) =>
+  /** @param awaited a script that ends when the load has had its full effect */
+  const itAnswersWith = (load: Load, awaited = "true") =>
     it(`answers with ${load.name}`, async () => {
-      const { answered, failed, nodeEvents, removalMs } = await underLoad(host, load, () => {});
+      const { answered, failed, nodeEvents, removalMs } = await underLoad(host, load, () => host.sh(awaited));
       console.log(`      ${answered} requests, and ${Math.round(removalMs)} ms for the removal`);
       expect(failed).to.equal(0);
       expect(answered).to.be.above(0);
       expect(nodeEvents).not.to.match(/down|disconnected/);
     });
 
-  for (const load of [LOADS.none, LOADS.memory]) itAnswersWith(load);
+  const untilKill = "timeout 300 sh -c 'until dmesg | grep -q oom-kill:; do sleep 5; done'";
+
+  itAnswersWith(LOADS.none);
+  itAnswersWith(LOADS.memory, untilKill);
 
   it("has let the containers' limit of memory act, and not the host's", () => {
     expect(host.sh("cat /sys/fs/cgroup/tswarm/memory.events")).to.match(/^oom [1-9]/m);
     expect(host.sh("dmesg")).not.to.include("global_oom");
   });
 
-  for (const load of [LOADS.programMemory, LOADS.program, LOADS.cpu, LOADS.forks]) itAnswersWith(load);
+  itAnswersWith(LOADS.programMemory, `dmesg --clear; ${untilKill}`);
+  for (const load of [LOADS.program, LOADS.cpu, LOADS.forks]) itAnswersWith(load);
 
   it("names the container that fills the table of conntrack", async () => {
     const flood = "while :; do for port in $(seq 1000 1299); do nc -w 1 10.0.2.15 $port; done; done 2>/dev/null";
