@@ -90,13 +90,13 @@ describe("a busy host with systemd", function () {
   for (const load of [LOADS.program, LOADS.cpu, LOADS.forks]) itAnswersWith(load);
 
   it("names the container that fills the table of conntrack", async () => {
-    const flood = "while :; do for port in $(seq 1000 1299); do nc -w 1 10.0.2.15 $port; done; done 2>/dev/null";
-    host.sh(
-      `sysctl net.netfilter.nf_conntrack_tcp_timeout_close=600; tsctl run -d --name flood ${IMAGE} sh -c '${flood}'`,
-    );
-    const count = () => Number(host.sh("cat /proc/sys/net/netfilter/nf_conntrack_count"));
-    await eventually("there are many connections", 120_000, () => count() > 400);
-    host.sh(`tsctl pause flood; sysctl net.netfilter.nf_conntrack_max=${Math.round(count() * 1.03)}`);
+    const flood = "for i in $(seq 600); do ping -c 1 10.0.2.15; done >/dev/null; touch /done; exec sleep 9999";
+    host.sh(`sysctl net.netfilter.nf_conntrack_icmp_timeout=1200
+      tsctl run -d --name flood --cap-add NET_RAW ${IMAGE} sh -c '${flood}'
+      tsctl exec flood timeout 600 sh -c 'until [ -e /done ]; do sleep 1; done'`);
+    const count = Number(host.sh("cat /proc/sys/net/netfilter/nf_conntrack_count"));
+    expect(count).to.be.above(500);
+    host.sh(`sysctl net.netfilter.nf_conntrack_max=${Math.round(count * 1.03)}`);
     await eventually("status names it", 120_000, () =>
       expect(host.sh("tsctl status || true")).to.match(
         /overloaded \(connections\)[\s\S]*largest\s+consumer\s+is\s+flood/,

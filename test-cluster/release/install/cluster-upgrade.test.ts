@@ -104,10 +104,10 @@ describe("tsctl cluster upgrade", () => {
     for (const flags of [
       ["--key-file", "missing/key"],
       ["--key-file", "backup.key", "--backup-dir", "missing"],
-    ])
-      expect(await run(1, "cluster", "upgrade", "--tunnel", "--accept-changes", "--dry-run", ...flags)).to.contain(
-        "missing/",
-      );
+    ]) {
+      const text = await run(1, "cluster", "upgrade", "--tunnel", "--accept-changes", "--dry-run", ...flags);
+      expect(text, text).to.contain("missing/");
+    }
     const plan = await tsctl(
       "cluster",
       "upgrade",
