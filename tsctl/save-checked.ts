@@ -24,7 +24,8 @@ export const saveChecked = async (
     } finally {
       await file.close();
     }
-    await check?.(createReadStream(part));
+    // A stream would open the file at once, and its error would have no listener if `check` does not read it.
+    await check?.({ [Symbol.asyncIterator]: () => createReadStream(part)[Symbol.asyncIterator]() });
   });
   syncFolder(dirname(path));
   return replaces;

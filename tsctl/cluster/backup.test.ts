@@ -117,6 +117,14 @@ describe("saveChecked", () => {
     return text;
   };
 
+  it("removes the file of a check that does not read it, without a later error", async () => {
+    for (let i = 0; i < 20; i++) {
+      const refusal = await saveChecked(join(dir, "trial"), pieces(), () => Promise.reject("no")).catch((e) => e);
+      expect(refusal).to.equal("no");
+    }
+    expect(readdirSync(dir)).to.deep.equal([]);
+  });
+
   it("replaces an existing file after the check, readable only by its owner", async () => {
     const path = join(dir, "b");
     writeFileSync(path, "old", { mode: 0o644 });
