@@ -54,6 +54,8 @@ export const isObject = (value: unknown): value is Record<string, unknown> =>
   typeof value === "object" && value !== null && !Array.isArray(value);
 
 const mask = (value: unknown, key: string, names: Names): unknown => {
+  // What a node keeps for itself depends on the memory of the machine.
+  if (key === "Free" && typeof value === "string") return value.replace(/[\d.]+[KMGT]iB/, "<memory>");
   // The kernel chooses it at random.
   if (key === "linkMac" && typeof value === "string") return value.replaceAll(/[0-9a-f]/g, "x");
   if (typeof value === "string")
