@@ -5,11 +5,8 @@ export type HostPackage = {
   readonly name: string;
   /** The oldest version that has everything the agent uses. */
   readonly minimum?: string;
-  /**
-   * "always": the agent does not start without it. "builds": only to build images, so the Debian package only recommends it.
-   * "features": for some other features.
-   */
-  readonly neededFor: "always" | "features" | "builds";
+  /** "always": the agent does not start without it. "features": only some features need it. */
+  readonly neededFor: "always" | "features";
 };
 
 export const HOST_PACKAGES = [
@@ -39,8 +36,6 @@ export const HOST_PACKAGES = [
   { name: "restic", neededFor: "features" },
   // The second node of a cluster brings tunnels. A kernel without WireGuard also needs wireguard-go, which install.sh adds.
   { name: "wireguard-tools", neededFor: "features" },
-  // For --skip-unused-stages.
-  { name: "buildah", minimum: "1.28", neededFor: "builds" },
 ] as const satisfies readonly HostPackage[];
 
 export type HostPackageName = (typeof HOST_PACKAGES)[number]["name"];

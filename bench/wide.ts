@@ -7,6 +7,7 @@ import { parseArgs } from "node:util";
 import { parseCount } from "./measure/arguments.ts";
 import { withHosts } from "./measure/cluster.ts";
 import { spread } from "./measure/figures.ts";
+import { builds } from "./measure/wide/builds.ts";
 import { logs } from "./measure/wide/logs.ts";
 import type { Command, Feature, Row } from "./measure/wide/row.ts";
 import { createSite, HOSTS, type Site } from "./measure/wide/site.ts";
@@ -19,6 +20,7 @@ const FEATURES: Readonly<Record<string, Feature>> = {
   logs,
   image,
   backup,
+  builds,
 };
 
 const { values } = parseArgs({

@@ -26,7 +26,7 @@ import { createPolicyProbing } from "#node-agent/api/streams/probes/under-policy
 import { serveStream } from "#node-agent/api/streams/serve-stream.ts";
 import type { StreamContext } from "#node-agent/api/streams/stream-context.ts";
 import { createTracer } from "#node-agent/api/streams/tracer.ts";
-import { createBuilders } from "#node-agent/build/builders.ts";
+import { createBuilder } from "#node-agent/build/build-image.ts";
 import { hostOf } from "#node-agent/cluster/membership/advertise-address.ts";
 import { type ClusterNode, createClusterNode, type Member } from "#node-agent/cluster/membership/cluster-node.ts";
 import { createMembership, dispatcherOf } from "#node-agent/cluster/membership/current-membership.ts";
@@ -125,6 +125,8 @@ const createCore = (config: AgentConfig, logger: Logger) => {
 };
 type Core = ReturnType<typeof createCore>;
 
+const exitDirOf = (runDir: string): string => join(runDir, "exits");
+
 /** Opens the image store, and creates what adds images to it. */
 const openImages = async ({
   config: { dataDir, runDir, cgroupParent },
@@ -137,9 +139,10 @@ const openImages = async ({
   const fetch: SupplyOptions["fetch"] = (request, signal) => dispatcherOf(membership).fetchImage(request, { signal });
   const supplyImage = createImageSupply({ images, registry, fetch, logger });
   const { copies, tags, findBase } = connectImages(dataDir, images, membership, descriptionChanges.publish, logger);
-  const builder = createBuilders({
+  const builder = createBuilder({
     dir: join(dataDir, "build"),
     runDir: join(runDir, "build"),
+    exitDir: exitDirOf(runDir),
     cgroupParent,
     logger,
     images,
@@ -205,7 +208,7 @@ const openAgentRuntime = ({ config: { dataDir, runDir, cgroupParent, reservedByt
   return openRuntime({
     stateDir: join(dataDir, "containers"),
     execDir: join(runDir, "exec"),
-    exitDir: join(runDir, "exits"),
+    exitDir: exitDirOf(runDir),
     cgroupParent,
     logger,
   });

@@ -33,7 +33,6 @@ const IS_PRESENT: Readonly<Record<HostPackageName, () => boolean>> = {
   rsync: () => isInstalled("rsync"),
   restic: () => isInstalled("restic"),
   "wireguard-tools": () => isInstalled("wg"),
-  buildah: () => isInstalled("buildah"),
 };
 
 /** Names all missing packages in one line: in an error if no container could run, otherwise in a warning. */

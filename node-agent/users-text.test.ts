@@ -7,10 +7,9 @@ import * as fc from "fast-check";
 import { captureProgram } from "#base/linux/program.ts";
 import { PROGRAM_ENV } from "#base/linux/spawn.ts";
 import { awkwardArgument, awkwardText, unlessRefused } from "#base/testing/awkward-text.ts";
-import { buildArguments } from "#node-agent/build/build-arguments.ts";
-import { hostFlags } from "#node-agent/build/network-flags.ts";
+import { extraHosts, resolvConfFile } from "#node-agent/containers/runtime/etc-texts.ts";
 import { fstabLine } from "#node-agent/storage/volumes/filesystem.ts";
-import { extraHosts, hostsFile, resolvConfFile } from "#node-agent/tasks/reconcile/etc-files.ts";
+import { hostsFile } from "#node-agent/tasks/reconcile/etc-files.ts";
 import { Task } from "#proto/gen/types.ts";
 import { linkHosts } from "#specs/container/links.ts";
 
@@ -79,19 +78,5 @@ describe("a user's text", () => {
         else expect(String(result.stdout)).to.equal(`<${text}>`);
       }),
       { examples: [["a\0b"]] },
-    ));
-
-  it("names one build argument, and no variable of buildah", async () => {
-    expect(() => buildArguments({ "PATH=/x:": "1" })).to.throw("PATH=/x:");
-    await forAccepted(
-      (text) => buildArguments({ [`PATH${text}`]: "1" }).env,
-      ([variable], text) => expect(variable.split(/[=\0]/)).to.deep.equal([`PATH${text}`, "1"]),
-    );
-  });
-
-  it("is one host in a list of buildah, which is CSV with semicolons between names", () =>
-    forAccepted(
-      (text) => hostFlags([`${text}:10.0.0.4`], ""),
-      ([, value]) => expect(value).not.to.match(/[\s",;#\0]/),
     ));
 });

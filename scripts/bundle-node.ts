@@ -8,7 +8,7 @@ type Options = Omit<BuildOptions, "entryPoints"> & {
 };
 
 export const bundleNode = async ({ entryPoints: { x509, ...others }, ...options }: Options): Promise<void> => {
-  const plugins = [lazyBuiltins, lazyPackages("croner", "dockerfile-ast", "ip-num", "ws")];
+  const plugins = [lazyBuiltins, lazyPackages("croner", "ip-num", "ws")];
   // grpc-js needs the loader only for its services channelz and ORCA, which no node serves.
   const external = [...options.external, "@grpc/proto-loader"];
   await build({ ...options, plugins, entryPoints: others, external });

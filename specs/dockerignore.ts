@@ -67,6 +67,12 @@ export const ignoreTest = (rules: readonly IgnoreRule[]): ((path: string) => boo
   return (path) => compiled.findLast(({ expression }) => expression.test(path))?.isException === false;
 };
 
+/** Returns a test for one name in a source of COPY. Throws `invalid` for a malformed pattern. */
+export const nameTest = (pattern: string): ((name: string) => boolean) =>
+  ignoreTest([
+    { pattern: pattern.replace(/\\.|(\*)+/gs, (all, star) => star ?? all), isException: false, place: "COPY" },
+  ]);
+
 /** Whether an exception may select something in an ignored folder. Otherwise the folder need not be read. */
 export const mayHaveExceptions = (rules: readonly IgnoreRule[], folder: string): boolean =>
   rules.some(({ pattern, isException }) => {

@@ -16,8 +16,6 @@ export type LocalArchives = {
    * @param followLinks whether to store what links lead to
    */
   pack(folder: string, name: string, followLinks: boolean): AsyncIterable<Uint8Array>;
-  /** Yields an archive of these files and folders. Folders are added without their contents. */
-  packFiles(folder: string, names: readonly string[]): AsyncIterable<Uint8Array>;
   /** @param keepOwners whether the files get the owners that the archive names, which needs root */
   unpack(folder: string, archive: AsyncIterable<Uint8Array>, keepOwners: boolean): Promise<void>;
   /**
@@ -52,9 +50,9 @@ const startTar = (args: readonly string[]) => {
   return { stdin: program.stdin, stdout: program.stdout, done };
 };
 
-async function* createArchive(folder: string, args: readonly string[], input = ""): AsyncGenerator<Uint8Array> {
+async function* createArchive(folder: string, args: readonly string[]): AsyncGenerator<Uint8Array> {
   const { stdin, stdout, done } = startTar(["-c", "-f", "-", "-C", folder, ...args]);
-  stdin.on("error", () => {}).end(input);
+  stdin.on("error", () => {}).end();
   yield* stdout;
   await done;
 }
@@ -66,8 +64,6 @@ export const localArchives: LocalArchives = {
     return stat.isDirectory() ? "folder" : "file";
   },
   pack: (folder, name, followLinks) => createArchive(folder, [...(followLinks ? ["--dereference"] : []), "--", name]),
-  packFiles: (folder, names) =>
-    createArchive(folder, ["--no-recursion", "--null", "-T", "-"], names.map((name) => `./${name}\0`).join("")),
   async unpack(folder, archive, keepOwners) {
     const owners = keepOwners ? "--same-owner" : "--no-same-owner";
     const { stdin, done } = startTar(["-x", "-p", owners, "-f", "-", "-C", folder]);

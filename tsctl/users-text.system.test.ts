@@ -48,7 +48,6 @@ describe("a user's text in a command line of tsctl", () => {
         for (const folder of [from, to]) mkdirSync(folder);
         writeFileSync(`${from}/${name}`, "");
         await localArchives.unpack(to, localArchives.pack(from, name, false), false);
-        await localArchives.unpack(to, localArchives.packFiles(from, [name]), false);
         expect(readdirSync(to)).to.deep.equal([name]);
       }),
       { numRuns: 20, examples: [["a\\tb"], ["-C"]] },

@@ -1,6 +1,7 @@
 // The client for all HTTP that leaves the cluster: proxies, redirects, and limits of time and size.
 import http, { type IncomingHttpHeaders, type IncomingMessage } from "node:http";
 import https from "node:https";
+import type { Socket } from "node:net";
 import type { SecureContext } from "node:tls";
 import { agentFor, selectProxy } from "#base/node/http-proxy.ts";
 import type { Environment } from "#base/node/stored-credentials.ts";
@@ -50,6 +51,8 @@ export type HttpClientOptions<R> = {
   readonly isInsecure?: boolean;
   /** Called before the first connection to a proxy with TLS, which Node.js verifies with its default CAs. */
   readonly onSecureProxy?: () => void;
+  /** Opens the connection of each request, instead of this client and without a proxy. */
+  readonly connect?: (url: URL) => Promise<Socket>;
 };
 
 export type HttpClient<R = HttpRequest> = (url: URL, request: R) => Promise<Answer>;
@@ -93,6 +96,12 @@ const trackConnections = (agent: http.Agent): (() => void) => {
 };
 
 type Route = { readonly agent: http.Agent; readonly proxy: URL | undefined; readonly close?: () => void };
+
+const routeOver = (socket: Socket, url: URL): Route => {
+  const agent = url.protocol === "https:" ? new https.Agent({ ...{ socket } } as https.AgentOptions) : new http.Agent();
+  if (url.protocol === "http:") agent.createConnection = () => socket;
+  return { agent, proxy: undefined, close: () => socket.destroy() };
+};
 
 const exchange = <R extends HttpRequest>(
   url: URL,
@@ -189,6 +198,10 @@ export const createHttpClient = <R extends HttpRequest = HttpRequest>(options: H
     return { agent: await kept.get(key)!, proxy };
   };
   const send: HttpClient<R> = async (url, request) => {
+    const socket = await options.connect?.(url).catch((error) => {
+      throw explain({ kind: "connection", url, proxy: undefined, error }, request);
+    });
+    if (socket !== undefined) return exchange(url, request, routeOver(socket, url), options);
     const proxy = selectProxy(url, env, (variable, error) => explain({ kind: "proxy", variable, error }, request));
     return exchange(url, request, await routeTo(url, proxy), options);
   };

@@ -1,38 +1,13 @@
 // Docker of Debian 13 on a host of a test cluster, for comparisons. It is not installed, and changes nothing outside of that host.
 import { execFileSync } from "node:child_process";
-import { copyFileSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
-import { basename, join } from "node:path";
+import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { unpackPackage } from "#base/testing/debian-package.ts";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
-import { buildOnce } from "#test-cluster/harness/images/build-once.ts";
-import { ROOT, type TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
+import { ensureDocker } from "#test-cluster/harness/images/docker.ts";
+import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
 import { startInNode } from "#test-cluster/harness/namespaces/namespace-hosts.ts";
-import { run } from "#test-cluster/harness/namespaces/system.ts";
 import { engineSocket } from "./engine-client.ts";
-
-const RELEASE = "trixie";
-const PACKAGES = ["docker.io", "docker-cli", "containerd"];
-/** These also run on Debian 12. Other programs of the release need its libraries, so runc and iptables come from this machine's. */
-const PROGRAMS = [
-  "usr/sbin/dockerd",
-  "usr/sbin/docker-proxy",
-  "usr/bin/docker",
-  "usr/bin/docker-init",
-  "usr/bin/containerd",
-  "usr/bin/containerd-shim-runc-v2",
-];
-
-/** Returns the folder with Docker's programs. The first call needs root, mmdebstrap and a Debian mirror. */
-export const ensureDocker = (): string => {
-  const folder = join(ROOT, `build/docker-${RELEASE}`);
-  buildOnce(folder, (unfinished) => {
-    const root = join(unfinished, "root");
-    run("mmdebstrap", ["--quiet", "--mode=root", "--variant=extract", `--include=${PACKAGES.join()}`, RELEASE, root]);
-    for (const path of PROGRAMS) copyFileSync(join(root, path), join(unfinished, basename(path)));
-    rmSync(root, { recursive: true });
-  });
-  return folder;
-};
 
 /** The command line of `docker`, connected to a socket. */
 export const dockerCommand = (socket: string): string[] => [

@@ -2,10 +2,10 @@
 // hosts and the machine to itself, so that one system's background work is never counted against the other.
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";
+import { ensureDocker } from "#test-cluster/harness/images/docker.ts";
 import { ensureImages } from "#test-cluster/harness/images/images.ts";
 import type { TestCluster } from "#test-cluster/harness/namespaces/cluster.ts";
 import { withHosts } from "./cluster.ts";
-import { ensureDocker } from "./dockerd.ts";
 import { ENDPOINT_MODE } from "./engine-services.ts";
 import { printFigures, spread } from "./figures.ts";
 import { type Orchestrator, SWARM, TSWARM } from "./orchestrators.ts";

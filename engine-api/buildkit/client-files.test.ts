@@ -1,7 +1,4 @@
-import { Readable } from "node:stream";
-import { text } from "node:stream/consumers";
 import { expect } from "chai";
-import { extract } from "tar-stream";
 import { fetchContext, fetchDockerfile } from "#engine-api/buildkit/client-files.ts";
 import type { Selection, Session } from "#engine-api/buildkit/session.ts";
 import { DIRECTORY, type FakeFile, fakeFolder, SYMLINK } from "#engine-api/buildkit/testing/fake-folder.ts";
@@ -57,55 +54,18 @@ describe("fetchDockerfile", () => {
 });
 
 describe("fetchContext", () => {
-  const unpacked = async (archive: AsyncIterable<Buffer>): Promise<string[]> => {
-    const entries = extract();
-    for (const piece of await Readable.from(archive).toArray()) entries.write(piece);
-    entries.end(undefined);
-    const lines: string[] = [];
-    for await (const entry of entries) {
-      const { name, type, linkname, uid } = entry.header;
-      lines.push(`${type} ${name} ${linkname ?? (await text(Readable.from(entry))).length} ${uid}`);
-      entry.resume();
-    }
-    return lines;
-  };
-
-  it("packs all kinds of files", async () => {
-    const long = "ü".repeat(120);
-    const files = [
-      { path: "d", mode: DIRECTORY },
-      { path: "d/large", content: "x".repeat(5 << 20) },
-      { path: "empty" },
-      { path: "hard", link: "d/large" },
-      { path: "soft", mode: SYMLINK, link: `/${long}` },
-      { path: long, content: "12" },
-    ];
-    expect(await unpacked(fetchContext(sessionWith(files), ""))).to.deep.equal([
-      "directory d 0 0",
-      "file d/large 5242880 0",
-      "file empty 0 0",
-      "link hard d/large 0",
-      `symlink soft /${long} 0`,
-      `file ${long} 2 0`,
-    ]);
-  });
+  const request = { name: "context", paths: ["src"] };
 
   it("lets the client apply the Dockerfile's own .dockerignore, or else that of the context", async () => {
     const selections: Selection[] = [];
     const session = sessionWith([{ path: ".dockerignore", content: "common" }], selections);
-    for (const own of ["own", undefined]) await unpacked(fetchContext(session, own));
+    for (const own of ["own", undefined]) await fetchContext(session, request, own);
     expect(selections.flatMap(({ without = [] }) => without)).to.deep.equal(["own", "common"]);
-  });
-
-  it("fails instead of ending the archive if a file is incomplete", async () => {
-    const archive = fetchContext(sessionWith([{ path: "a", size: 3, content: "12" }]), "");
-    expect(await unpacked(archive).catch((error: Error) => error.message)).to.contain("a: the client can't read it");
+    expect(selections.at(-1).only).to.deep.equal(["src"]);
   });
 
   it("refuses too many patterns", async () => {
-    const archive = fetchContext(sessionWith([]), "a\n".repeat(10_001));
-    expect(await unpacked(archive).catch((error: Error) => error.message)).to.contain(
-      "it has more than 10000 patterns",
-    );
+    const folder = fetchContext(sessionWith([]), request, "a\n".repeat(10_001));
+    expect(await folder.catch((error: Error) => error.message)).to.contain("it has more than 10000 patterns");
   });
 });

@@ -15,7 +15,7 @@ import { remoteFiles } from "#engine-api/build-input.ts";
 import { timestampOf } from "#engine-api/buildkit/progress.ts";
 import { type Build, createStatusQueue, runBuild } from "#engine-api/buildkit/run-build.ts";
 import type { Session } from "#engine-api/buildkit/session.ts";
-import { findSession, SESSION_HEADER, serveSession } from "#engine-api/buildkit/sessions.ts";
+import { findSession, KEY_HEADER, SESSION_HEADER, serveSession } from "#engine-api/buildkit/sessions.ts";
 import { transportOver } from "#engine-api/buildkit/transport.ts";
 import type { Api } from "#engine-api/http/route.ts";
 import { needsBuildKit, OTHER_BUILDER, solveStart } from "#engine-api/translate/image/buildkit.ts";
@@ -72,17 +72,23 @@ const buildOf = async (
   const sessionWith = (folder: string): Promise<Session> =>
     findSession(options[`local-sessionid:${folder}`] ?? request.session, signal);
   if (options.context === undefined)
-    return { start, session, dockerfile: await sessionWith("dockerfile"), context: await sessionWith("context") };
+    return {
+      start,
+      session,
+      dockerfile: await sessionWith("dockerfile"),
+      context: await sessionWith("context"),
+      sessionWith,
+    };
   const dockerfile = options.dockerfilekey === undefined ? undefined : await sessionWith("dockerfile");
   const url = URL.parse(options.context);
   const context =
     url?.host === UPLOAD_HOST ? session.upload(url) : await remoteFiles(options.context, start.dockerfile, signal);
-  return { start, session, dockerfile, context };
+  return { start, session, dockerfile, context, sessionWith };
 };
 
-/** buildah's cache is shown as one record. */
+/** The cache is shown as one record. */
 const cacheRecord = (size: number): UsageRecord => ({
-  id: "buildah",
+  id: "tswarm",
   size,
   createdAt: timestampOf(Date.now()),
   description: "results of earlier builds",
@@ -112,7 +118,11 @@ async function* tunnelSession(requests: AsyncIterable<Bytes>, { metadata, signal
     connection.destroy();
   };
   pipeline(bytesOf(requests), tunnel, { signal }).catch(close);
-  const served = serveSession(String(metadata?.get(SESSION_HEADER)[0]), connection);
+  const served = serveSession(
+    String(metadata?.get(SESSION_HEADER)[0]),
+    connection,
+    metadata?.get(KEY_HEADER)[0]?.toString(),
+  );
   served.then(() => connection.end(), close);
   signal.addEventListener("abort", close, { once: true });
   for await (const data of tunnel) yield { data };

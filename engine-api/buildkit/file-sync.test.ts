@@ -1,6 +1,6 @@
 import { Readable } from "node:stream";
 import { expect } from "chai";
-import { type Exchange, receiveFiles } from "#engine-api/buildkit/file-sync.ts";
+import { type Exchange, receiveFolder } from "#engine-api/buildkit/file-sync.ts";
 import { DIRECTORY, dataPacket, fakeFolder, SYMLINK, statPackets } from "#engine-api/buildkit/testing/fake-folder.ts";
 import { Packet, PacketType } from "#proto/gen/buildkit-files.ts";
 
@@ -8,8 +8,11 @@ import { Packet, PacketType } from "#proto/gen/buildkit-files.ts";
 const received = async (exchange: Exchange, maxBytes = 2 ** 30): Promise<string> => {
   let text = "";
   try {
-    for await (const piece of receiveFiles(exchange, maxBytes))
-      text += Buffer.isBuffer(piece) ? piece : `[${piece.type} ${piece.path} ${piece.mode.toString(8)}]`;
+    const { entries, read } = await receiveFolder(exchange, maxBytes);
+    const contents = Buffer.concat(await Array.fromAsync(read([...entries.keys()])));
+    let at = 0;
+    for (const { type, path, mode, size } of entries)
+      text += `[${type} ${path} ${mode.toString(8)}]${contents.subarray(at, (at += size))}`;
     return text;
   } catch (error) {
     return (error as Error).message;
@@ -22,7 +25,7 @@ const sending = (...packets: Packet[]): Exchange =>
     yield* packets;
   };
 
-describe("receiveFiles", () => {
+describe("receiveFolder", () => {
   const two = statPackets([
     { path: "a", size: 2 },
     { path: "b", size: 2 },
@@ -39,6 +42,12 @@ describe("receiveFiles", () => {
     expect(await received(folder)).to.equal("[directory d 1755][file d/su 4755]text[link hard 644][symlink soft 777]");
   });
 
+  it("takes no time in whole seconds for a sign that a file is unchanged", async () => {
+    const times = ["0", "499162500000000000", "1700000000004000001"];
+    const { entries } = await receiveFolder(fakeFolder(times.map((time) => ({ path: time, modifiedNs: time }))), 0);
+    expect(entries.map(({ stamp }) => stamp)).to.deep.equal(["", "", times[2]]);
+  });
+
   it("sorts the parts of files that arrive at the same time", async () => {
     const parts = [dataPacket(1, "3"), dataPacket(0, "1"), dataPacket(1, "4"), dataPacket(1, ""), dataPacket(0, "2")];
     const end = [dataPacket(0, ""), Packet.fromPartial({ type: PacketType.FINISH })];
@@ -48,12 +57,11 @@ describe("receiveFiles", () => {
   it("requests only as much ahead as it may keep in memory", async () => {
     const requested = async (sizes: readonly number[]): Promise<number> => {
       let requests: AsyncIterable<Packet> | undefined;
-      const pieces = receiveFiles((packets) => {
+      const { read } = await receiveFolder((packets) => {
         requests = packets;
         return sending(...statPackets(sizes.map((size, i) => ({ path: `f${i}`, size }))))(packets);
       }, 2 ** 40);
-      await pieces.next();
-      await pieces.return(undefined);
+      await Array.fromAsync(read([...sizes.keys()])).catch(() => {});
       return (await Readable.from(requests!).toArray()).length;
     };
     expect(await requested(Array(1000).fill(1))).to.equal(64);

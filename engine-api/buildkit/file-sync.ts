@@ -8,23 +8,12 @@
 // Nothing is written to the disk here, and the client is not trusted.
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { createQueue } from "#base/queue.ts";
+import type { Folder } from "#client/build-folders.ts";
 import { type FileStat, Packet, PacketType } from "#proto/gen/buildkit-files.ts";
+import type { FileEntry } from "#proto/gen/node.ts";
 
-export type Entry = {
-  /** Relative, and without "..". */
-  readonly path: string;
-  readonly type: "file" | "directory" | "symlink" | "link" | "fifo";
-  /** As for chmod(2). */
-  readonly mode: number;
-  /** 0, except for files. */
-  readonly size: number;
-  readonly modified: Date;
-  /** The target of a symbolic link, which may be any text. For a hard link, the path of another entry. */
-  readonly link: string;
-};
-
-/** An entry, or a part of the content of the last one. The parts of a file have exactly its size. */
-export type Piece = Entry | Buffer;
+/** `id`: its position in the client's list, which may have devices too. */
+type Entry = FileEntry & { readonly id: number };
 
 /** Makes the call: sends packets, and returns those of the client. */
 export type Exchange = (packets: AsyncIterable<Packet>) => AsyncIterable<Packet>;
@@ -62,7 +51,7 @@ const checkPath = (path: string): void => {
   if (!isPlain) throw broken(`the client sent the path ${JSON.stringify(path)}, which is not inside its folder`);
 };
 
-const typeOf = ({ mode, link }: FileStat): Entry["type"] | undefined => {
+const typeOf = ({ mode, link }: FileStat): string | undefined => {
   if (mode & MODE.directory) return "directory";
   if (mode & MODE.symlink) return "symlink";
   if (mode & MODE.fifo) return "fifo";
@@ -71,7 +60,7 @@ const typeOf = ({ mode, link }: FileStat): Entry["type"] | undefined => {
 };
 
 /** Returns undefined for devices and sockets, which are left out. */
-const entryOf = (stat: FileStat): Entry | undefined => {
+const entryOf = (stat: FileStat, id: number): Entry | undefined => {
   const { path, link, mode } = stat;
   const type = typeOf(stat);
   if (path.length > MAX_PATH_LENGTH || link.length > MAX_PATH_LENGTH) throw broken("the client sent too long a path");
@@ -80,25 +69,27 @@ const entryOf = (stat: FileStat): Entry | undefined => {
   if (type === "link") checkPath(link);
   if (type === undefined) return undefined;
   const special = (mode & MODE.setuid && 0o4000) | (mode & MODE.setgid && 0o2000) | (mode & MODE.sticky && 0o1000);
-  const modified = new Date(Math.max(0, Number(BigInt(stat.modifiedNs) / 1_000_000n)));
-  return { path, type, link, mode: (mode & 0o777) | special, size: type === "file" ? stat.size : 0, modified };
+  const modifiedMs = Math.max(0, Number(stat.modifiedNs.slice(0, -6)) || 0);
+  // Archives and package managers set times in whole seconds, which stay the same when the content changes.
+  const stamp = /(?:^|0{8})0$/.test(stat.modifiedNs) ? "" : stat.modifiedNs;
+  const size = type === "file" ? stat.size : 0;
+  return { id, path, type, link, mode: (mode & 0o777) | special, size, modifiedMs, stamp };
 };
 
-/** Returns the entries by their ids. */
-const receiveList = async (next: () => Promise<Packet>, maxBytes: number): Promise<(Entry | undefined)[]> => {
-  const entries: (Entry | undefined)[] = [];
+const receiveList = async (next: () => Promise<Packet>, maxBytes: number): Promise<Entry[]> => {
+  const entries: Entry[] = [];
   let listBytes = 0;
   let fileBytes = 0;
-  for (;;) {
+  for (let id = 0; ; id++) {
     const { type, stat } = await next();
     if (type !== PacketType.STAT) throw broken("the client sent data before the end of its list of files");
     if (stat === undefined) return entries;
-    const entry = entryOf(stat);
+    const entry = entryOf(stat, id);
     listBytes += ENTRY_BYTES + stat.path.length + stat.link.length;
     fileBytes += entry?.size ?? 0;
     if (listBytes > MAX_LIST_BYTES) throw tooLarge(`more than ${entries.length} files`);
     if (fileBytes > maxBytes) throw tooLarge(`more than ${maxBytes} bytes`);
-    entries.push(entry);
+    if (entry !== undefined) entries.push(entry);
   }
 };
 
@@ -128,44 +119,40 @@ const addData = (transfers: ReadonlyMap<number, Transfer>, { type, id, data }: P
 };
 
 async function* receiveContents(
-  entries: readonly (Entry | undefined)[],
+  entries: readonly Entry[],
   next: () => Promise<Packet>,
   request: (id: number) => void,
-): AsyncGenerator<Piece> {
+): AsyncGenerator<Buffer> {
   const transfers = new Map<number, Transfer>();
   let requestedBytes = 0;
-  let nextId = 0;
+  let requested = 0;
   const requestAhead = (): void => {
-    for (; nextId < entries.length && transfers.size < AHEAD.files; nextId++) {
-      const entry = entries[nextId];
-      if (entry === undefined || entry.size === 0) continue;
+    for (; requested < entries.length && transfers.size < AHEAD.files; requested++) {
+      const entry = entries[requested]!;
       // A large file is only requested when it is its turn. Then its parts don't wait.
       if (transfers.size > 0 && requestedBytes + entry.size > AHEAD.bytes) return;
-      transfers.set(nextId, { entry, parts: [], missing: entry.size, isComplete: false });
+      transfers.set(entry.id, { entry, parts: [], missing: entry.size, isComplete: false });
       requestedBytes += entry.size;
-      request(nextId);
+      request(entry.id);
     }
   };
-  for (const [id, entry] of entries.entries()) {
-    if (entry === undefined) continue;
+  for (const { id, size } of entries) {
     requestAhead();
-    yield entry;
-    const transfer = transfers.get(id);
-    if (transfer === undefined) continue;
+    const transfer = transfers.get(id)!;
     while (!transfer.isComplete || transfer.parts.length > 0) {
       yield* transfer.parts.splice(0);
       if (!transfer.isComplete) addData(transfers, await next());
     }
     transfers.delete(id);
-    requestedBytes -= entry.size;
+    requestedBytes -= size;
   }
 }
 
 /**
- * Yields the entries in the client's order, each followed by its content. Throws `invalid` if the client breaks the protocol.
+ * Receives the list of a folder. The call stays open until its files were read. Throws `invalid` if the client breaks the protocol.
  * @param maxBytes the limit for the sizes of all files together
  */
-export async function* receiveFiles(exchange: Exchange, maxBytes: number): AsyncGenerator<Piece> {
+export const receiveFolder = async (exchange: Exchange, maxBytes: number): Promise<Folder> => {
   const requests = createQueue<Packet>();
   const packets = exchange(requests)[Symbol.asyncIterator]();
   const next = async (): Promise<Packet> => {
@@ -175,13 +162,26 @@ export async function* receiveFiles(exchange: Exchange, maxBytes: number): Async
       throw new TswarmError("invalid", `the client failed to send its files: ${value.data}`);
     return value;
   };
-  try {
-    const request = (id: number): void => requests.push(Packet.fromPartial({ type: PacketType.REQUEST, id }));
-    yield* receiveContents(await receiveList(next, maxBytes), next, request);
-    requests.push(Packet.fromPartial({ type: PacketType.FINISH }));
-    await next();
-  } finally {
+  const close = async (): Promise<void> => {
     requests.end();
     await packets.return?.();
-  }
-}
+  };
+  const entries = await receiveList(next, maxBytes).catch((error) => close().then(() => Promise.reject(error)));
+  return {
+    entries,
+    async *read(indexes) {
+      try {
+        const request = (id: number): void => requests.push(Packet.fromPartial({ type: PacketType.REQUEST, id }));
+        yield* receiveContents(
+          indexes.map((index) => entries[index]!).filter(({ size }) => size > 0),
+          next,
+          request,
+        );
+        requests.push(Packet.fromPartial({ type: PacketType.FINISH }));
+        await next();
+      } finally {
+        await close();
+      }
+    },
+  };
+};

@@ -42,8 +42,14 @@ describe("requests of BuildKit's clients", () => {
     const inputs = requests[Symbol.asyncIterator]();
     const next = async (): Promise<BuildImageRequest["input"]> => (await inputs.next()).value.input;
     archive = "";
-    for (let input = await next(); input?.$case !== "dataEnd"; input = await next())
-      if (input?.$case === "data") archive += input.value;
+    if ((await next()).value.contextKey === undefined)
+      for (let input = await next(); input?.$case !== "dataEnd"; input = await next()) archive += input.value;
+    else {
+      yield { output: { $case: "folder", value: { name: "context", paths: [] } } };
+      await next();
+      yield { output: { $case: "wanted", value: { indexes: [0] } } };
+      archive += (await next()).value;
+    }
     for await (const output of script(next, options!.signal!)) yield { output };
   };
 

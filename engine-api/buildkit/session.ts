@@ -14,7 +14,7 @@ import { call } from "#proto/rpc/http2-call.ts";
 
 /** Which files of a folder the client sends. */
 export type Selection = {
-  /** The name of the folder: "context" or "dockerfile". */
+  /** "context", "dockerfile", or the name of a further context. */
   readonly folder: string;
   /** Only these paths, and the targets of links among them. */
   readonly only?: readonly string[];
@@ -24,6 +24,8 @@ export type Selection = {
 
 /** The calls to a client, for one build. */
 export type Session = {
+  /** The same for the sessions of one machine whose contexts have the same name. */
+  readonly key: string;
   /** See file-sync.ts. */
   syncFiles(selection: Selection, packets: AsyncIterable<Packet>): AsyncIterable<Packet>;
   /** The archive that the client reads from its standard input. */
@@ -55,7 +57,7 @@ async function* each<T>(...messages: T[]): AsyncGenerator<T> {
   yield* messages;
 }
 
-const sessionOf = (http2: ClientHttp2Session, signal: AbortSignal): Session => {
+const sessionOf = (http2: ClientHttp2Session, key: string, signal: AbortSignal): Session => {
   const stream = <M extends MethodDefinition>(
     service: RpcDefinition,
     method: M,
@@ -91,6 +93,7 @@ const sessionOf = (http2: ClientHttp2Session, signal: AbortSignal): Session => {
     );
 
   return {
+    key,
     syncFiles: ({ folder, only = [], without = [] }, packets) =>
       stream(FileSyncDefinition, FileSyncDefinition.methods.diffCopy, packets, {
         "dir-name": folder,
@@ -115,7 +118,7 @@ const sessionOf = (http2: ClientHttp2Session, signal: AbortSignal): Session => {
  * Begins HTTP/2 on a connection that the client has opened. It ends when `transport` is destroyed. Resolves when the client has
  * sent its settings, which may never happen.
  */
-export const connectSession = (transport: Duplex): Promise<SessionConnection> => {
+export const connectSession = (transport: Duplex, key: string): Promise<SessionConnection> => {
   const http2 = connect("http://localhost", {
     createConnection: () => transport,
     maxSendHeaderBlockLength: MAX_HEADER_BYTES,
@@ -123,6 +126,6 @@ export const connectSession = (transport: Duplex): Promise<SessionConnection> =>
   });
   // The calls in progress report the error.
   http2.on("error", () => {});
-  const connection: SessionConnection = (signal) => sessionOf(http2, signal);
+  const connection: SessionConnection = (signal) => sessionOf(http2, key, signal);
   return new Promise((resolve) => http2.once("remoteSettings", () => resolve(connection)));
 };

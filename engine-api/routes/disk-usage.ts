@@ -8,7 +8,7 @@ import { imageBytes } from "#proto/model/image.ts";
 
 /** All results of builds together. */
 const buildCache = (Size: number): object[] => {
-  const description = { ID: "buildah", Type: "regular", Description: "results of builds", InUse: false, Shared: false };
+  const description = { ID: "tswarm", Type: "regular", Description: "results of builds", InUse: false, Shared: false };
   return Size > 0 ? [{ ...description, Size, UsageCount: 0 }] : [];
 };
 

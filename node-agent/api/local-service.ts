@@ -145,7 +145,7 @@ export const createLocalService = (
   ...namingCalls({ images, builder, tags }, buildNetworks),
   diskUsage: async () => ({
     containers: await writtenBytes(join(dataDir, "tasks")),
-    buildCacheBytes: await builder.cacheBytes(),
+    buildCacheBytes: await builder.cache.bytes(),
   }),
   disk: (request) => manageDisk(disk, request),
   listImages: async () => ({ images: images.list(imageUse(containers.list(""))) }),

@@ -59,7 +59,9 @@ export const findBase = async (
     if (digest !== "" && images.resolve(digest) === undefined)
       await cluster.supplyImage({ image, imageDigest: digest, pullPolicy: PullPolicy.PULL_NEVER }, undefined, signal);
     const present = images.resolve(digest || image);
-    if (present !== undefined) return present.digest;
+    // A build for another platform may have pulled it.
+    const isOther = present?.pulled.length && images.identify(present.digest).architecture !== wanted.architecture;
+    if (present !== undefined && !isOther) return present.digest;
   }
   const auth = await client.registryAuth(registryOf(image));
   const keepsLoaded = start.limits !== undefined || isForeign || digest !== "";

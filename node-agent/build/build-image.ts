@@ -1,43 +1,27 @@
-// Builds images from Dockerfiles with buildah, which runs the steps with crun.
-import { chmodSync, closeSync, constants, mkdirSync, openSync, readFileSync, utimesSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+// Builds images from Dockerfiles. docs/design/builds.md describes the parts.
+import { addAbortListener, setMaxListeners } from "node:events";
+import { join } from "node:path";
+import { setFlagsFromString } from "node:v8";
 import { fieldError, TswarmError } from "#base/errors.ts";
-import { followProgram } from "#base/linux/program.ts";
-import { isInstalled } from "#base/linux/spawn.ts";
+import { removeFolders } from "#base/linux/remove-folders.ts";
 import { messageBytes } from "#base/message-bytes.ts";
+import { listFolder } from "#base/node/files.ts";
+import { limitTime } from "#base/node/limit-time.ts";
 import { createQueue, type Queue } from "#base/queue.ts";
-import { unpackFiles } from "#node-agent/storage/container-files/unpack-files.ts";
-import { createWriteGuard } from "#node-agent/storage/images/layers/write-guard.ts";
-import { architectureOf, nodeArchitecture } from "#node-agent/storage/images/platform.ts";
-import { repositoryOf, requireName } from "#node-agent/storage/images/reference.ts";
-import { type BuildImageRequest, BuildImageResponse, type BuildStart } from "#proto/gen/node.ts";
+import { requireName } from "#node-agent/storage/images/reference.ts";
+import type { BuildImageRequest, BuildImageResponse, BuildStart } from "#proto/gen/node.ts";
 import { firstInput, inputData } from "#proto/rpc/inputs.ts";
-import { decodeBuildText } from "#specs/build-text.ts";
-import { renderUlimit } from "#specs/container/ulimits.ts";
 import { findBase, type ImageSources } from "./base-images.ts";
-import { buildArguments, platformVariables } from "./build-arguments.ts";
 import { type BuildClient, followClient } from "./build-client.ts";
-import type { BuildNetworks } from "./build-network.ts";
-import { readBuildOutput } from "./build-output.ts";
-import { storeResults } from "./build-results.ts";
-import { BUILD_RUNTIME } from "./build-runtime.ts";
-import { secretFlags } from "./build-secrets.ts";
-import { type BaseImage, type BuildStore, openBuildStore } from "./build-store.ts";
-import { openGenerations } from "./cache-generations.ts";
-import { triggerMounts } from "./cache-keys.ts";
-import { openCacheLimit } from "./cache-limit.ts";
-import { contextDigests } from "./context-digest.ts";
-import { readContextFile } from "./context-file.ts";
-import { defaultUlimitFlags } from "./default-ulimits.ts";
-import { EMPTY_FOLDER, type ParsedDockerfile, type ParseOptions, parseDockerfile } from "./dockerfile.ts";
-import { INLINE_FILES, type InlineFile } from "./heredocs.ts";
-import { ignoredFiles } from "./ignored-files.ts";
-import { labelSteps } from "./label-steps.ts";
-import { hostFlags, networkFlags, type StepNetwork } from "./network-flags.ts";
-import { listContext } from "./optional-copies.ts";
-import { INSIDE, inSandbox } from "./sandbox.ts";
-import type { StagePlan } from "./steps.ts";
-import { openWorkspaces, type Workspace, type WorkspaceOptions } from "./workspaces.ts";
+import { type BuildNetworks, checkHosts, type StepNetwork } from "./build-network.ts";
+import { type BuildCache, type Cache, openCache } from "./cache.ts";
+import { createLocks } from "./locks.ts";
+import { type Plan, planBuild } from "./plan/plan-build.ts";
+import type { BaseImage } from "./plan/steps.ts";
+import { runStages, type StageOptions } from "./run-stages.ts";
+import { readSentArchive } from "./sent-archive.ts";
+import { openStepRuntime, type StepRuntimeOptions } from "./steps/step-runtime.ts";
+import { squashed, storeImage } from "./store-image.ts";
 
 export type Builder = {
   /** Builds an image, and yields the output of the build. */
@@ -46,235 +30,135 @@ export type Builder = {
     networks: BuildNetworks,
     signal: AbortSignal,
   ): AsyncIterable<BuildImageResponse>;
-  isBuilding(): boolean;
-  /** The size of the results of earlier builds, which are used again. */
-  cacheBytes(): Promise<number>;
-  /** Removes what no running build uses. */
-  pruneCache(): Promise<void>;
+  readonly cache: Omit<Cache, "use">;
 };
 
-export type BuilderOptions = WorkspaceOptions & ImageSources;
+export type BuilderOptions = StepRuntimeOptions & ImageSources;
 
 /** Output that the client has not received. Above it, the build waits. */
 const MAX_WAITING_BYTES = 1 << 20;
 
-/** Those that containers have, and builds would not have. On the node's network, build-runtime.ts removes CAP_NET_RAW again. */
-const CAPABILITIES = "CAP_AUDIT_WRITE,CAP_MKNOD,CAP_NET_RAW";
+/** Ordinary Dockerfiles take some milliseconds. One that replaces patterns in huge variables can take hours. */
+const PLAN_LIMIT_MS = 2_000;
 
-/** The time of every context's own folder. buildah 1.39 repeats a step if the time of a folder that it mounts has changed. */
-const CONTEXT_TIME = new Date("2000-01-01");
+const tooSlow = (cause: unknown): Error =>
+  fieldError("invalid", "dockerfile", "reading it takes too long", "Write fewer and shorter instructions", cause);
 
-const unpackContext = async (
-  context: string,
-  archive: AsyncIterable<Uint8Array>,
+const explainFullDisk = (error: unknown): never => {
+  if ((error as NodeJS.ErrnoException).code !== "ENOSPC") throw error;
+  throw fieldError(
+    "exhausted",
+    "build",
+    "the disk is full",
+    "Free some space, for example with `tsctl builder prune`",
+    error,
+  );
+};
+
+/** The plan says which bases it needs, and their settings can make it need others. So it is repeated until it has all. */
+const planWithBases = async (
+  text: string,
+  start: BuildStart,
+  sources: ImageSources,
+  client: BuildClient,
   signal: AbortSignal,
-): Promise<void> => {
-  const root = openSync(context, constants.O_RDONLY | constants.O_DIRECTORY);
-  const guard = createWriteGuard(context, signal);
-  await unpackFiles(root, "/", archive, { keepsKinds: false, isRoot: true, guard }).finally(() => closeSync(root));
-  utimesSync(context, CONTEXT_TIME, CONTEXT_TIME);
-};
-
-const readDockerfile = (context: string, path: string): string => {
-  const bytes =
-    readContextFile(context, path) ?? (path === "Dockerfile" ? readContextFile(context, "dockerfile") : undefined);
-  if (bytes !== undefined) return decodeBuildText(bytes, path);
-  throw fieldError("invalid", "dockerfile", `Cannot locate specified Dockerfile: ${path}`, "Name another one");
-};
-
-const dockerfileOf = (start: BuildStart, context: string, text: string, more: ParseOptions = {}): ParsedDockerfile => {
-  const predefined = platformVariables(architectureOf(start.platform), nodeArchitecture);
-  return parseDockerfile(text, start.args, start.target, {
-    predefined,
-    ...more,
-    isClassic: start.isClassic,
-    listFolder: (folder) => listContext(context, folder),
-  });
-};
-
-/** Returns the options of buildah that make the files available. */
-const writeInlineFiles = (files: readonly InlineFile[], folder: string): string[] => {
-  mkdirSync(join(folder, EMPTY_FOLDER), { recursive: true });
-  for (const { path, text } of files) {
-    const file = join(folder, path);
-    mkdirSync(dirname(file), { recursive: true });
-    writeFileSync(file, text);
-    // Whatever the agent's umask is.
-    chmodSync(file, 0o644);
-  }
-  return ["--build-context", `${INLINE_FILES}=${folder}`];
-};
-
-/** Returns a function that converts the instructions in buildah's output to those of the user. */
-const asWritten =
-  ({ original }: ParsedDockerfile, bases: ReadonlyMap<string, BaseImage>) =>
-  (instruction: string): string =>
-    [...bases].reduce((text, [image, { name }]) => text.replaceAll(name, image), original(instruction));
-
-const namesIn =
-  (bases: ReadonlyMap<string, BaseImage>) =>
-  (image: string): string =>
-    bases.get(image)!.name;
-
-const digestsOf = (bases: ReadonlyMap<string, BaseImage>): string[] => [...bases.values()].map(({ digest }) => digest);
-
-const settingsOf = (bases: ReadonlyMap<string, BaseImage>): ParseOptions => ({
-  envOf: (image) => bases.get(image)?.env ?? [],
-  triggersOf: (image) => bases.get(image)?.triggers ?? [],
-});
-
-const mountedPaths = (dockerfile: ParsedDockerfile, stages: readonly StagePlan[]): string[] => [
-  ...dockerfile.mountedPaths,
-  ...(stages.some(({ triggers }) => triggerMounts(triggers).length > 0) ? ["."] : []),
-];
-
-/** Replaces each base whose ONBUILD instructions need a key by a copy with that key. */
-const keyBases = async (
-  store: BuildStore,
-  bases: Map<string, BaseImage>,
-  dockerfile: ParsedDockerfile,
-  digests: ReadonlyMap<string, string>,
-): Promise<void> => {
-  for (const [image, { digest, triggers }] of bases) {
-    const key = triggers.length === 0 ? "" : dockerfile.triggerKey(triggers, namesIn(bases), digests);
-    if (key !== "") bases.set(image, await store.addBase(digest, key));
+): Promise<Plan> => {
+  const bases = new Map<string, BaseImage>();
+  for (;;) {
+    let missing: { readonly image: string; readonly platform: string } | undefined;
+    const known = (image: string, platform: string): BaseImage => {
+      const base = bases.get(`${platform} ${image}`);
+      if (base !== undefined) return base;
+      missing = { image, platform };
+      throw new TswarmError("not_found", image);
+    };
+    try {
+      return limitTime(() => planBuild(text, start, known), PLAN_LIMIT_MS, tooSlow);
+    } catch (error) {
+      if (missing === undefined) throw error;
+    }
+    const { image, platform } = missing;
+    const digest = await findBase(sources, image, { ...start, platform }, client, signal);
+    bases.set(`${platform} ${image}`, { digest, configuration: JSON.parse(sources.images.inspect(digest).config) });
   }
 };
 
-const fixedFlags = (cgroup: string): string[] => [
-  ...["--pull-never", "--force-rm", "--identity-label=false", "--format", "docker"],
-  ...["--isolation", "oci", "--runtime", INSIDE.runtime, "--cap-add", CAPABILITIES],
-  ...["--cgroup-manager", "cgroupfs", "--cgroup-parent", cgroup],
-];
-
-const flagsOf = (start: BuildStart): string[] => {
-  const ifSet = (flag: string, value: string | number): string[] => (value ? [flag, `${value}`] : []);
-  const { memoryBytes, memorySwapBytes } = start;
-  return [
-    ...start.ulimits.flatMap((ulimit) => ["--ulimit", renderUlimit(ulimit)]),
-    ...defaultUlimitFlags(
-      readFileSync("/proc/self/limits", "latin1"),
-      start.ulimits.map(({ name }) => name),
-    ),
-    ...(start.target === "" ? [] : ["--target", start.target.toLowerCase()]),
-    ...(start.isClassic ? ["--skip-unused-stages=false"] : []),
-    ...(start.platform === "" ? [] : ["--platform", `linux/${architectureOf(start.platform)}`]),
-    // Without --layers, buildah makes a single layer, and has no use for a cache.
-    ...(start.noCache || start.squash ? ["--no-cache"] : []),
-    ...(start.squash ? [] : ["--layers"]),
-    // The kernel gets this text, and knows no unit "b".
-    ...ifSet("--shm-size", start.shmSizeBytes),
-    ...(memoryBytes > 0 ? ["--memory", `${memoryBytes}b`] : []),
-    ...ifSet("--memory-swap", memorySwapBytes > 0 ? `${memorySwapBytes}b` : memorySwapBytes),
-    ...ifSet("--cpu-shares", start.cpuShares),
-    ...ifSet("--cpu-quota", start.cpuQuotaUs),
-    ...ifSet("--cpu-period", start.cpuPeriodUs),
-    ...ifSet("--cpuset-cpus", start.cpusetCpus),
-    ...ifSet("--cpuset-mems", start.cpusetMems),
-  ];
-};
-
-export const createBuilder = (options: BuilderOptions): Builder => {
-  const { dir, runDir, images } = options;
-  const store = openBuildStore(join(dir, "storage"), join(runDir, "storage"), join(dir, "tmp"), images);
-  const cacheLimit = openCacheLimit(join(dir, "results.json"), store.removeResults);
-  const generationOf = openGenerations(join(dir, "generations.json"));
-  const workspaces = openWorkspaces(options, store, cacheLimit.trim);
+export const createBuilder = (
+  options: BuilderOptions,
+  caches = openCache(join(options.dir, "cache"), options.images, options.logger),
+): Builder => {
+  const { dir, images, logger } = options;
+  const runtime = openStepRuntime({ ...options, dir: join(dir, "steps") });
+  const locks = createLocks();
+  const unknown = listFolder(dir).filter((name) => name !== "cache" && name !== "steps");
+  removeFolders(...unknown.map((name) => join(dir, name))).catch((error) =>
+    logger.warn("failed to remove a former build cache", { error }),
+  );
 
   const build = async (
     start: BuildStart,
-    workspace: Workspace,
+    requests: AsyncIterator<BuildImageRequest>,
     networks: BuildNetworks,
-    client: BuildClient,
+    cache: BuildCache,
     responses: Queue<BuildImageResponse>,
-    signal: AbortSignal,
+    ending: AbortController,
   ): Promise<string> => {
-    const { context, work, cgroup } = workspace;
-    const path = start.dockerfile || "Dockerfile";
-    const args = buildArguments(start.args, start.limits === undefined);
+    const { signal } = ending;
     const names = start.names.map((name) => requireName("names", name));
-    const repositories = names.flatMap((name) => repositoryOf(name) ?? []);
-    const text = start.dockerfileText || readDockerfile(context, path);
-    const bases = new Map<string, BaseImage>();
-    for (const image of dockerfileOf(start, context, text).images)
-      bases.set(image, await store.addBase(await findBase(options, image, start, client, signal)));
-    const { noCache, service } = start;
-    const generation = generationOf({ repositories, bases: digestsOf(bases), dockerfile: text, noCache, service });
-    const dockerfile = dockerfileOf(start, context, text, { generation, ...settingsOf(bases) });
-    const [file, ignoreFile] = [join(work, "Dockerfile"), join(work, "dockerignore")];
-    const stages = dockerfile.stages();
-    const digests = await contextDigests(context, mountedPaths(dockerfile, stages), signal);
-    await keyBases(store, bases, dockerfile, digests);
-    writeFileSync(file, dockerfile.rewrite(namesIn(bases), digests, labelSteps(start.labels)));
-    const contexts = writeInlineFiles(dockerfile.inlineFiles(), join(work, "heredocs"));
-    writeFileSync(ignoreFile, start.isFiltered ? "" : ignoredFiles(context, path, start.isClassic).join("\n"));
-    const before = start.isClassic ? dockerfile.globalArgs : [];
-    const expected = { stages, before, after: Object.keys(start.labels).length };
-    const output = readBuildOutput(expected, asWritten(dockerfile, bases), responses.push);
-    const secrets = await client.secrets(dockerfile.secrets);
-    const sshFlags = await client.forwardSsh(dockerfile.sshAgents, work);
-    const access = [...secretFlags(secrets, dockerfile.secretVariables, work), ...sshFlags];
-    // Not with --iidfile: buildah would not print the line that ends each step.
-    const commandFor = (network: StepNetwork, hostGateway: string): string[] => [
-      ...["buildah", ...store.flags, "build", ...fixedFlags(cgroup), ...flagsOf(start), ...args.flags, ...access],
-      ...[...networkFlags(network), ...hostFlags(start.hosts, hostGateway)],
-      ...[...contexts, "--ignorefile", ignoreFile, "--file", file, INSIDE.context],
-    ];
-    // crun keeps the state of its containers in XDG_RUNTIME_DIR, and the runtime finds the secrets there.
-    const env = [...store.env, `XDG_RUNTIME_DIR=${work}`, ...args.env];
-    const code = await networks.withNetwork(start, work, signal, (network, hostGateway) => {
-      const netns = typeof network === "string" ? undefined : network.path;
-      const command = commandFor(network, hostGateway);
-      const sandboxed = inSandbox(
-        { ...workspace, netns, staysInNetns: start.limits !== undefined },
-        store,
-        BUILD_RUNTIME,
-        { command, env },
-      );
-      return followProgram(sandboxed.command, { env: sandboxed.env, signal }, (line, isStderr) => {
-        output.add(line.replace(`parsing main Dockerfile: ${file}`, "dockerfile parse error"), isStderr);
+    checkHosts(start.hosts);
+    const sent =
+      start.contextKey === undefined ? await readSentArchive(start, inputData(requests), cache, signal) : undefined;
+    const client = followClient(start, requests, (output) => responses.push({ output }), signal);
+    const plan = await planWithBases(sent?.dockerfile ?? start.dockerfileText, start, options, client, signal);
+    await using undo = new AsyncDisposableStack();
+    const connected = new Map<string, Promise<StepNetwork>>();
+    const context: StageOptions = {
+      ...{ start, cache, client, locks, signal, runtime, sent: sent?.context, cacheFolders: new Map() },
+      network: (name = start.network) =>
+        connected.getOrInsertComputed(name, () =>
+          networks.connect({ ...start, network: name }, () => undo.use(runtime.createFolders()), undo, signal),
+        ),
+      isUsable: (record) => !(start.noCache || start.squash) || cache.isOwn(record),
+      report(output, stepId) {
+        responses.push({ output, stepId });
         return responses.waitForRoom(MAX_WAITING_BYTES);
-      });
-    });
-    if (signal.aborted) throw new TswarmError("cancelled", "the build was cancelled");
-    if (code !== 0) throw output.error(code);
-    if (start.stack) {
-      const ofStages = output.stageIds().flatMap((prefix) => store.completeId(prefix) ?? []);
-      cacheLimit.add({ name: repositories[0] ?? "", ids: [output.imageId(), ...ofStages.reverse()] });
-    }
-    const finished = { start: { ...start, names }, dockerfile, stages, bases, output };
-    const { image, earlier } = await storeResults(store, images, finished);
-    for (const value of earlier) responses.push(BuildImageResponse.fromPartial({ output: { $case: "stage", value } }));
-    return image;
+      },
+      fail: (error) => ending.abort(error),
+    };
+    const stages = await runStages(plan, context);
+    const last = stages.pop()!;
+    if (start.isClassic && last.base === undefined && last.history.length === 0)
+      throw new TswarmError("invalid", "No image was generated. Is your Dockerfile empty?");
+    // Docker's classic builder also keeps the earlier stages, as images without names.
+    for (const built of start.isClassic ? stages : [])
+      responses.push({ output: { $case: "stage", value: await storeImage(images, built, [], signal) } });
+    return await storeImage(images, start.squash ? await squashed(last, context) : last, names, signal);
   };
 
-  const buildImage: Builder["build"] = async function* (requests, networks, signal) {
-    const [start, rest] = await firstInput(requests, "start", "a build");
-    if (!isInstalled("buildah"))
-      throw fieldError("unsupported", "build", "buildah is not installed on this node", "Install the package buildah");
-    const workspace = await workspaces.open();
-    const ending = new AbortController();
-    /** Whether the build has failed. Resolves when buildah has ended. */
-    let hasFailed = Promise.resolve(false);
-    try {
-      await unpackContext(workspace.context, inputData(rest), signal);
-      const responses = createQueue<BuildImageResponse>(messageBytes);
-      const cancelled = AbortSignal.any([signal, ending.signal]);
-      const client = followClient(start, rest, responses.push, cancelled);
-      const built = build(start, workspace, networks, client, responses, cancelled)
-        .finally(client.close)
-        .finally(responses.end);
-      hasFailed = built.then(
-        () => false,
-        () => true,
+  return {
+    cache: caches,
+    async *build(requests, networks, signal) {
+      // Patterns of users become regular expressions. With this, they take linear time.
+      setFlagsFromString("--enable-experimental-regexp-engine-on-excessive-backtracks");
+      const [start, rest] = await firstInput(requests, "start", "a build");
+      const [responses, ending] = [createQueue<BuildImageResponse>(messageBytes), new AbortController()];
+      setMaxListeners(0, ending.signal);
+      const cancel = (): void => {
+        ending.abort(new TswarmError("cancelled", "the build was cancelled"));
+        responses.end();
+      };
+      using _ = addAbortListener(signal, cancel);
+      const built = caches.use(start.limits?.userId ?? "", (cache) =>
+        build(start, rest, networks, cache, responses, ending),
       );
-      yield* responses;
-      yield BuildImageResponse.fromPartial({ output: { $case: "image", value: await built } });
-    } finally {
-      ending.abort();
-      await workspace.close(await hasFailed);
-    }
+      const ended = built.then(responses.end, responses.end);
+      try {
+        yield* responses;
+        yield { output: { $case: "image", value: await built.catch(explainFullDisk) } };
+      } finally {
+        cancel();
+        await ended;
+      }
+    },
   };
-
-  return { build: buildImage, isBuilding: workspaces.isInUse, cacheBytes: store.bytes, pruneCache: workspaces.prune };
 };

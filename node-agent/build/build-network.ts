@@ -1,13 +1,16 @@
 // Connects the RUN instructions of a build to a network. Addresses, names and firewall rules belong to containers. So the build gets
 // a standalone container that only waits, and its steps use the network namespace of that one.
 import { closeSync, constants, existsSync, openSync } from "node:fs";
-import { basename, join } from "node:path";
+import { isIP } from "node:net";
+import { join } from "node:path";
 import { Readable } from "node:stream";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { makeNode } from "#base/linux/special-files.ts";
 import type { Logger } from "#base/log.ts";
 import { tarEnd } from "#base/node/tar/write-header.ts";
 import { BRIDGE_PREFIX } from "#net/model/option-values.ts";
+import type { ResolvConfInput } from "#node-agent/containers/runtime/etc-texts.ts";
+import type { ContainerSpec } from "#node-agent/containers/runtime/runtime.ts";
 import type { Networking } from "#node-agent/network/reconciler/networking.ts";
 import { createImage } from "#node-agent/storage/images/create-image.ts";
 import { nodeArchitecture } from "#node-agent/storage/images/platform.ts";
@@ -17,21 +20,34 @@ import type { BuildStart, ListContainersResponse, WatchContainersResponse } from
 import { NetworkSpec, type Task, TaskState } from "#proto/gen/types.ts";
 import { AUTO_REMOVE_LABEL } from "#proto/model/container.ts";
 import { createClient } from "#proto/rpc/client.ts";
-import type { StepNetwork } from "./network-flags.ts";
-import { PROGRAMS } from "./sandbox.ts";
+
+export type StepNetwork = {
+  readonly netns: ContainerSpec["netns"];
+  readonly dns: ResolvConfInput["network"];
+  /** The address for which "host-gateway" stands. */
+  readonly hostGateway: string;
+};
 
 export type BuildNetworks = {
   /**
-   * Calls `use` while the build is connected to a network.
-   * @param work the folder of the build in memory
-   * @param use gets the address for which "host-gateway" stands too
+   * Connects a build to a network until `undo` is disposed of.
+   * @param createFolder returns a name and a folder in memory that last as long
    */
-  withNetwork<T>(
-    start: Pick<BuildStart, "network" | "hosts" | "limits">,
-    work: string,
+  connect(
+    start: Pick<BuildStart, "network" | "limits">,
+    createFolder: () => { readonly id: string; readonly memory: string },
+    undo: AsyncDisposableStack,
     signal: AbortSignal,
-    use: (network: StepNetwork, hostGateway: string) => Promise<T>,
-  ): Promise<T>;
+  ): Promise<StepNetwork>;
+};
+
+/** Throws `invalid` unless each entry is "name:address". An IPv6 address may be in brackets. */
+export const checkHosts = (hosts: readonly string[]): void => {
+  for (const entry of hosts) {
+    const [, address = ""] = /^[^\s:#\p{Cc}]+:\[?(.*?)\]?$/u.exec(entry) ?? [];
+    if (address !== "host-gateway" && isIP(address) === 0)
+      throw fieldError("invalid", "hosts", `"${entry}" is not a name with an address`, "Write it as db:192.0.2.1");
+  }
 };
 
 export type BuildNetworkOptions = {
@@ -52,6 +68,9 @@ export type BuildNetworkOptions = {
  * because otherwise it would wait forever if the agent has ended already.
  */
 const WAIT = "exec 3<>/fifo 4</fifo 3>&-; read -r line <&4; exit 0";
+
+/** Most systems have links to /usr here. */
+const PROGRAMS = ["/usr", "/bin", "/sbin", "/lib", "/lib64"];
 
 /** The container has an image without files, and the node's programs. */
 const containerRequest = (network: string, node: string, image: string, fifo: string, name: string) =>
@@ -123,7 +142,9 @@ export const createBuildNetworks = (options: BuildNetworkOptions): BuildNetworks
 
   const networkOf = (owner: Task): StepNetwork => {
     const netns = networking.namespaceOf(owner);
-    return netns === "host" ? netns : { path: netns.path };
+    const hostGateway = networking.hostGateway(owner);
+    if (netns === "host") return { netns, dns: "host", hostGateway };
+    return { netns: { ...netns, isJoined: true }, dns: "clusterDns", hostGateway };
   };
 
   const removeContainer = async (id: string, signal: AbortSignal): Promise<void> => {
@@ -141,25 +162,24 @@ export const createBuildNetworks = (options: BuildNetworkOptions): BuildNetworks
   };
 
   return {
-    async withNetwork({ network, hosts, limits }, work, signal, use) {
+    async connect({ network, limits }, createFolder, undo, signal) {
       const name = limits && network === "" ? await ensureUsersNetwork() : network;
-      if (name === "" || name === "host") return use("host", networking.hostGateway());
-      // With its own option for that, buildah writes no /etc/hosts.
-      if (name === "none" && hosts.length === 0 && !limits) return use("none", networking.hostGateway());
-      await using undo = new AsyncDisposableStack();
+      const hostGateway = networking.hostGateway();
+      if (name === "" || name === "host") return { netns: "host", dns: "host", hostGateway };
+      if (name === "none") return { netns: { path: "" }, dns: "none", hostGateway };
+      const folder = createFolder();
       const image = await createEmptyImage(images, name);
       undo.defer(() => images.remove(image, { force: true, inUse: () => false }).then(() => {}, warn));
-      const fifo = join(work, "network.fifo");
+      const fifo = join(folder.memory, "network.fifo");
       makeNode(fifo, constants.S_IFIFO | 0o600, 0, 0);
       undo.adopt(openSync(fifo, constants.O_RDWR), closeSync);
-      const request = containerRequest(name, options.nodeId(), image, fifo, basename(work).toLowerCase());
+      const request = containerRequest(name, options.nodeId(), image, fifo, folder.id);
       const { id, nodeId, status } = (await (await control()).runContainer(request)).task!;
       undo.defer(() => removeContainer(id, signal).catch(warn));
       // For example, the network has no free address. The node does not learn of such a container.
       if (nodeId === "" && status?.error) throw notConnected(status.error);
       const task = await untilRunning(id, signal);
-      const owner = task.networkOwner === "" ? task : containers.list(task.networkOwner).tasks[0]!;
-      return await use(networkOf(owner), networking.hostGateway(owner));
+      return networkOf(task.networkOwner === "" ? task : containers.list(task.networkOwner).tasks[0]!);
     },
   };
 };

@@ -1,35 +1,27 @@
-// Lets the programs of a build use SSH agents of the client, which keeps the keys. buildah connects to a socket for each agent, and
-// all bytes travel through the call of the build.
-import { createServer, type Server, type Socket } from "node:net";
-import { join } from "node:path";
+// Lets the programs of a build use SSH agents of the client, which keeps the keys. All bytes travel through the call of the build.
+import { once } from "node:events";
+import { createServer, type Socket } from "node:net";
 import { SshData } from "#proto/gen/node.ts";
 
 export type SshForwarding = {
-  /** The options of buildah. */
-  readonly flags: readonly string[];
+  /** Disposing of the result closes the socket and its connections. */
+  listen(agent: string, path: string): Promise<Disposable>;
   /** Passes on what an agent of the client has answered. */
   receive(data: SshData): void;
-  close(): void;
 };
 
-/** An agent only answers requests, with at most 256 KiB. A client that sends more than buildah reads must not fill the memory. */
+/** An agent only answers requests, with at most 256 KiB. A client that sends more than a step reads must not fill the memory. */
 const MAX_UNREAD_BYTES = 1 << 20;
+/** Each one takes a descriptor of the node's agent. */
+const MAX_CONNECTIONS = 100;
 
-/**
- * Listens in `folder`.
- * @param agents the ids of the agents
- * @param send sends a message to the client
- */
-export const forwardSsh = async (
-  agents: readonly string[],
-  folder: string,
-  send: (data: SshData) => void,
-): Promise<SshForwarding> => {
-  const connections = new Map<number, Socket>();
+/** @param send sends a message to the client */
+export const forwardSsh = (send: (data: SshData) => void): SshForwarding => {
+  const connections = new Map<number, { readonly socket: Socket; readonly path: string }>();
   let count = 0;
-  const accept = (agent: string, socket: Socket): void => {
+  const accept = (agent: string, path: string, socket: Socket): void => {
     const connection = ++count;
-    connections.set(connection, socket);
+    connections.set(connection, { socket, path });
     const sendPart = (part: Partial<SshData>): void => send(SshData.fromPartial({ connection, agent, ...part }));
     socket
       .on("data", (data: Buffer) => sendPart({ data }))
@@ -37,25 +29,24 @@ export const forwardSsh = async (
       .on("error", () => sendPart({ end: true }))
       .on("close", () => connections.delete(connection));
   };
-  const listen = (agent: string, path: string): Promise<Server> =>
-    new Promise((resolve, reject) => {
-      const server = createServer({ allowHalfOpen: true }, (socket) => accept(agent, socket));
-      server.once("error", reject).listen(path, () => resolve(server));
-    });
-  const paths = agents.map((_, i) => join(folder, `ssh-${i}`));
-  const servers = await Promise.all(agents.map((agent, i) => listen(agent, paths[i]!)));
   return {
-    flags: agents.flatMap((agent, i) => ["--ssh", `${agent}=${paths[i]}`]),
+    async listen(agent, path) {
+      const server = createServer({ allowHalfOpen: true }, (socket) => accept(agent, path, socket));
+      server.maxConnections = MAX_CONNECTIONS;
+      await once(server.listen(path), "listening");
+      return {
+        [Symbol.dispose]() {
+          server.close();
+          for (const connection of connections.values()) if (connection.path === path) connection.socket.destroy();
+        },
+      };
+    },
     receive({ connection, data, end }) {
-      const socket = connections.get(connection);
+      const { socket } = connections.get(connection) ?? {};
       if (data.length > 0) socket?.write(data);
       if (end) socket?.end();
       if (socket !== undefined && socket.writableLength > MAX_UNREAD_BYTES)
         socket.destroy(new Error("too many answers"));
-    },
-    close() {
-      for (const server of servers) server.close();
-      for (const socket of connections.values()) socket.destroy();
     },
   };
 };

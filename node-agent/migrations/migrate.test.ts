@@ -6,7 +6,6 @@ import { dirname, join } from "node:path";
 import { expect } from "chai";
 import { silentLogger } from "#base/log.ts";
 import { readReplacedFile } from "#base/node/replaced-file.ts";
-import { baseName } from "#node-agent/build/build-configuration.ts";
 import { loadView, messageIn, unknownView, withChecksum } from "#node-agent/cluster/session/view.ts";
 import { readRecord } from "#node-agent/containers/runtime/container-record.ts";
 import { dnsHandoverPath } from "#node-agent/network/dns/dns-servers.ts";
@@ -176,19 +175,5 @@ describe("old files of the agent", () => {
     const info = { code: "out_of_memory", args: { exitCode: "137" } };
     const { status } = loadTasks(join(dataDir, "tasks")).tasks[0]!;
     expect(status).to.deep.include({ error: text, errorInfo: info, restartInfo: info });
-  });
-
-  it("a base of 0.3.0 gets today's name too, unless the cache could take it for another one", async () => {
-    writeImages("a", "b", "c");
-    const former = (digit: string): string => `localhost/tswarm-base:${hex(digit)}`;
-    const copy = (digit: string, layer: string) => ({ id: digit, names: [former(digit)], layer, other: 1 });
-    const others = [{ id: "a step", layer: "1" }, copy("b", "2"), copy("c", "2")];
-    const paths = ["build", "build/users/u"].map((dir) => `${dir}/storage/overlay-images/images.json`);
-    for (const path of paths) write(path, [copy("a", "1"), ...others]);
-    await migrate();
-    rmSync(join(dataDir, "migrations"));
-    await migrate();
-    const renamed = { ...copy("a", "1"), names: [former("a"), baseName(hex("a"), "")] };
-    for (const path of paths) expect(JSON.parse(read(path))).to.deep.equal([renamed, ...others]);
   });
 });

@@ -365,7 +365,45 @@ export interface BuildImageRequest {
     | { $case: "dataEnd"; value: boolean }
     | { $case: "ssh"; value: SshData }
     | { $case: "answer"; value: BuildAnswer }
+    | { $case: "files"; value: FileList }
     | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/**
+ * Asks for the list of a folder. `paths` may have wildcards. If there are any, the list only needs these, with the folders above
+ * them, their contents and the targets of links on the way. The next message about files is `wanted`.
+ */
+export interface FolderRequest {
+  name: string;
+  paths: string[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** A part of that list. Folders come before their contents. */
+export interface FileList {
+  entries: FileEntry[];
+  isLast: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface FileEntry {
+  path: string;
+  /** "file", "directory", "symlink", "link" or "fifo" */
+  type: string;
+  mode: number;
+  size: number;
+  modifiedMs: number;
+  /** the target of a symbolic link, or the path of an earlier entry */
+  link: string;
+  /** changes whenever the content does. Empty: the client can't tell */
+  stamp: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Positions in the list, in rising order. The client answers with `data` that has exactly the bytes of these files. */
+export interface WantedFiles {
+  indexes: number[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -450,7 +488,15 @@ export interface BuildStart {
     | string
     | undefined;
   /** of that stack, for which the image is built */
-  service?: string | undefined;
+  service?:
+    | string
+    | undefined;
+  /** Tells the client's folder from others. With it, no archive follows, and the builder asks for the folder "context". */
+  contextKey?:
+    | string
+    | undefined;
+  /** further ones by name: "docker-image://IMAGE", or "local:" and the name of a folder */
+  contexts: { [key: string]: string };
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -469,6 +515,12 @@ export interface BuildStart_LabelsEntry {
 export interface BuildStart_SecretsEntry {
   key: string;
   value: Buffer;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface BuildStart_ContextsEntry {
+  key: string;
+  value: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -493,6 +545,15 @@ export interface BuildImageResponse {
     | //
     /** with `is_classic`, the digest of an earlier stage; sent before `image` */
     { $case: "stage"; value: string }
+    | { $case: "folder"; value: FolderRequest }
+    | { $case: "wanted"; value: WantedFiles }
+    | //
+    /** the step is why the build fails */
+    { $case: "failed"; value: boolean }
+    | undefined;
+  /** to which the output belongs. Several steps can run at once */
+  stepId?:
+    | number
     | undefined;
   /** `stderr` is a warning of the node, which a quiet client shows too */
   isWarning?: boolean | undefined;
@@ -4157,6 +4218,9 @@ export const BuildImageRequest: MessageFns<BuildImageRequest> = {
       case "answer":
         BuildAnswer.encode(message.input.value, writer.uint32(42).fork()).join();
         break;
+      case "files":
+        FileList.encode(message.input.value, writer.uint32(50).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4222,6 +4286,14 @@ export const BuildImageRequest: MessageFns<BuildImageRequest> = {
             message.input = { $case: "answer", value: BuildAnswer.decode(reader, reader.uint32()) };
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.input = { $case: "files", value: FileList.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4282,7 +4354,423 @@ export const BuildImageRequest: MessageFns<BuildImageRequest> = {
         }
         break;
       }
+      case "files": {
+        if (object.input?.value !== undefined && object.input?.value !== null) {
+          message.input = { $case: "files", value: FileList.fromPartial(object.input.value) };
+        }
+        break;
+      }
     }
+    return message;
+  },
+};
+
+function createBaseFolderRequest(): FolderRequest {
+  return { name: "", paths: [] };
+}
+
+export const FolderRequest: MessageFns<FolderRequest> = {
+  encode(message: FolderRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    for (const v of message.paths) {
+      writer.uint32(18).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): FolderRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFolderRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.paths.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<FolderRequest>): FolderRequest {
+    return FolderRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<FolderRequest>): FolderRequest {
+    const message = createBaseFolderRequest();
+    message.name = object.name ?? "";
+    message.paths = object.paths?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseFileList(): FileList {
+  return { entries: [], isLast: false };
+}
+
+export const FileList: MessageFns<FileList> = {
+  encode(message: FileList, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.entries) {
+      FileEntry.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.isLast !== false) {
+      writer.uint32(16).bool(message.isLast);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): FileList {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFileList();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.entries.push(FileEntry.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.isLast = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<FileList>): FileList {
+    return FileList.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<FileList>): FileList {
+    const message = createBaseFileList();
+    message.entries = object.entries?.map((e) => FileEntry.fromPartial(e)) || [];
+    message.isLast = object.isLast ?? false;
+    return message;
+  },
+};
+
+function createBaseFileEntry(): FileEntry {
+  return { path: "", type: "", mode: 0, size: 0, modifiedMs: 0, link: "", stamp: "" };
+}
+
+export const FileEntry: MessageFns<FileEntry> = {
+  encode(message: FileEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.path !== "") {
+      writer.uint32(10).string(message.path);
+    }
+    if (message.type !== "") {
+      writer.uint32(18).string(message.type);
+    }
+    if (message.mode !== 0) {
+      writer.uint32(24).uint32(message.mode);
+    }
+    if (message.size !== 0) {
+      writer.uint32(32).uint64(message.size);
+    }
+    if (message.modifiedMs !== 0) {
+      writer.uint32(40).uint64(message.modifiedMs);
+    }
+    if (message.link !== "") {
+      writer.uint32(50).string(message.link);
+    }
+    if (message.stamp !== "") {
+      writer.uint32(58).string(message.stamp);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): FileEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFileEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.path = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.type = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.mode = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.size = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.modifiedMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.link = reader.string();
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.stamp = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<FileEntry>): FileEntry {
+    return FileEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<FileEntry>): FileEntry {
+    const message = createBaseFileEntry();
+    message.path = object.path ?? "";
+    message.type = object.type ?? "";
+    message.mode = object.mode ?? 0;
+    message.size = object.size ?? 0;
+    message.modifiedMs = object.modifiedMs ?? 0;
+    message.link = object.link ?? "";
+    message.stamp = object.stamp ?? "";
+    return message;
+  },
+};
+
+function createBaseWantedFiles(): WantedFiles {
+  return { indexes: [] };
+}
+
+export const WantedFiles: MessageFns<WantedFiles> = {
+  encode(message: WantedFiles, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.indexes.length !== 0) {
+      writer.uint32(10).fork();
+      for (const v of message.indexes) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WantedFiles {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWantedFiles();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag === 8) {
+              message.indexes.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 10) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.indexes.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<WantedFiles>): WantedFiles {
+    return WantedFiles.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<WantedFiles>): WantedFiles {
+    const message = createBaseWantedFiles();
+    message.indexes = object.indexes?.map((e) => e) || [];
     return message;
   },
 };
@@ -4620,6 +5108,7 @@ function createBaseBuildStart(): BuildStart {
     cpuPeriodUs: 0,
     cpusetCpus: "",
     cpusetMems: "",
+    contexts: {},
   };
 }
 
@@ -4715,6 +5204,12 @@ export const BuildStart: MessageFns<BuildStart> = {
     if (message.service !== undefined) {
       writer.uint32(242).string(message.service);
     }
+    if (message.contextKey !== undefined) {
+      writer.uint32(250).string(message.contextKey);
+    }
+    globalThis.Object.entries(message.contexts).forEach(([key, value]: [string, string]) => {
+      BuildStart_ContextsEntry.encode({ key: key as any, value }, writer.uint32(258).fork()).join();
+    });
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -4988,6 +5483,25 @@ export const BuildStart: MessageFns<BuildStart> = {
             message.service = reader.string();
             continue;
           }
+          case 31: {
+            if (tag !== 250) {
+              break;
+            }
+
+            message.contextKey = reader.string();
+            continue;
+          }
+          case 32: {
+            if (tag !== 258) {
+              break;
+            }
+
+            const entry32 = BuildStart_ContextsEntry.decode(reader, reader.uint32());
+            if (entry32.value !== undefined) {
+              message.contexts[entry32.key] = entry32.value;
+            }
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5073,6 +5587,16 @@ export const BuildStart: MessageFns<BuildStart> = {
       : undefined;
     message.stack = object.stack ?? undefined;
     message.service = object.service ?? undefined;
+    message.contextKey = object.contextKey ?? undefined;
+    message.contexts = (globalThis.Object.entries(object.contexts ?? {}) as [string, string][]).reduce(
+      (acc: { [key: string]: string }, [key, value]: [string, string]) => {
+        if (value !== undefined) {
+          acc[key] = globalThis.String(value);
+        }
+        return acc;
+      },
+      {},
+    );
     return message;
   },
 };
@@ -5338,6 +5862,93 @@ export const BuildStart_SecretsEntry: MessageFns<BuildStart_SecretsEntry> = {
   },
 };
 
+function createBaseBuildStart_ContextsEntry(): BuildStart_ContextsEntry {
+  return { key: "", value: "" };
+}
+
+export const BuildStart_ContextsEntry: MessageFns<BuildStart_ContextsEntry> = {
+  encode(message: BuildStart_ContextsEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== "") {
+      writer.uint32(10).string(message.key);
+    }
+    if (message.value !== "") {
+      writer.uint32(18).string(message.value);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BuildStart_ContextsEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBuildStart_ContextsEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<BuildStart_ContextsEntry>): BuildStart_ContextsEntry {
+    return BuildStart_ContextsEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BuildStart_ContextsEntry>): BuildStart_ContextsEntry {
+    const message = createBaseBuildStart_ContextsEntry();
+    message.key = object.key ?? "";
+    message.value = object.value ?? "";
+    return message;
+  },
+};
+
 function createBaseBuildImageResponse(): BuildImageResponse {
   return { output: undefined };
 }
@@ -5372,6 +5983,18 @@ export const BuildImageResponse: MessageFns<BuildImageResponse> = {
       case "stage":
         writer.uint32(74).string(message.output.value);
         break;
+      case "folder":
+        FolderRequest.encode(message.output.value, writer.uint32(90).fork()).join();
+        break;
+      case "wanted":
+        WantedFiles.encode(message.output.value, writer.uint32(98).fork()).join();
+        break;
+      case "failed":
+        writer.uint32(104).bool(message.output.value);
+        break;
+    }
+    if (message.stepId !== undefined) {
+      writer.uint32(112).uint32(message.stepId);
     }
     if (message.isWarning !== undefined) {
       writer.uint32(80).bool(message.isWarning);
@@ -5472,6 +6095,38 @@ export const BuildImageResponse: MessageFns<BuildImageResponse> = {
             message.output = { $case: "stage", value: reader.string() };
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.output = { $case: "folder", value: FolderRequest.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.output = { $case: "wanted", value: WantedFiles.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.output = { $case: "failed", value: reader.bool() };
+            continue;
+          }
+          case 14: {
+            if (tag !== 112) {
+              break;
+            }
+
+            message.stepId = reader.uint32();
+            continue;
+          }
           case 10: {
             if (tag !== 80) {
               break;
@@ -5564,7 +6219,26 @@ export const BuildImageResponse: MessageFns<BuildImageResponse> = {
         }
         break;
       }
+      case "folder": {
+        if (object.output?.value !== undefined && object.output?.value !== null) {
+          message.output = { $case: "folder", value: FolderRequest.fromPartial(object.output.value) };
+        }
+        break;
+      }
+      case "wanted": {
+        if (object.output?.value !== undefined && object.output?.value !== null) {
+          message.output = { $case: "wanted", value: WantedFiles.fromPartial(object.output.value) };
+        }
+        break;
+      }
+      case "failed": {
+        if (object.output?.value !== undefined && object.output?.value !== null) {
+          message.output = { $case: "failed", value: object.output.value };
+        }
+        break;
+      }
     }
+    message.stepId = object.stepId ?? undefined;
     message.isWarning = object.isWarning ?? undefined;
     return message;
   },

@@ -57,6 +57,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   "node-agent/api/streams": ["capture", "probes"],
   "node-agent/reports": ["description", "metrics", "health", "usage"],
   "node-agent/tasks": ["shutdown", "reconcile", "debug", "steps"],
+  "node-agent/build": ["steps", "files", "plan"],
   "node-agent/ingress": ["floating", "vpn", "proxy"],
   "node-agent/ingress/proxy": ["requests", "haproxy"],
   "node-agent/network": ["reconciler", "dns", "policy", "tunnels", "encryption", "faults", "flows", "desired", "lan"],

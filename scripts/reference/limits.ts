@@ -41,7 +41,9 @@ import { MAX_IFNAME_BYTES } from "#net/model/ifname.ts";
 import { BANDWIDTH_BITS } from "#net/model/token-bucket.ts";
 import { MOST_ADDRESSES_PER_CONTAINER } from "#net/policy/grants.ts";
 import { MOST_LINKS } from "#net/policy/layout.ts";
-import { MAX_BYTES as MAX_DOCKERFILE_BYTES } from "#node-agent/build/context-file.ts";
+import { CACHE_LIMITS } from "#node-agent/build/cache.ts";
+import { MAX_SMALL_FILE_BYTES as MAX_DOCKERFILE_BYTES } from "#node-agent/build/files/contents.ts";
+import { MAX_TREE_BYTES } from "#node-agent/build/files/tree.ts";
 import { MAX_BYTES as MAX_FORWARDED_LINE } from "#node-agent/containers/logs/forward-log.ts";
 import { HOLD } from "#node-agent/ingress/proxy/haproxy/hold.ts";
 import { MAX_HOSTS as MAX_FLOW_HOSTS } from "#node-agent/network/flows/many-hosts.ts";
@@ -73,6 +75,7 @@ import { MAX_ENV_LINES } from "#specs/container/env-file.ts";
 import { MOST_HOOKS } from "#specs/container/hooks.ts";
 import { MAX_LENGTH as MAX_HOSTNAME } from "#specs/container/hostname.ts";
 import { DEFAULT_LIMITS as LOG_LIMITS } from "#specs/container/logging.ts";
+import { MAX_INSTRUCTIONS } from "#specs/dockerfile/parse.ts";
 import { MAX_PATTERNS } from "#specs/dockerignore.ts";
 import { MOST_UNITS } from "#specs/generic-resources.ts";
 import { MAX_LENGTHS } from "#specs/names.ts";
@@ -259,6 +262,9 @@ ${HEAD}
 | disk space that unpacking leaves free | ${size(MAX_RESERVED_BYTES)}, or ${RESERVED_SHARE * 100}% of the disk if that is less | |
 | size of a Dockerfile or \`.dockerignore\` | ${size(MAX_DOCKERFILE_BYTES)}, with \`tsctl\` or BuildKit's protocol ${size(MAX_TEXT_BYTES)} | |
 | patterns of a \`.dockerignore\` | ${count(MAX_PATTERNS)} | |
+| instructions of a Dockerfile | ${count(MAX_INSTRUCTIONS)} | |
+| files of a context, or of one \`COPY\` | ${size(MAX_TREE_BYTES)} of names, about a million files. With BuildKit's protocol, half of that | |
+| build cache of a node, without the layers that images have | ${CACHE_LIMITS.shareOfDisk * 100}% of the disk, at most ${size(CACHE_LIMITS.bytes)} and ${count(CACHE_LIMITS.records)} results | the least recently used ones are removed after a build |
 | build context with BuildKit's protocol | ${size(MAX_CONTEXT_BYTES)} | |
 | time to mount [another filesystem](volumes.md#other-filesystems) | ${duration(MOUNT_LIMIT_MS)} | then the task is rejected |
 | recorded [owners](volumes.md#replicas) of a volume on a node | ${count(MAX_OWNERS)} | more replicas can share it |

@@ -79,6 +79,10 @@ export const withAbsolutePaths = (root: Node, folder: Folder): Node => {
   const pathOf = (text: string): string => (text.startsWith("$") ? text : fileIn(folder)(text));
   const file = inText(fileIn(folder));
   const context = inText((text) => (REMOTE_CONTEXT.test(text) ? text : pathOf(text)));
+  const folderIn = (text: string): string =>
+    REMOTE_CONTEXT.test(text) || text.startsWith("service:") ? text : pathOf(text);
+  const additional: Change = (node) =>
+    changeNodes(node, ["*"], inText(node.kind === "list" ? (text) => text.replace(/(?<==).*/s, folderIn) : folderIn));
   // An unset variable must not mount the whole folder, and a template may yield an absolute path.
   const bindSource = inText((text) => (text === "" || text.startsWith("{{") ? text : pathOf(text)));
   const shortMount = inText((text) => text.replace(/^[^:]*(?=:)/, sourceIn(folder)));
@@ -94,6 +98,7 @@ export const withAbsolutePaths = (root: Node, folder: Folder): Node => {
   const places: readonly [string, Change][] = [
     ["services.*.build", context],
     ["services.*.build.context", context],
+    ["services.*.build.additional_contexts", additional],
     ["services.*.volumes.*", mount],
     ["services.*.env_file", file],
     ["services.*.env_file.*", file],

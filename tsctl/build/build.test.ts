@@ -23,6 +23,7 @@ describe("flags of tsctl build", () => {
         for await (const { input } of requests) {
           if (input?.$case === "start") start = input.value;
           if (input?.$case === "data") receivedBytes += input.value.length;
+          if (input?.$case === "dataEnd" || start.contextKey) break;
         }
         if (options.fails) throw new TswarmError("invalid", "step 1 failed");
         yield { output: { $case: "image", value: "sha256:1" } };
@@ -71,6 +72,12 @@ describe("flags of tsctl build", () => {
     }
     await build(["-"], { input: input() });
     expect(seen).to.deep.equal([0, 200_000, 400_000]);
+  });
+
+  it("--build-context names a folder or an image", async () => {
+    const { start } = await build(["--build-context", `a=${dir}`, "--build-context", "b=docker-image://c"]);
+    expect(start.contexts).to.deep.equal({ a: "local:named-a", b: "docker-image://c" });
+    expect((await build(["--build-context", "a"])).err).to.contain("Write a=FOLDER");
   });
 
   it("--push pushes each name, and needs one", async () => {

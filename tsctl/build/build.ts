@@ -4,7 +4,7 @@ import { readFlags } from "#specs/flags/amounts.ts";
 import { readPairs } from "#specs/flags/pairs.ts";
 import { splitPair } from "#specs/quantities.ts";
 import { runBuild } from "#tsctl/build/run-build.ts";
-import { folderSources, inputSources } from "#tsctl/build/sources.ts";
+import { folderSources, inputSources, namedContexts } from "#tsctl/build/sources.ts";
 import { sshSockets } from "#tsctl/build/ssh-agents.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { withIdFile } from "#tsctl/flags/id-file.ts";
@@ -15,6 +15,7 @@ import { collect } from "#tsctl/output/list.ts";
 type Options = {
   addHost: string[];
   buildArg: string[];
+  buildContext: string[];
   cache: boolean;
   file?: string;
   iidfile?: string;
@@ -67,6 +68,12 @@ export const build: Verb = (program, cli) =>
     .option("-t, --tag <name>", "name of the image (repeatable)", collect, [])
     .option("-f, --file <file>", 'Dockerfile; "-" for standard input (default: "Dockerfile" in the folder)')
     .option("--build-arg <name=value>", "value of an ARG instruction (repeatable)", collect, [])
+    .option(
+      "--build-context <name=source>",
+      "folder or docker-image://IMAGE for FROM and --from (repeatable)",
+      collect,
+      [],
+    )
     .option("--label <name=value>", "label of the image (repeatable)", collect, [])
     .option("--target <stage>", "build only up to this stage")
     .option("--secret <secret>", "file for RUN --mount=type=secret: id=ID,src=FILE (repeatable)", collect, [])
@@ -97,6 +104,7 @@ export const build: Verb = (program, cli) =>
         ulimits: options.ulimit.flatMap((written) => readUlimit("--ulimit", written, read.issues)),
       }));
       const sockets = sshSockets(cli, options.ssh);
+      const named = namedContexts(cli, "--build-context", Object.fromEntries(options.buildContext.map(splitPair)));
       const { file, quiet = false } = options;
       const sources =
         folder === "-" ? await inputSources(cli, file) : await folderSources(cli, folder, { field: "--file", file });
@@ -115,7 +123,7 @@ export const build: Verb = (program, cli) =>
       };
       const local = await cli.local();
       await withIdFile(cli, options.iidfile, async (saveId) => {
-        const digest = await runBuild(cli, { start, sources, sockets }, quiet);
+        const digest = await runBuild(cli, { start, sources, named, sockets }, quiet);
         await saveId(digest);
         if (quiet) cli.out.write(`${digest}\n`);
       });

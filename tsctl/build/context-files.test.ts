@@ -1,7 +1,10 @@
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect } from "chai";
-import { contextFiles } from "./context-files.ts";
+import { contextFolder } from "./context-files.ts";
+
+const contextFiles = (dir, dockerfile, paths = []) =>
+  contextFolder(dir, paths, dockerfile).entries.map(({ path }) => path);
 
 describe("contextFiles", () => {
   let dir: string;
@@ -32,6 +35,20 @@ describe("contextFiles", () => {
       ...["#file", ".dockerignore", "Dockerfile"],
       ...["ignored", "ignored/sub", "ignored/sub/excepted", "kept", "node_modules"],
     ]);
+  });
+
+  it("only lists what the builder asks for, unless a link is on the way", () => {
+    const asked = (...paths) => contextFiles(dir, undefined, paths).sort();
+    expect(asked("k*", "ignored/*/file")).to.deep.equal(["ignored", "ignored/sub", "ignored/sub/file", "kept"]);
+    symlinkSync("node_modules", join(dir, "link"));
+    expect(asked("link/a")).to.include("node_modules/a/b");
+  });
+
+  it("refuses a file that has grown since it was listed", () => {
+    writeFileSync(join(dir, "kept"), "1");
+    const { read } = contextFolder(dir, ["kept"]);
+    writeFileSync(join(dir, "kept"), "23");
+    expect(() => read([0]).next()).to.throw("it has changed during the build");
   });
 
   it("prefers the rules of the Dockerfile", () => {

@@ -9,8 +9,11 @@ import { decodeBuildText } from "#specs/build-text.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { readFileOf } from "#tsctl/flags/read-file.ts";
 
-export type Sources = Pick<BuildStart, "dockerfile" | "dockerfileText" | "isFiltered"> & {
-  readonly files: () => AsyncIterable<Uint8Array> | Uint8Array[];
+export type Sources = Pick<BuildStart, "dockerfile" | "dockerfileText"> & {
+  /** An archive, or a folder with the path of its Dockerfile. */
+  readonly context:
+    | { readonly archive: AsyncIterable<Uint8Array> | Uint8Array[] }
+    | { readonly folder: string; readonly dockerfile: string };
 };
 
 const TAR_HEADER_BYTES = 512;
@@ -37,10 +40,10 @@ const decodeDockerfile = (bytes: Uint8Array, name: string): string => {
 /** As in Docker, standard input has an archive, or a Dockerfile that needs no files. */
 export const inputSources = async (cli: Cli, file: string | undefined): Promise<Sources> => {
   const { head, whole } = await peek(cli.in.bytes(), TAR_HEADER_BYTES);
-  if (isArchive(head)) return { dockerfile: file ?? "", dockerfileText: "", isFiltered: false, files: () => whole };
+  if (isArchive(head)) return { dockerfile: file ?? "", dockerfileText: "", context: { archive: whole } };
   if (file !== undefined) throw fieldError("invalid", "--file", "standard input has a Dockerfile too", "Leave it out");
   const dockerfileText = decodeDockerfile(await readUpTo(whole, MAX_TEXT_FILE_BYTES), "standard input");
-  return { dockerfile: "", dockerfileText, isFiltered: false, files: () => [EMPTY_ARCHIVE] };
+  return { dockerfile: "", dockerfileText, context: { archive: [EMPTY_ARCHIVE] } };
 };
 
 /** A Dockerfile by its text or its path. Without both, it is that of the folder. `field` names it in errors. */
@@ -57,7 +60,30 @@ export const folderSources = async (cli: Cli, folder: string, { field, file, tex
   const usual = [`${folder}/Dockerfile`, `${folder}/dockerfile`];
   const path = file ?? usual.find((name) => cli.archives.kindOf(name) !== undefined) ?? usual[0]!;
   const dockerfileText = text || decodeDockerfile(await readFileOf(cli, field, path), path);
-  const { contextFiles } = await import("#tsctl/build/context-files.ts");
-  const paths = contextFiles(folder, path);
-  return { dockerfile: "", dockerfileText, isFiltered: true, files: () => cli.archives.packFiles(folder, paths) };
+  return { dockerfile: "", dockerfileText, context: { folder, dockerfile: path } };
+};
+
+/** Further contexts: their values for the builder, and the folders that these name. */
+export type NamedContexts = {
+  readonly contexts: BuildStart["contexts"];
+  readonly folders: ReadonlyMap<string, string>;
+};
+
+/** @param given a folder or docker-image://IMAGE for each name */
+export const namedContexts = (cli: Cli, field: string, given: Readonly<Record<string, string>>): NamedContexts => {
+  const folders = new Map<string, string>();
+  const sourceOf = (name: string, value: string): string => {
+    if (value.startsWith("docker-image://")) return value;
+    if (cli.archives.kindOf(value) !== "folder")
+      throw fieldError(
+        "not_found",
+        field,
+        `there is no folder ${value}`,
+        `Write ${name}=FOLDER, or ${name}=docker-image://IMAGE`,
+      );
+    folders.set(`named-${name}`, value);
+    return `local:named-${name}`;
+  };
+  const contexts = Object.fromEntries(Object.entries(given).map(([name, value]) => [name, sourceOf(name, value)]));
+  return { contexts, folders };
 };

@@ -53,7 +53,7 @@ describe("the format of Debian packages", () => {
   it("names the oldest versions of programs, and a compiler only if the host needs one", () => {
     expect(controlFile(facts))
       .to.match(/^Depends: crun \(>= [\d.]+\), conmon \(>= [\d.]+\), .*skopeo \(>= [\d.]+\)/m)
-      .and.match(/^Recommends: buildah \(>= [\d.]+\)/m)
+      .and.match(/^Recommends: openssh-client$/m)
       .and.not.contain("gcc");
     expect(controlFile({ ...facts, needsCompiler: true })).to.match(/^Depends: .*, gcc, libc6-dev$/m);
   });

@@ -15,15 +15,14 @@ const LIBRARIES = ["libc6 (>= 2.28)", "libstdc++6", "libatomic1"];
 const relation = ({ name, minimum }: HostPackage): string => (minimum === undefined ? name : `${name} (>= ${minimum})`);
 
 export const controlFile = ({ version, architecture, installedBytes, needsCompiler }: PackageFacts): string => {
-  const required = HOST_PACKAGES.filter(({ neededFor }) => neededFor !== "builds").map(relation);
-  const optional = HOST_PACKAGES.filter(({ neededFor }) => neededFor === "builds");
+  const required = HOST_PACKAGES.map(relation);
   return `Package: tswarm
 Version: ${version}
 Architecture: ${architecture}
 Maintainer: tswarm maintainers <maintainers@tswarm.invalid>
 Installed-Size: ${Math.ceil(installedBytes / 1_024)}
 Depends: ${[...required, ...LIBRARIES, ...(needsCompiler ? COMPILER_PACKAGES : [])].join(", ")}
-Recommends: ${[...optional.map(relation), "openssh-client"].join(", ")}
+Recommends: openssh-client
 Section: admin
 Priority: optional
 Description: container orchestrator built around its networks

@@ -7,7 +7,7 @@ import { withLatest } from "#specs/image-filters.ts";
 import { withValue } from "#specs/settings/spec-path.ts";
 import type { Stack } from "#specs/stack/parse.ts";
 import { type Build, runBuild } from "#tsctl/build/run-build.ts";
-import { folderSources } from "#tsctl/build/sources.ts";
+import { folderSources, namedContexts } from "#tsctl/build/sources.ts";
 import { sshSockets } from "#tsctl/build/ssh-agents.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { readLocalFile } from "#tsctl/read-limited.ts";
@@ -22,11 +22,11 @@ const failureOf =
     throw new TswarmError(cause.code, `nothing was deployed: ${place}: ${cause.message}${moved}`, { cause });
   };
 
-const prepare = async (cli: Cli, { context, dockerfile, ssh, start }: ServiceBuild): Promise<Build> => {
+const prepare = async (cli: Cli, { context, contexts, dockerfile, ssh, start }: ServiceBuild): Promise<Build> => {
   const folder = resolve(context);
   const file = dockerfile === "" ? undefined : resolve(folder, dockerfile);
   const sources = await folderSources(cli, folder, { field: "dockerfile", file, text: start.dockerfileText });
-  return { start, sources, sockets: sshSockets(cli, ssh) };
+  return { start, sources, named: namedContexts(cli, "additional_contexts", contexts), sockets: sshSockets(cli, ssh) };
 };
 
 type Built = { readonly service: string; readonly digest: string };

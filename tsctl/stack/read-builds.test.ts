@@ -43,7 +43,7 @@ secrets: { token: { file: t } }`);
 
   for (const [build, problem] of [
     ["https://git.example/a.git", "a URL as the context is not supported"],
-    ["{ additional_contexts: [a=b] }", "is not supported"],
+    ['{ additional_contexts: ["a=service:none"] }', "there is no service none"],
     ["{ privileged: true }", "is not supported"],
     ["{ provenance: mode=max }", "is not supported"],
     ["{ sbom: true }", "is not supported"],

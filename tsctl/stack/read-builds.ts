@@ -35,6 +35,7 @@ const BUILD = keys(
   "build",
   [
     "context",
+    "additional_contexts",
     "dockerfile",
     "dockerfile_inline",
     "args",
@@ -57,7 +58,6 @@ const BUILD = keys(
   {
     ignored: ["cache_from", "cache_to", "isolation"],
     refused: {
-      additional_contexts: "Put the files into the context, or into an image",
       entitlements: ELSEWHERE,
       no_cache_filter: "Write no_cache: true",
     },
@@ -69,6 +69,8 @@ export type ServiceBuild = {
   /** The key and its line, for errors. */
   readonly place: string;
   readonly context: string;
+  /** As for the flag `--build-context`. */
+  readonly contexts: Readonly<Record<string, string>>;
   /** Absolute, or relative to the context. Empty for the default. */
   readonly dockerfile: string;
   /** As for the flag `--ssh`. */
@@ -102,7 +104,27 @@ const platformOf = (service: Value, platforms: Value | undefined): string => {
 const sshOf = (value: Value | undefined): string[] =>
   value?.node.kind === "mapping" ? Object.entries(pairs(value)).map((pair) => pair.join("=")) : textOrList(value);
 
-const serviceBuild = ({ spec, at: written }: StackService, root: Value, scope: Scope): ServiceBuild => {
+/** The value `service:NAME` of a further context stands for the image of that service. */
+const SERVICE = /^service:(.*)$/s;
+
+const contextsOf = (at: Value | undefined, services: readonly StackService[]): Record<string, string> => {
+  const sourceOf = (value: string): string => {
+    const name = SERVICE.exec(value)?.[1];
+    const service = services.find(({ at }) => keyOf(at) === name);
+    if (name !== undefined && service === undefined) addIssue(at!, `there is no service ${name}`, "Check the name");
+    return service === undefined ? value : `docker-image://${service.spec.task!.container!.image}`;
+  };
+  return Object.fromEntries(Object.entries(pairs(at)).map(([name, value]) => [name, sourceOf(value)]));
+};
+
+const keyOf = (service: Value): string => service.path.replace(/^services\./, "");
+
+const serviceBuild = (
+  { spec, at: written }: StackService,
+  all: readonly StackService[],
+  root: Value,
+  scope: Scope,
+): ServiceBuild => {
   const service = { ...written, found: root.found };
   const at = valueAt(service, "build")!;
   const given = fields(at.node.kind === "text" ? undefined : at, BUILD);
@@ -120,6 +142,7 @@ const serviceBuild = ({ spec, at: written }: StackService, root: Value, scope: S
     service: spec.annotations!.name,
     place: `${at.path}, ${placeText(at)}`,
     context,
+    contexts: contextsOf(given.additional_contexts, all),
     dockerfile: text(given.dockerfile),
     ssh: sshOf(given.ssh),
     start: {
@@ -146,7 +169,11 @@ const inBuildOrder = (services: readonly StackService[]): StackService[] => {
   const visit = (name: string): StackService[] => {
     const service = waiting.get(name);
     waiting.delete(name);
-    return service === undefined ? [] : [...service.spec.dependsOn.flatMap((other) => visit(other.service)), service];
+    if (service === undefined) return [];
+    const contexts = valueAt(valueAt(service.at, "build"), "additional_contexts");
+    const keys = Object.values(pairs(contexts)).map((value) => SERVICE.exec(value)?.[1]);
+    const bases = services.filter(({ at }) => keys.includes(keyOf(at))).map(({ spec }) => spec.annotations!.name);
+    return [...[...service.spec.dependsOn.map((other) => other.service), ...bases].flatMap(visit), service];
   };
   return [...waiting.keys()].flatMap(visit);
 };
@@ -159,7 +186,7 @@ export const stackBuilds = (
   const found = noFindings(places.services[0]?.at.found.envFile);
   const root: Value = { node: merged, file: "", line: 1, column: 1, path: "", found };
   const built = inBuildOrder(places.services).filter(({ isBuilt }) => isBuilt);
-  const builds = built.map((service) => serviceBuild(service, root, scope));
+  const builds = built.map((service) => serviceBuild(service, places.services, root, scope));
   throwIfFound(found);
   const warnings = [...found.warnings];
   if (found.ignored.size > 0) warnings.push(`Ignoring unsupported options of builds: ${[...found.ignored].join(", ")}`);

@@ -3,11 +3,11 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
 import { unpackPackage } from "#base/testing/debian-package.ts";
+import { ensureDocker } from "#test-cluster/harness/images/docker.ts";
 import { ensureImages } from "#test-cluster/harness/images/images.ts";
 import { isEmulated } from "#test-cluster/harness/machines/accelerator.ts";
 import { ROOT } from "#test-cluster/harness/namespaces/cluster.ts";
 import { run } from "#test-cluster/harness/namespaces/system.ts";
-import { ensureDocker } from "../dockerd.ts";
 import { IMAGE } from "../tasks.ts";
 
 const MEMORY_MIB = 3072;

@@ -112,6 +112,9 @@ export const buildLines = (output: Output, names: readonly string[]): object[] =
     // The classic builder has no SSH agents, and its clients are asked nothing.
     case "ssh":
     case "question":
+    case "folder":
+    case "wanted":
+    case "failed":
       return [];
     case "stage":
       return [{ aux: { ID: output.value } }];

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { checkSyntax, solveStart } from "#engine-api/translate/image/buildkit.ts";
+import { solveStart } from "#engine-api/translate/image/buildkit.ts";
 
 describe("requests of buildx", () => {
   it("become builds", () => {
@@ -7,6 +7,7 @@ describe("requests of buildx", () => {
       filename: "Other",
       "build-arg:A": "1",
       "label:a:b": "c",
+      "context:base": "local:base",
       target: "last",
       platform: "linux/arm64",
       "no-cache": "",
@@ -21,6 +22,7 @@ describe("requests of buildx", () => {
       names: ["a:1", "b"],
       args: { A: "1" },
       labels: { "a:b": "c" },
+      contexts: { base: "local:base" },
       target: "last",
       platform: "linux/arm64",
       noCache: true,
@@ -40,7 +42,6 @@ describe("requests of buildx", () => {
   });
 
   for (const [options, flag] of [
-    [{ "context:base": "local:base" }, "--build-context"],
     [{ requestid: "frontend.lint" }, "--call"],
     [{ platform: "linux/amd64,linux/arm64" }, "--platform"],
     [{ "attest:sbom": "" }, "--attest"],
@@ -53,21 +54,5 @@ describe("requests of buildx", () => {
     expect(() => solveStart("dockerfile.v0", {}, [{ type: "local", attributes: {} }])).to.throw('the type "local"');
     const annotated = { type: "moby", attributes: { "annotation.a": "b" } };
     expect(() => solveStart("dockerfile.v0", {}, [annotated])).to.throw("--annotation");
-  });
-});
-
-describe("checkSyntax", () => {
-  it("accepts the frontends of Dockerfiles, and comments after the directives", () => {
-    for (const image of [
-      "docker/dockerfile",
-      "docker.io/docker/dockerfile:1.7-labs",
-      "docker/dockerfile-upstream@sha256:1",
-    ])
-      checkSyntax(`# syntax=${image}\r\nFROM a`);
-    checkSyntax("# a comment\n# syntax=other\nFROM a");
-  });
-
-  it("refuses others", () => {
-    expect(() => checkSyntax("# escape=`\n#syntax = a/b:1\n")).to.throw("can't run the frontend a/b:1");
   });
 });

@@ -7,15 +7,14 @@ import { splitPair } from "#specs/quantities.ts";
 
 type Options = Readonly<Record<string, string>>;
 
-/** The error for something that needs BuildKit. @param what completes "tswarm builds with buildah, and …" */
+/** The error for something that needs BuildKit. @param what completes "tswarm …" */
 export const needsBuildKit = (field: string, what: string, remedy: string): TswarmError =>
-  fieldError("unsupported", field, `tswarm builds with buildah, and ${what}`, remedy);
+  fieldError("unsupported", field, `tswarm ${what}`, remedy);
 
 export const OTHER_BUILDER = "Use a builder with BuildKit, see `docker buildx create`";
 
 /** Options of the frontend, or the beginnings of their names, with the flag that sets them. */
 const REFUSED_OPTIONS = [
-  ["context:", "--build-context", "has no additional contexts", "Put the files into the context, or into an image"],
   ["requestid", "--call", "can't check or describe a Dockerfile", OTHER_BUILDER],
   ["multi-platform", "--platform", "makes no image indexes", "Build each platform by itself"],
   ["attest:", "--attest", "makes no attestations", OTHER_BUILDER],
@@ -31,17 +30,6 @@ export const checkOutputs = (types: readonly string[]): void => {
   if (other === undefined) return;
   const remedy = "Build an image, and use `docker save`, `docker push`, or `docker create` and `docker cp`";
   throw needsBuildKit("--output", `has no output of the type "${other}"`, remedy);
-};
-
-/** Throws `unsupported` if the directive `# syntax=` names another language than that of Dockerfiles. */
-export const checkSyntax = (dockerfile: string): void => {
-  for (const line of dockerfile.split("\n", 10)) {
-    const [, name, image = ""] = /^#\s*(\w+)\s*=\s*(\S+)/.exec(line.trim()) ?? [];
-    // Directives end at the first other line.
-    if (name === undefined) return;
-    if (name.toLowerCase() === "syntax" && !/(?:^|\/)docker\/dockerfile(?:-upstream)?(?:[:@]|$)/.test(image))
-      throw needsBuildKit("syntax", `can't run the frontend ${image}`, OTHER_BUILDER);
-  }
 };
 
 const listOf = (text = ""): string[] => text.split(",").filter((item) => item !== "");
@@ -76,9 +64,10 @@ export const solveStart = (frontend: string, options: Options, exporters: readon
     names: exporters.flatMap(({ attributes }) => listOf(attributes.name)),
     args: withPrefix(options, "build-arg:"),
     labels: withPrefix(options, "label:"),
+    contexts: withPrefix(options, "context:"),
     target: options.target ?? "",
     platform: options.platform ?? "",
-    // The value may name stages. buildah can only do without the cache for all of them.
+    // The value may name stages. Then the others run again too.
     noCache: options["no-cache"] !== undefined,
     pull: options["image-resolve-mode"] === "pull",
     hosts: listOf(options["add-hosts"]).map((host) => splitPair(host).join(":")),

@@ -58,7 +58,7 @@ type Resolved = {
   readonly taskName: string;
   /** Absolute path of the mounted root filesystem. */
   readonly rootfs: string;
-  /** An existing network namespace. "host" is the one in which the agent runs. */
+  /** An existing network namespace, or with an empty path a new one without links. "host" is the one in which the agent runs. */
   readonly netns:
     | {
         readonly path: string;

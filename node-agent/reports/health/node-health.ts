@@ -5,7 +5,6 @@ import type { Clock } from "#base/clock.ts";
 import { findProgram } from "#base/linux/spawn.ts";
 import type { Logger } from "#base/log.ts";
 import { createSupervisor, type Supervisor } from "#base/supervisor.ts";
-import type { Builder } from "#node-agent/build/build-image.ts";
 import type { ClusterNode } from "#node-agent/cluster/membership/cluster-node.ts";
 import { kernelAddresses } from "#node-agent/cluster/membership/kernel-addresses.ts";
 import type { AgentConfig } from "#node-agent/config.ts";
@@ -14,7 +13,7 @@ import { checkFolder, checkProgram, checkRootfs, checkWriting } from "#node-agen
 import { type Check, onNewEvidence, repeatCheck } from "#node-agent/reports/health/repeat-check.ts";
 import { readDiskSpace } from "#node-agent/reports/usage/disk-space.ts";
 import { createDiskWatch, type DiskWatch } from "#node-agent/reports/usage/disk-watch.ts";
-import { createImageGc } from "#node-agent/reports/usage/image-gc.ts";
+import { createImageGc, type ImageGcOptions } from "#node-agent/reports/usage/image-gc.ts";
 import { createPressureWatch, type PressureSources } from "#node-agent/reports/usage/pressure-watch.ts";
 import { findServiceImages } from "#node-agent/reports/usage/service-images.ts";
 import type { Registry } from "#node-agent/storage/images/registry.ts";
@@ -30,7 +29,7 @@ export type HealthParts = {
   readonly node: ClusterNode;
   readonly images: ImageStore;
   readonly registry: Registry;
-  readonly builder: Pick<Builder, "isBuilding">;
+  readonly builder: { readonly cache: ImageGcOptions["buildCache"] };
   readonly containers: Pick<ContainerFeed, "list">;
   readonly host: Pick<HostReconciler, "check">;
   readonly consumers: PressureSources;
@@ -128,7 +127,7 @@ export const createNodeHealth = ({ config, supervisor, clock, logger, onChange }
         config: imageGc,
         images,
         registry,
-        isBuilding: builder.isBuilding,
+        buildCache: builder.cache,
         tasks: () => containers.list("").tasks,
         askLeader: (digests) => findServiceImages(node, digests),
         readSpace: () => readDiskSpace(imagesDir),

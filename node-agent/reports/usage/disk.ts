@@ -15,7 +15,7 @@ import { filterImages } from "#specs/image-filters.ts";
 export type DiskOptions = {
   readonly images: Pick<ImageStore, "list" | "remove" | "removeMany">;
   readonly tags: Pick<TagReports, "removed">;
-  readonly builder: Pick<Builder, "cacheBytes" | "pruneCache">;
+  readonly builder: { readonly cache: Pick<Builder["cache"], "bytes" | "prune"> };
   readonly volumes: Pick<Volumes, "list">;
   readonly containers: Pick<ContainerFeed, "list">;
   readonly tasksDir: string;
@@ -52,7 +52,7 @@ const measure = async ({ images, builder, volumes, containers, tasksDir }: DiskO
   const [written, sized, cacheBytes] = await Promise.all([
     writtenBytes(tasksDir),
     volumes.list({ size: true }),
-    builder.cacheBytes(),
+    builder.cache.bytes(),
   ]);
   const listed = containers.list("");
   const running = new Set(
@@ -95,16 +95,10 @@ const pruneImages = async (
   return { deletedImages: [...deleted], bytes: imageBytes(before) - imageBytes(images.list(inUse())) };
 };
 
-const pruneBuildCache = async ({ builder }: DiskOptions): Promise<number> => {
-  const before = await builder.cacheBytes();
-  await builder.pruneCache();
-  return Math.max(0, before - (await builder.cacheBytes()));
-};
-
 /** Measures the disk usage, or with `prune` removes what is not used. */
 export const manageDisk = async (options: DiskOptions, { prune }: DiskRequest): Promise<DiskResponse> => {
   if (prune === undefined) return DiskResponse.fromPartial({ shares: await measure(options) });
   const { deletedImages = [], bytes = 0 } = prune.images ? await pruneImages(options, prune) : {};
-  const cacheBytes = prune.buildCache ? await pruneBuildCache(options) : 0;
+  const cacheBytes = prune.buildCache ? await options.builder.cache.prune() : 0;
   return DiskResponse.fromPartial({ deletedImages, reclaimedBytes: Math.max(0, bytes) + cacheBytes });
 };

@@ -21,6 +21,7 @@ const startNode = (usedPercent: number, resource: "space" | "inodes" = "space") 
     registryRequests: 0,
     hasLeader: true,
     isBuilding: false,
+    cacheBytes: 0,
     isTransferring: false,
     showsFreedSpace: true,
     whileAskingRegistry: (): void => {},
@@ -54,7 +55,7 @@ const startNode = (usedPercent: number, resource: "space" | "inodes" = "space") 
         return image;
       },
     },
-    isBuilding: () => node.isBuilding,
+    buildCache: { isInUse: () => node.isBuilding, free: async (bytes) => Math.min(bytes, node.cacheBytes) },
     tasks: () => node.tasks,
     async askLeader() {
       if (!node.hasLeader) throw new TswarmError("unavailable", "no leader");
@@ -126,6 +127,14 @@ describe("removing unused images", () => {
     await node.pass(50_000);
     expect(node.removed).to.deep.equal(["copied"]);
     expect(node.registryRequests).to.equal(3);
+  });
+
+  it("keeps all images if the cache of builds frees enough", async () => {
+    const node = startNode(100);
+    node.add("old", 60);
+    node.cacheBytes = Number.POSITIVE_INFINITY;
+    await node.pass(5 * MINUTE);
+    expect(node.removed).to.deep.equal([]);
   });
 
   for (const [what, obstacle, isSet] of [

@@ -1,4 +1,4 @@
-// Removes unused images while their disk is too full, the least recently used ones first.
+// Removes the cache of builds and then unused images while their disk is too full, the least recently used ones first.
 //
 // An image is only removed if it can be got again: its registry has it now, or another node keeps it. The leader says which images
 // services need, and which ones other nodes keep (control-plane/nodes/dispatcher/service-images.ts). Without its answer nothing is removed.
@@ -7,6 +7,7 @@ import { createBackoff } from "#base/backoff.ts";
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import { sleepWith } from "#base/sleep.ts";
+import type { Builder } from "#node-agent/build/build-image.ts";
 import type { ImageGcConfig } from "#node-agent/config.ts";
 import { type DiskSpace, usedPercent } from "#node-agent/reports/usage/disk-space.ts";
 import { createRegistryCopies } from "#node-agent/reports/usage/registry-copies.ts";
@@ -26,7 +27,7 @@ export type ImageGcOptions = {
   readonly config: ImageGcConfig;
   readonly images: Pick<ImageStore, "uses" | "markUsed" | "isBusy" | "removeIf">;
   readonly registry: Pick<Registry, "resolve">;
-  readonly isBuilding: () => boolean;
+  readonly buildCache: Pick<Builder["cache"], "isInUse" | "free">;
   /** The tasks of this node, also those that have not started yet and those that have ended. */
   readonly tasks: () => readonly Task[];
   /** Rejects if no leader answers. */
@@ -49,7 +50,7 @@ const isUsedBy = (image: ImageUse, tasks: readonly Task[]): boolean =>
   tasks.some(({ spec }) => spec?.container && usedImages(spec.container).some((used) => refersTo(used, image)));
 
 export const createImageGc = (options: ImageGcOptions) => {
-  const { config, images, registry, isBuilding, tasks, askLeader, readSpace, clock, logger } = options;
+  const { config, images, registry, buildCache, tasks, askLeader, readSpace, clock, logger } = options;
   const sleep = sleepWith(clock);
   const registryCopies = createRegistryCopies(registry, clock, logger);
   let removed = 0;
@@ -63,7 +64,7 @@ export const createImageGc = (options: ImageGcOptions) => {
   };
 
   /** Transfers and builds use layers of images that they don't name. */
-  const isBusy = (): boolean => images.isBusy() || isBuilding();
+  const isBusy = (): boolean => images.isBusy() || buildCache.isInUse();
 
   const isUnused = (image: ImageUse): boolean =>
     clock.now() - image.usedAt >= config.minAgeMs && !isUsedBy(image, tasks());
@@ -97,10 +98,12 @@ export const createImageGc = (options: ImageGcOptions) => {
   };
 
   const collect = async (before: DiskSpace, signal: AbortSignal): Promise<Outcome> => {
+    let excessBytes = ((before.spacePercent - config.lowPercent) / 100) * before.capacityBytes;
+    excessBytes -= await buildCache.free(excessBytes);
+    if (excessBytes <= 0 && before.inodePercent <= config.lowPercent) return "done";
     const candidates = images.uses().filter(isUnused);
     if (candidates.length === 0) return "stuck";
     const answer = await askLeader(candidates.flatMap(digestsOf));
-    let excessBytes = ((before.spacePercent - config.lowPercent) / 100) * before.capacityBytes;
     for (const image of candidates.toSorted((a, b) => a.usedAt - b.usedAt)) {
       if (signal.aborted || isBusy()) return "interrupted";
       const copy = await findCopy(image, answer);

@@ -43,7 +43,7 @@ const KERNEL_FILESYSTEMS: ReadonlySet<number> = new Set([
 /** The name of a deleted file, and of a folder whose contents in lower layers are hidden (layer.md of the image-spec). */
 const WHITEOUT = ".wh.";
 const OPAQUE = ".wh..wh..opq";
-const CAPABILITY = "security.capability";
+export const CAPABILITY = "security.capability";
 
 export type PackOptions = {
   /** The folder is the writable layer of a container: write overlayfs's marks for deleted files as an image layer has them. */
@@ -59,10 +59,10 @@ export type PackOptions = {
 };
 
 /** Device numbers as glibc splits them (bits/sysmacros.h). */
-const majorOf = (device: number): number => Math.floor(device / 256) & 0xfff;
-const minorOf = (device: number): number => (device & 0xff) | (Math.floor(device / 4096) & 0xffffff00);
+export const majorOf = (device: number): number => Math.floor(device / 256) & 0xfff;
+export const minorOf = (device: number): number => (device & 0xff) | (Math.floor(device / 4096) & 0xffffff00);
 
-const typeOf = (stat: Stats): EntryType | undefined => {
+export const typeOf = (stat: Stats): EntryType | undefined => {
   if (stat.isFile()) return "file";
   if (stat.isDirectory()) return "directory";
   if (stat.isSymbolicLink()) return "symlink";
@@ -94,19 +94,18 @@ const openFile = async (path: RawPath): Promise<number | undefined> => {
 };
 
 /** The archive must get as many bytes as the header says, even if the file becomes shorter or longer meanwhile. */
-async function* contentOf(file: number, size: number): Pieces {
+export async function* contentOf(file: number, size: number, offset = 0): Pieces {
   for (let left = size; left > 0;) {
     const piece = Buffer.allocUnsafe(Math.min(left, PIECE));
+    const position = offset + size - left;
     const bytesRead =
       size <= SMALL_FILE_BYTES
-        ? readSync(file, piece)
-        : (await readLater(file, piece, 0, piece.length, null)).bytesRead;
+        ? readSync(file, piece, 0, piece.length, position)
+        : (await readLater(file, piece, 0, piece.length, position)).bytesRead;
     const bytes = bytesRead === 0 ? piece.fill(0) : piece.subarray(0, bytesRead);
     left -= bytes.length;
     yield bytes;
   }
-  const padding = paddingFor(size);
-  if (padding.length > 0) yield padding;
 }
 
 const mountIdOf = (path: RawPath): string | undefined => {
@@ -192,6 +191,8 @@ class Packer {
     const xattrs = capability && { [CAPABILITY]: capabilityInContainer(capability, this.#options.firstId ?? 0) };
     yield tarHeader({ ...this.#entryOf("file", name, stat), size: stat.size, xattrs });
     yield* contentOf(file, stat.size);
+    const padding = paddingFor(stat.size);
+    if (padding.length > 0) yield padding;
   }
 }
 

@@ -84,7 +84,7 @@ const CONFIGURATION = fields({
   }),
 });
 
-/** overlayfs can't mount more (OVL_MAX_STACK), and buildah needs minutes for thousands. */
+/** overlayfs can't mount more (OVL_MAX_STACK). */
 export const MAX_LAYERS = 500;
 
 /** Throws `invalid` for the field `where` if a value has the wrong type, or if there are too many layers. */

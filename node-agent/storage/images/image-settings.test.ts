@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { changeSettings, expandVariables, type ImageSettings } from "./image-settings.ts";
+import { changeSettings, type ImageSettings } from "./image-settings.ts";
 
 describe("changeSettings", () => {
   const change = (instructions: string[], before: ImageSettings = {}) => changeSettings(before, instructions);
@@ -16,7 +16,7 @@ describe("changeSettings", () => {
       'ENTRYPOINT ["/bin/sh"]',
       "USER testuser",
       "VOLUME /var/lib/docker",
-      "ONBUILD /usr/local/bin/python-build --dir /app/src",
+      "ONBUILD RUN /usr/local/bin/python-build --dir /app/src",
     ];
     expect(change(instructions, { Env: ["PATH=/bin"], Labels: { foo: "old" } })).to.deep.equal({
       Env: ["PATH=/foo", "DEBUG=true", "test=1"],
@@ -27,7 +27,7 @@ describe("changeSettings", () => {
       WorkingDir: "/opt",
       User: "testuser",
       Volumes: { "/var/lib/docker": {} },
-      OnBuild: ["/usr/local/bin/python-build --dir /app/src"],
+      OnBuild: ["RUN /usr/local/bin/python-build --dir /app/src"],
     });
   });
 
@@ -53,13 +53,6 @@ describe("changeSettings", () => {
 
   it("refuses others", () => {
     for (const text of ["RUN true", "FROM x", "ENV", "EXPOSE web", "HEALTHCHECK --x=1 CMD a", "NONSENSE a", ""])
-      expect(() => change([text]), text).to.throw(/changes|EXPOSE|HEALTHCHECK/);
+      expect(() => change([text]), text).to.throw(/changes|EXPOSE|parse error/);
   });
-});
-
-it("expandVariables", () => {
-  const values: Record<string, string> = { A: "1" };
-  const expand = (text: string) => expandVariables(text, (name) => values[name]);
-  // biome-ignore lint/suspicious/noTemplateCurlyInString: variables of a Dockerfile
-  expect(expand("$A ${A}b ${B:-x} ${B:+x} ${A:+y} $B \\$A")).to.equal("1 1b x  y  $A");
 });

@@ -1,9 +1,19 @@
-// Changes the settings of an image by instructions of a Dockerfile, as `docker commit --change` does.
+// Changes the settings of an image by instructions of a Dockerfile, for builds and for `commit --change`.
 import { posix } from "node:path";
-import { DockerfileParser, type Healthcheck, type PropertyInstruction } from "dockerfile-ast";
-import { attempt } from "#base/attempt.ts";
 import { fieldError } from "#base/errors.ts";
-import { parseDuration } from "#specs/quantities.ts";
+import { parseSignal } from "#base/signal.ts";
+import { expandWord, type LookUp } from "#specs/dockerfile/expand.ts";
+import {
+  type Instruction,
+  jsonWords,
+  parseDockerfile,
+  quotedWords,
+  splitWords,
+  withHeredocs,
+  wordsOf,
+  wrongLine,
+} from "#specs/dockerfile/parse.ts";
+import { parseDuration, splitPair } from "#specs/quantities.ts";
 import { exposedPorts } from "./exposed-ports.ts";
 
 /** The field "config" of an image's configuration (config.md of the image-spec), with Docker's additions. */
@@ -18,131 +28,133 @@ export type ImageSettings = {
   readonly Labels?: Readonly<Record<string, string>>;
   readonly StopSignal?: string;
   readonly Healthcheck?: Readonly<Record<string, unknown>>;
-  readonly OnBuild?: readonly string[];
-};
-
-const REMEDY = "Write it as in a Dockerfile";
-
-/** Thirty variables that each contain the former one twice would fill the memory. */
-const MAX_EXPANDED_LENGTH = 1 << 20;
-
-/** Replaces $NAME, ${NAME}, ${NAME:-default} and ${NAME:+other}. Throws `invalid` if the result is too long. */
-export const expandVariables = (text: string, lookUp: (name: string) => string | undefined): string => {
-  let length = 0;
-  return text.replace(
-    /\\(.)|\$(?:(\w+)|\{(\w+)(?::([-+])([^}]*))?\})/g,
-    (_, escaped?: string, short?: string, long?: string, operator?: string, word = "") => {
-      if (escaped !== undefined) return escaped === "$" ? "$" : `\\${escaped}`;
-      const name = short ?? long!;
-      const value = lookUp(name) ?? "";
-      length += value.length;
-      if (length > MAX_EXPANDED_LENGTH)
-        throw fieldError(
-          "invalid",
-          name,
-          `the text has more than ${MAX_EXPANDED_LENGTH} characters with it`,
-          "Write less",
-        );
-      if (operator === "+") return value === "" ? "" : word;
-      return value === "" && operator === "-" ? word : value;
-    },
-  );
+  readonly OnBuild?: readonly string[] | null;
+  readonly Shell?: readonly string[];
 };
 
 /** Replaces the variable where it is, or adds it. */
-const withVariable = (env: readonly string[], name: string, value: string): readonly string[] => {
-  const line = `${name}=${value}`;
-  const isPresent = env.some((other) => other.startsWith(`${name}=`));
-  return isPresent ? env.map((other) => (other.startsWith(`${name}=`) ? line : other)) : [...env, line];
+const withVariable = (env: readonly string[], [name, value]: readonly [string, string]): readonly string[] => {
+  const at = env.findIndex((line) => splitPair(line)[0] === name);
+  return env.toSpliced(at < 0 ? env.length : at, 1, `${name}=${value}`);
 };
 
-/** A JSON array, or a text for the shell. */
-const commandOf = (text: string): readonly string[] => {
-  const parsed: unknown = attempt(() => JSON.parse(text));
-  if (Array.isArray(parsed) && parsed.every((word) => typeof word === "string")) return parsed;
-  return ["/bin/sh", "-c", text];
-};
+/** The command that runs a text with the image's shell. */
+export const inShell = ({ Shell: shell }: ImageSettings, text: string): string[] => [
+  ...(shell?.length ? [shell].flat() : ["/bin/sh", "-c"]),
+  text,
+];
 
-/** The words of "a b", or of a JSON array. */
-const wordsOf = (text: string): readonly string[] => (text.startsWith("[") ? commandOf(text) : text.split(/\s+/));
-
-const HEALTH_FIELDS: ReadonlyMap<string, string> = new Map([
-  ["interval", "Interval"],
-  ["timeout", "Timeout"],
-  ["start-period", "StartPeriod"],
-  ["start-interval", "StartInterval"],
-  ["retries", "Retries"],
-]);
-
-const healthCheckOf = (instruction: Healthcheck): Readonly<Record<string, unknown>> => {
-  const settings: Record<string, unknown> = {};
-  for (const flag of instruction.getFlags()) {
-    const [name, value] = [flag.getName(), flag.getValue() ?? ""];
-    const field = HEALTH_FIELDS.get(name);
-    const number = name === "retries" ? Number(value) : parseDuration(value);
-    if (field === undefined || number === undefined || Number.isNaN(number))
-      throw fieldError("invalid", "HEALTHCHECK", `the flag ${flag} is wrong`, REMEDY);
-    // Docker stores nanoseconds.
-    settings[field] = name === "retries" ? number : number * 1e6;
+/** The names and values of ENV or LABEL. */
+export const pairsOf = (instruction: Instruction, lookUp: LookUp): [string, string][] => {
+  const { keyword, rest, line, escapeCharacter } = instruction;
+  const words = quotedWords(instruction);
+  const expand = ([name, value]: readonly [string, string]): [string, string] => {
+    if (name === "") throw wrongLine(line, `${keyword} names can not be blank`);
+    return [expandWord(name, lookUp, escapeCharacter), expandWord(value, lookUp, escapeCharacter)];
+  };
+  if (!words[0]!.includes("=")) {
+    const [name] = splitWords(rest);
+    if (name === rest) throw wrongLine(line, `${keyword} must have two arguments`, `Write ${keyword} ${name}=VALUE`);
+    return [expand([name!, rest.slice(name!.length).trim()])];
   }
-  const text = instruction.getArgumentsContent() ?? "";
-  const command = /^CMD\s+(.*)$/is.exec(text)?.[1];
-  if (command === undefined && text.toUpperCase() !== "NONE")
-    throw fieldError(
-      "invalid",
-      "HEALTHCHECK",
-      "it has no command",
-      "Write HEALTHCHECK CMD COMMAND, or HEALTHCHECK NONE",
-    );
-  if (command === undefined) return { Test: ["NONE"] };
-  return { ...settings, Test: command.startsWith("[") ? ["CMD", ...commandOf(command)] : ["CMD-SHELL", command] };
+  const wrong = words.find((word) => !word.includes("="));
+  if (wrong !== undefined) throw wrongLine(line, `can't find = in "${wrong}"`, "Put values with spaces in quotes");
+  return words.map((word) => expand(splitPair(word)));
 };
 
-const keysOf = (names: readonly string[]): Readonly<Record<string, object>> =>
-  Object.fromEntries(names.map((name) => [name, {}]));
+const HEALTH_FIELDS: Readonly<Record<string, string>> = {
+  interval: "Interval",
+  timeout: "Timeout",
+  "start-period": "StartPeriod",
+  "start-interval": "StartInterval",
+  retries: "Retries",
+};
+
+const healthCheckOf = ({ flags, rest, line }: Instruction): Readonly<Record<string, unknown>> => {
+  if (rest.toUpperCase() === "NONE") return { Test: ["NONE"] };
+  const command = /^CMD\s+(.+)$/is.exec(rest)?.[1] ?? "[]";
+  const words = jsonWords(command, line);
+  if (words?.length === 0)
+    throw wrongLine(line, "HEALTHCHECK has no command", "Write HEALTHCHECK CMD COMMAND, or HEALTHCHECK NONE");
+  const settings: Record<string, unknown> = { Test: words ? ["CMD", ...words] : ["CMD-SHELL", command] };
+  for (const [name, value] of flags) {
+    // Docker stores nanoseconds.
+    const number = name === "retries" ? Number(/^\d{1,9}$/.exec(value)?.[0]) : Number(parseDuration(value)) * 1e6;
+    if (!(number < 2 ** 63))
+      throw wrongLine(line, `HEALTHCHECK has --${name}=${value}`, `Write it like ${name === "retries" ? 3 : "30s"}`);
+    if (number > 0) settings[HEALTH_FIELDS[name]!] = number;
+  }
+  return settings;
+};
+
+/**
+ * Returns the settings that an instruction changes. Undefined if it is not one about settings. Throws `invalid`.
+ * @param hasOwnCommand an earlier instruction has set CMD. Otherwise that is meant for the former entrypoint
+ */
+export const settingsChange = (
+  before: ImageSettings,
+  instruction: Instruction,
+  lookUp: LookUp,
+  hasOwnCommand: boolean,
+): ImageSettings | undefined => {
+  const { keyword, rest, line, escapeCharacter } = instruction;
+  const expand = (word: string): string => expandWord(word, lookUp, escapeCharacter);
+  const command = (): string[] => jsonWords(rest, line) ?? inShell(before, rest);
+  switch (keyword) {
+    case "ENV":
+      return { Env: pairsOf(instruction, lookUp).reduce(withVariable, before.Env ?? []) };
+    case "LABEL":
+      return { Labels: { ...before.Labels, ...Object.fromEntries(pairsOf(instruction, lookUp)) } };
+    case "CMD":
+      return { Cmd: command() };
+    case "ENTRYPOINT":
+      return { Entrypoint: command(), ...(!hasOwnCommand && { Cmd: null }) };
+    case "USER":
+      return { User: expand(rest) };
+    case "WORKDIR":
+      return { WorkingDir: posix.resolve("/", before.WorkingDir ?? "", expand(rest)) };
+    case "ONBUILD":
+      return { OnBuild: [...(before.OnBuild ?? []), withHeredocs(instruction)] };
+    case "HEALTHCHECK":
+      return { Healthcheck: healthCheckOf(instruction) };
+    case "EXPOSE":
+      return {
+        ExposedPorts: { ...before.ExposedPorts, ...exposedPorts(splitWords(rest).map(expand).flatMap(splitWords)) },
+      };
+    case "VOLUME": {
+      const paths = wordsOf(instruction).map((word) => expand(word.trim()));
+      if (paths.includes("")) throw wrongLine(line, "VOLUME specified can not be an empty string");
+      return { Volumes: { ...before.Volumes, ...Object.fromEntries(paths.map((path) => [path, {}])) } };
+    }
+    case "STOPSIGNAL":
+      if (parseSignal(expand(rest)) !== undefined) return { StopSignal: expand(rest) };
+      throw wrongLine(line, `invalid signal: ${expand(rest)}`, "Write it like SIGTERM");
+    case "SHELL": {
+      const words = jsonWords(rest, line);
+      if (words?.length) return { Shell: words };
+      throw wrongLine(line, "SHELL requires the arguments to be in JSON form", 'Write it like ["/bin/bash", "-c"]');
+    }
+    default:
+      return undefined;
+  }
+};
 
 /** Returns the changed settings. Throws `invalid` for other instructions and for wrong ones. */
-export const changeSettings = (before: ImageSettings, instructions: readonly string[]): ImageSettings => {
-  const settings = { ...before };
-  let hasCommand = false;
-  for (const text of instructions) {
-    const [instruction, ...more] = DockerfileParser.parse(text).getInstructions();
-    const keyword = instruction?.getKeyword() ?? "";
-    const raw = instruction?.getArgumentsContent() ?? "";
-    if (raw === "" || more.length > 0)
-      throw fieldError("invalid", "changes", `"${text}" is not an instruction with arguments`, REMEDY);
-    const expand = (value: string): string =>
-      expandVariables(value, (name) =>
-        settings.Env?.find((line) => line.startsWith(`${name}=`))?.slice(name.length + 1),
-      );
-    const value = expand(raw);
-    const properties = (): [string, string][] =>
-      (instruction as PropertyInstruction)
-        .getProperties()
-        .map((property) => [property.getName(), expand(property.getValue() ?? "")]);
-    hasCommand ||= keyword === "CMD";
-    // The former command was meant for another program.
-    if (keyword === "ENTRYPOINT" && !hasCommand) settings.Cmd = null;
-    if (keyword === "ENV")
-      for (const [name, text] of properties()) settings.Env = withVariable(settings.Env ?? [], name, text);
-    else if (keyword === "LABEL") settings.Labels = { ...settings.Labels, ...Object.fromEntries(properties()) };
-    else if (keyword === "CMD") settings.Cmd = commandOf(raw);
-    else if (keyword === "ENTRYPOINT") settings.Entrypoint = commandOf(raw);
-    else if (keyword === "USER") settings.User = value;
-    else if (keyword === "WORKDIR") settings.WorkingDir = posix.resolve("/", settings.WorkingDir ?? "", value);
-    else if (keyword === "STOPSIGNAL") settings.StopSignal = value;
-    else if (keyword === "ONBUILD") settings.OnBuild = [...(settings.OnBuild ?? []), raw];
-    else if (keyword === "HEALTHCHECK") settings.Healthcheck = healthCheckOf(instruction as Healthcheck);
-    else if (keyword === "EXPOSE")
-      settings.ExposedPorts = { ...settings.ExposedPorts, ...exposedPorts(wordsOf(value)) };
-    else if (keyword === "VOLUME") settings.Volumes = { ...settings.Volumes, ...keysOf(wordsOf(value)) };
-    else
-      throw fieldError(
-        "invalid",
-        "changes",
-        `${keyword} is not a valid change command`,
-        "Use a Dockerfile and `tsctl build`",
-      );
+export const changeSettings = (before: ImageSettings, texts: readonly string[]): ImageSettings => {
+  let settings = before;
+  let hasOwnCommand = false;
+  for (const text of texts) {
+    const [instruction, ...more] = parseDockerfile(text);
+    if (instruction === undefined || more.length > 0)
+      throw fieldError("invalid", "changes", `"${text}" is not one instruction`, "Write it as in a Dockerfile");
+    const variables = new Map(settings.Env?.map(splitPair));
+    const change = settingsChange(settings, instruction, (name) => variables.get(name), hasOwnCommand);
+    if (change === undefined) {
+      const reason = `${instruction.keyword} is not a valid change command`;
+      throw fieldError("invalid", "changes", reason, "Use a Dockerfile and `tsctl build`");
+    }
+    hasOwnCommand ||= instruction.keyword === "CMD";
+    settings = { ...settings, ...change };
   }
   return settings;
 };

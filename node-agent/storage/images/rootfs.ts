@@ -83,11 +83,14 @@ export const mountRootfs = ({
   image,
   dir,
   isDurable,
+  isWholeLayer,
   users,
 }: {
   image: Pick<ResolvedImage, "layers" | "digest">;
   dir: string;
   isDurable?: boolean;
+  /** The writable layer gets all data of changed files and renamed folders, whatever the defaults of the kernel are. */
+  isWholeLayer?: boolean;
   users?: UserNamespace | undefined;
 }): { readonly merged: string; readonly upper: string } => {
   const [upper, work, merged, empty] = [join(dir, "upper"), join(dir, "work"), mergedPath(dir), join(dir, "empty")];
@@ -100,8 +103,9 @@ export const mountRootfs = ({
   // overlayfs refuses a directory that occurs twice. The upper occurrence hides everything of the lower one.
   const lower = image.layers.length === 0 ? [empty] : [...new Set(image.layers.toReversed())];
   const writable = escapePath(mappedPath(dir, users));
+  const whole = isWholeLayer ? ",redirect_dir=off,metacopy=off,index=off" : "";
   // "volatile" ignores fsync, and avoids a sync of the whole filesystem at unmount.
-  const rest = `upperdir=${writable}/upper,workdir=${writable}/work${isDurable ? "" : ",volatile"}`;
+  const rest = `upperdir=${writable}/upper,workdir=${writable}/work${isDurable ? "" : ",volatile"}${whole}`;
   const tryMount = (source: string, paths: readonly string[]): boolean => {
     const options = `lowerdir=${paths.map(escapePath).join(":")},${rest}`;
     if (Buffer.byteLength(options) > MOUNT_DATA_MAX) return false;

@@ -1,6 +1,7 @@
 // Stores the images of a node. store/disk.ts describes the files.
 import type { Logger } from "#base/log.ts";
 import { imageAdding } from "./store/add.ts";
+import { buildLayers } from "./store/build-layers.ts";
 import { StoreDisk } from "./store/disk.ts";
 import { imageExport } from "./store/export.ts";
 import { imageNaming } from "./store/names.ts";
@@ -8,6 +9,7 @@ import { imageReading } from "./store/read.ts";
 import { imageRemoval } from "./store/remove.ts";
 
 export type { WantedImage } from "./store/add.ts";
+export type { BuildLayers, StoredLayer } from "./store/build-layers.ts";
 export type { ResolvedImage } from "./store/read.ts";
 export type { ImageUse } from "./store/remove.ts";
 
@@ -24,6 +26,7 @@ export const openImageStore = async ({ dir, logger }: { dir: string; logger: Log
     ...imageNaming(disk),
     ...imageExport(disk),
     ...imageRemoval(disk, logger),
+    ...buildLayers(disk),
     isBusy: disk.isBusy,
     onChange: disk.onChange,
   };

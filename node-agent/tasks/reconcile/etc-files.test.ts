@@ -2,12 +2,11 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "nod
 import { hostname, tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
+import { extraHosts, resolvConfFile } from "#node-agent/containers/runtime/etc-texts.ts";
 import {
   changedHosts,
-  extraHosts,
   hostsFile,
   type ResolvConfInput,
-  resolvConfFile,
   rewriteHosts,
   withLinkLines,
   writeEtcFiles,

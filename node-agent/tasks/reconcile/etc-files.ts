@@ -6,8 +6,8 @@ import { linkSync, rmSync, statSync } from "node:fs";
 import { hostname as hostsName } from "node:os";
 import { TswarmError } from "#base/errors.ts";
 import { readTextIfExists } from "#base/node/files.ts";
-import { parseResolvConf } from "#net/dns/resolv-conf.ts";
 import { readContainerFile, writeContainerFile } from "#node-agent/containers/runtime/container-file.ts";
+import { extraHosts, LOOPBACK, RESOLV_CONF, resolvConfFile } from "#node-agent/containers/runtime/etc-texts.ts";
 import type { ContainerSpec } from "#node-agent/containers/runtime/runtime.ts";
 import type { TaskPaths } from "#node-agent/tasks/reconcile/task-files.ts";
 import type { Task } from "#proto/gen/types.ts";
@@ -16,15 +16,6 @@ import { DOMAIN_SYSCTL } from "#specs/container/container.ts";
 import { checkEtcFields, hostsLine } from "#specs/container/etc-fields.ts";
 
 const HOSTS = "/etc/hosts";
-const RESOLV_CONF = "/etc/resolv.conf";
-const LOOPBACK = [
-  "127.0.0.1\tlocalhost",
-  "::1\tlocalhost ip6-localhost ip6-loopback",
-  "fe00::\tip6-localnet",
-  "ff00::\tip6-mcastprefix",
-  "ff02::1\tip6-allnodes",
-  "ff02::2\tip6-allrouters",
-];
 
 /**
  * The container's hostname. The default is the host's name with host networking, and otherwise derived from the task's
@@ -133,53 +124,4 @@ export const rewriteHosts = (paths: TaskPaths, before: Task, after: Task): void 
 export const withLinkLines = (file: string, alias: string, wanted: readonly string[]): string => {
   const others = file.split("\n").filter((line) => !line.includes(`\t${alias} `));
   return others.toSpliced(others.indexOf(LOOPBACK.at(-1)!) + 1, 0, ...wanted).join("\n");
-};
-
-/** Converts entries "name:address" to lines of /etc/hosts. An IPv6 address may be in brackets. */
-export const extraHosts = (hosts: readonly string[], hostGateway: string): string =>
-  hosts
-    .map((entry) => {
-      const at = entry.indexOf(":");
-      const address = entry.slice(at + 1).replace(/^\[(.*)\]$/, "$1");
-      return `${hostsLine(address === "host-gateway" ? hostGateway : address, [entry.slice(0, at)])}\n`;
-    })
-    .join("");
-
-export type ResolvConfInput = {
-  /** "clusterDns": the agent's DNS server answers at 127.0.0.11. "none": the container has no network. */
-  readonly network: "clusterDns" | "host" | "none";
-  /** The user's nameservers. Like `search` and `options`, they replace the host's unless empty. */
-  readonly dns: readonly string[];
-  /** "." means no search domains. */
-  readonly search: readonly string[];
-  readonly options: readonly string[];
-  /** The text of the host's /etc/resolv.conf. */
-  readonly host: string;
-};
-
-/**
- * Returns the text of /etc/resolv.conf. With host networking and no settings of the user, it is that of the host.
- * Otherwise it inherits the host's search domains and options. With cluster DNS, it does not inherit `ndots`, so that
- * names without a dot are first looked up in the cluster.
- */
-export const resolvConfFile = ({ network, dns, search, options, host }: ResolvConfInput): string => {
-  if (network === "host" && dns.length + search.length + options.length === 0) return host;
-  checkEtcFields(RESOLV_CONF, [...dns, ...search, ...options]);
-  const inherited = parseResolvConf(host);
-  const searched = search.length > 0 ? search.filter((domain) => domain !== ".") : inherited.search;
-  const hostOptions =
-    network === "clusterDns" ? inherited.options.filter((o) => !o.startsWith("ndots:")) : inherited.options;
-  const chosen = [...(options.length > 0 ? options : hostOptions)];
-  if (network === "clusterDns" && !chosen.some((o) => o.startsWith("ndots:"))) chosen.push("ndots:0");
-  const nameservers = dns.length > 0 ? dns : inherited.nameservers;
-  // A container without a network has its own loopback interface, so it can't reach a nameserver on the host's.
-  const reachable = network === "none" ? nameservers.filter((a) => !/^(127\.|::1$)/.test(a)) : nameservers;
-  return [
-    "# Written by tswarm when the container was created.",
-    ...(network === "clusterDns" ? ["nameserver 127.0.0.11"] : reachable.map((a) => `nameserver ${a}`)),
-    ...(searched.length > 0 ? [`search ${searched.join(" ")}`] : []),
-    ...(chosen.length > 0 ? [`options ${chosen.join(" ")}`] : []),
-    ...(network === "clusterDns" ? [`# Nameservers for external names: ${nameservers.join(" ") || "none"}`] : []),
-    "",
-  ].join("\n");
 };

@@ -33,7 +33,7 @@ cached(tag="squashed", squash=True)
 results["layers"] = [layers("build2"), layers("squashed")]
 build("FROM scratch\nARG test\nUSER $test\n", tag="user", buildargs={"test": "OK"}, labels={"a": "b"})
 config = api.inspect_image("user")["Config"]
-results["config"] = [config["User"], config["Labels"], config["OnBuild"]]
+results["config"] = [config["User"], config["Labels"], config.get("OnBuild") or []]
 for tag, labels in [("labelled", {"a": "$b\n"}), ("plain", None)]:
     build(BASE + "ENV labels=1\n", tag=tag, labels=labels)
 results["labels"] = [client.images.get(tag).labels.get("a") for tag in ["labelled", "plain"]]

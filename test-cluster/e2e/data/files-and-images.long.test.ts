@@ -1,6 +1,6 @@
 // Files of containers, images and builds on a cluster of one node: with tsctl, and with Docker's own clients.
 import { execFileSync, spawn, spawnSync } from "node:child_process";
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
 import { debianDocker } from "#base/testing/debian-package.ts";
@@ -244,53 +244,6 @@ CMD ["cat", "/x", "/files/one"]
     const [, bits] = /CapBnd:\s(\w+)/.exec(build("host", "cat /proc/self/status"))!;
     const CAP_NET_RAW = 1 << 13;
     expect(Number.parseInt(bits!, 16) & CAP_NET_RAW).to.equal(0);
-  });
-
-  /** buildah 1.39 keeps some paths inside the build, which must be refused with 1.28. */
-  const passesOrIsRefused = (build: () => string, refusal: RegExp): void => {
-    try {
-      build();
-    } catch (error) {
-      expect(String(error)).to.match(refusal);
-    }
-  };
-
-  it("a build can't mount files of the node", () => {
-    const context = join(dir, "link");
-    mkdirSync(context);
-    symlinkSync("/", join(context, "host"));
-    writeFileSync(
-      join(context, "Dockerfile"),
-      "FROM localhost/busybox:1\nRUN --mount=type=bind,source=host,target=/host test ! -e /host/etc\n",
-    );
-    passesOrIsRefused(() => at("build", context), /a source leads to \S+ on the node/);
-  });
-
-  it("a build can't make buildah read or create files of the node", () => {
-    const [context, outside] = [join(dir, "hostile"), join(dir, "outside")];
-    for (const folder of [context, outside]) mkdirSync(folder);
-    // As a pattern, this would be an error that quotes it.
-    writeFileSync(join(outside, "key"), "private[\n");
-    execFileSync("tar", ["cf", "keys.tar", "key"], { cwd: outside });
-    symlinkSync(join(outside, "key"), join(context, ".containerignore"));
-    const build = (...lines: readonly string[]): string => {
-      writeFileSync(join(context, "Dockerfile"), ["FROM localhost/busybox:1 AS first", ...lines].join("\n"));
-      return execFileSync(program, ["build", context], { env, encoding: "utf8", stdio: "pipe" });
-    };
-    build("COPY . /all");
-    expect(() => build(`ONBUILD COPY --from=tarball:${outside}/keys.tar key /`, "FROM first")).to.throw(
-      "no stage or image",
-    );
-    const refusal = /non-zero code: (?!42)/;
-    passesOrIsRefused(
-      () => build(`VOLUME /a,lowerdir=${outside}`, "RUN ! find /a* -name key | grep . || exit 42"),
-      refusal,
-    );
-    passesOrIsRefused(
-      () => build(`RUN --mount=type=cache,id=${"../".repeat(20)}${outside}/new,target=/c true`),
-      refusal,
-    );
-    expect(readdirSync(outside)).to.have.members(["key", "keys.tar"]);
   });
 
   it("a build leaves nothing behind when it is cancelled, or when the agent is killed", async () => {

@@ -18,7 +18,7 @@ describe("the cache of builds", () => {
     writeFileSync(join(context, "file"), "");
   });
 
-  /** With the same time whenever it is written: buildah 1.39 compares the times of mounted files. */
+  /** With the same time whenever it is written, so that only its content shows a change. */
   const write = (name, content) => {
     writeFileSync(join(context, name), content);
     utimesSync(join(context, name), 1, 1);

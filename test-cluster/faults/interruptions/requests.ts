@@ -32,8 +32,6 @@ export const createRequests = async (dir: string, registry: string): Promise<rea
   writeFileSync(join(dir, "context/copied"), randomBytes(1 << 20));
   const steps = [`FROM ${IMAGE}`, "COPY copied /", "RUN cp /copied /made && sleep 0.3", "RUN cmp /copied /made"];
   writeFileSync(join(dir, "context/Dockerfile"), steps.join("\n"));
-  mkdirSync(join(dir, "base"));
-  writeFileSync(join(dir, "base/Dockerfile"), `FROM ${IMAGE}\nENV A=1`);
 
   const create = `docker create --name box --init -p 8080:80 -v /etc ${IMAGE} sleep infinity`;
   const isRunning = "docker exec box sh -c 'ip address show eth0 | grep inet'";
@@ -47,7 +45,7 @@ export const createRequests = async (dir: string, registry: string): Promise<rea
     command: `docker build -t built ${dir}/context`,
     isAbsent: "! docker image inspect built",
     isComplete: "docker run --rm built cmp /copied /made",
-    remove: "docker rmi built",
+    remove: "docker rmi built && docker builder prune -f",
   };
   return [
     {
@@ -76,8 +74,6 @@ export const createRequests = async (dir: string, registry: string): Promise<rea
       remove: `docker rmi ${pulled}`,
     },
     build,
-    // buildah has the base image already, so the disk gets full during the steps.
-    { ...build, prepare: `${build.prepare} && docker build -t built ${dir}/base && docker rmi built` },
     {
       name: "restore",
       prepare: "true",

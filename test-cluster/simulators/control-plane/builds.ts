@@ -4,7 +4,8 @@ import { namingCalls } from "#node-agent/api/naming-calls.ts";
 import type { Builder } from "#node-agent/build/build-image.ts";
 import type { BuildNetworks } from "#node-agent/build/build-network.ts";
 import type { TagReports } from "#node-agent/storage/images/reports/tag-reports.ts";
-import { type BuildStart, NodeLocalDefinition } from "#proto/gen/node.ts";
+import { NodeLocalDefinition } from "#proto/gen/node.ts";
+import { firstInput } from "#proto/rpc/inputs.ts";
 import { addService, type Handlers } from "#proto/rpc/server.ts";
 import { collectMethods, type Listener } from "#test-cluster/simulators/control-plane/grpc.ts";
 import { digestOfBuild, type SimImages } from "#test-cluster/simulators/control-plane/images.ts";
@@ -22,11 +23,10 @@ type Parts = {
 export const serveBuilds = ({ images, tags, wait, report }: Parts): Listener["methods"] => {
   const builder: Pick<Builder, "build"> = {
     async *build(inputs) {
-      let start: BuildStart | undefined;
-      for await (const { input } of inputs) if (input?.$case === "start") start = input.value;
+      const [start] = await firstInput(inputs, "start", "a build");
       await wait(BUILD_MS);
-      const digest = digestOfBuild(start!.dockerfileText);
-      images.add(digest, start!.names);
+      const digest = digestOfBuild(start.dockerfileText);
+      images.add(digest, start.names);
       await report();
       yield { output: { $case: "image", value: digest } };
     },

@@ -74,7 +74,7 @@ export const typeCommand = (
   const input = async function* (): AsyncGenerator<Uint8Array> {
     yield Buffer.from(stdin);
   };
-  const archives: Partial<Cli["archives"]> = { kindOf: () => "folder", packFiles: input };
+  const archives: Partial<Cli["archives"]> = { kindOf: () => "folder" };
   const timers = { monotonic: clock.monotonic, sleep: sleepWith(clock) };
   const control = repeatChanges(createClient(ControlDefinition, channel), () => true, timers);
   let interruption: AbortController | undefined;

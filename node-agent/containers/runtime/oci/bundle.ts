@@ -390,7 +390,9 @@ export const ociConfig = (
           const shared = spec.shared?.[type];
           return shared === "host" ? [] : [{ type, ...shared }];
         }),
-        ...(spec.netns === "host" ? [] : [{ type: "network", path: spec.netns.path }]),
+        ...(spec.netns === "host"
+          ? []
+          : [{ type: "network", ...(spec.netns.path !== "" && { path: spec.netns.path }) }]),
       ],
       devices: devices.map(({ node }) => node),
       resources: resources(spec, host, devices),

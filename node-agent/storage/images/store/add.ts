@@ -1,11 +1,9 @@
 // Adds images to the store: from an archive, or from blobs that the caller writes.
-import { existsSync, readdirSync, renameSync } from "node:fs";
-import { rm } from "node:fs/promises";
+import { renameSync } from "node:fs";
 import { join } from "node:path";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { syncFilesystem } from "#base/linux/files.ts";
 import type { Logger } from "#base/log.ts";
-import { layersInUse } from "#node-agent/storage/images/layers/layers-in-use.ts";
 import { unpackMissing } from "#node-agent/storage/images/layers/unpack-missing.ts";
 import { createWriteGuard } from "#node-agent/storage/images/layers/write-guard.ts";
 import type { NodeImage } from "#proto/gen/types.ts";
@@ -55,25 +53,19 @@ const addImages = async (
   { isPulled = false, isReceived }: Partial<WantedImage>,
   signal: AbortSignal | undefined,
 ): Promise<NodeImage[]> => {
-  const { fresh, keysOf } = await unpackMissing(disk.layerPath, images, disk.index, folders.layout, signal);
+  const known = { ...disk.index, layers: { ...Object.fromEntries(disk.held), ...disk.index.layers } };
+  const { fresh, keysOf } = await unpackMissing(disk.layerPath, images, known, folders.layout, signal);
   for (const image of images) {
     writeBlob(folders, image.manifest, image.digest);
     writeBlob(folders, image.configBytes, image.configDigest);
     for (const { digest, bytes } of image.indexes ?? []) writeBlob(folders, bytes, digest);
     for (const { path, digest } of image.layers) if (!disk.hasBlob(digest)) renameSync(path, disk.blobPath(digest));
   }
-  const inUse = layersInUse(disk.paths.links);
-  for (const [diffId, layer] of fresh) {
-    const path = disk.layerPath(diffId);
-    if (inUse.has(path) && existsSync(path)) continue;
-    // An earlier load that failed before its commit may have left the same layer.
-    await rm(path, { recursive: true, force: true });
-    renameSync(layer.path, path);
-  }
+  await disk.placeLayers(fresh);
   await syncFilesystem(disk.paths.tmp);
-  // The index may lack links that containers use.
-  let link = Math.max(0, ...readdirSync(disk.paths.links).map(Number));
-  const newLayers = new Map([...fresh].map(([diffId, { sizeBytes }]) => [diffId, { link: ++link, sizeBytes }]));
+  let link = disk.lastLink();
+  const unpacked = [...fresh].map(([key, { sizeBytes }]) => [key, { link: ++link, sizeBytes }] as const);
+  const newLayers = new Map([...unpacked, ...disk.held]);
   let next = disk.index;
   for (const { digest, names, indexes = [], configDigest, config, layers } of images) {
     const entry = {

@@ -3,17 +3,30 @@
 //   blobs/sha256/<hex>  manifests, configurations and the archives of layers, as in an OCI layout
 //   layers/<hex>/       unpacked layers by key (unpack-missing.ts), which images share and overlayfs uses as lower directories
 //   l/<number>          short links to the layers
+//   held.json           the layers that the cache of builds keeps (build-layers.ts)
 //   tmp/                loads in progress; emptied when the store is opened
 //
 // An image exists once the index that lists it is on disk. Its layers are written to disk before. The archives of
 // layers are kept, so that images can be sent to other nodes and registries with the same digest, and so that a pull
 // only transfers new layers. Changes run one after another, and reads never wait for them.
-import { existsSync, lstatSync, mkdirSync, readdirSync, renameSync, symlinkSync, utimesSync } from "node:fs";
+import {
+  existsSync,
+  lstatSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  utimesSync,
+} from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
-import { dirname, join } from "node:path";
-import { succeeds } from "#base/attempt.ts";
+import { basename, dirname, join } from "node:path";
+import { attempt, succeeds } from "#base/attempt.ts";
 import { Mutex } from "#base/flow-control/mutex.ts";
 import type { Logger } from "#base/log.ts";
+import { writeFileDurably } from "#base/node/files.ts";
 import { createTopic } from "#base/topic.ts";
 import { withLayerThread } from "#node-agent/storage/images/layers/layer-thread.ts";
 import { layersInUse } from "#node-agent/storage/images/layers/layers-in-use.ts";
@@ -22,6 +35,7 @@ import {
   emptyIndex,
   type ImageIndex,
   type IndexedImage,
+  type IndexedLayer,
   readIndex,
   withoutImages,
   writeIndex,
@@ -32,6 +46,7 @@ import { hexOf } from "../oci.ts";
 type StorePaths = ReturnType<typeof storePaths>;
 const storePaths = (dir: string) => ({
   index: join(dir, "index.json"),
+  held: join(dir, "held.json"),
   blobs: join(dir, "blobs", "sha256"),
   layers: join(dir, "layers"),
   links: join(dir, "l"),
@@ -55,6 +70,10 @@ const reportLostIndex = (paths: StorePaths, logger: Logger): void => {
 
 export class StoreDisk {
   readonly paths: StorePaths;
+  /** Layers of builds, by their keys. They stay with their archives, also if no image has them. */
+  readonly held = new Map<string, IndexedLayer>();
+  /** The paths that each running build uses. */
+  readonly leases = new Set<ReadonlySet<string>>();
   readonly #commits = createTopic();
   #index = emptyIndex;
   readonly #changes = new Mutex();
@@ -75,6 +94,10 @@ export class StoreDisk {
     if (known === undefined) reportLostIndex(paths, logger);
     this.#index = known ?? emptyIndex;
     this.#hasOrphans = known !== undefined;
+    const held: [string, IndexedLayer][] = attempt(() => JSON.parse(readFileSync(paths.held, "utf8")).layers) ?? [];
+    // An agent that does not know this list may have given a link to another layer.
+    for (const [key, layer] of held)
+      if (attempt(() => basename(readlinkSync(this.linkPath(layer.link)))) === hexOf(key)) this.held.set(key, layer);
     try {
       await this.#tidy(known !== undefined, logger);
     } catch (error) {
@@ -127,6 +150,34 @@ export class StoreDisk {
   readonly linkPath = (link: number): string => join(this.paths.links, String(link));
   readonly hasBlob = (digest: string): boolean => existsSync(this.blobPath(digest));
 
+  readonly layerOf = (key: string): IndexedLayer | undefined => this.#index.layers[key] ?? this.held.get(key);
+
+  /** The index may lack links that containers use. */
+  readonly lastLink = (): number => Math.max(0, ...readdirSync(this.paths.links).map(Number));
+
+  /** Moves unpacked layers to their places, by their keys. */
+  async placeLayers(fresh: ReadonlyMap<string, { readonly path: string }>): Promise<void> {
+    for (const [key, layer] of fresh) {
+      const path = this.layerPath(key);
+      if (existsSync(path) && this.#inUse().has(path)) continue;
+      // An earlier load that failed before its commit may have left the same layer.
+      await rm(path, { recursive: true, force: true });
+      renameSync(layer.path, path);
+    }
+  }
+
+  /** Stops holding the layers besides `keys` that no build uses. @param written those that are on the disk completely */
+  async keepHeld(keys: ReadonlySet<string>, written: ReadonlySet<string>): Promise<void> {
+    const isLeased = (key: string): boolean => this.leases.values().some((lease) => lease.has(this.layerPath(key)));
+    const dropped = [...this.held.keys()].filter((key) => !keys.has(key) && !isLeased(key));
+    for (const key of dropped) this.held.delete(key);
+    const layers = [...this.held].filter(([key]) => written.has(key));
+    const write = (): void => writeFileDurably(this.paths.held, JSON.stringify({ version: 1, layers }));
+    // On a full disk, the layers must still be removed, and no list may name them then.
+    if (layers.length === 0 || !succeeds(write)) rmSync(this.paths.held, { force: true });
+    if (dropped.length > 0) await this.removeUnreferenced();
+  }
+
   linkLayer(key: string, link: number): void {
     const path = this.linkPath(link);
     if (lstatSync(path, { throwIfNoEntry: false }) === undefined) symlinkSync(join("..", "layers", hexOf(key)), path);
@@ -152,7 +203,7 @@ export class StoreDisk {
   async removeOrphanedLayers(): Promise<void> {
     if (!this.#hasOrphans) return;
     const listed = new Set(this.#listedLayers());
-    const areMounted = [...layersInUse(this.paths.links)].some((path) => !listed.has(path));
+    const areMounted = [...this.#inUse()].some((path) => !listed.has(path));
     // An interrupted pull can use its blobs again.
     await this.removeUnreferenced(true);
     this.#hasOrphans = areMounted;
@@ -164,8 +215,8 @@ export class StoreDisk {
    */
   async removeUnreferenced(keepBlobs = this.isBusy()): Promise<number> {
     const { paths } = this;
-    const blobs = this.#index.images.flatMap(blobsOf).map(this.blobPath);
-    const kept = new Set([...layersInUse(paths.links), ...blobs, ...this.#listedLayers()]);
+    const blobs = [...this.#index.images.flatMap(blobsOf), ...this.held.keys()].map(this.blobPath);
+    const kept = new Set([...this.#inUse(), ...blobs, ...this.#listedLayers()]);
     const present = [...(keepBlobs ? [] : [paths.blobs]), paths.layers, paths.links].flatMap((dir) =>
       readdirSync(dir).map((name) => join(dir, name)),
     );
@@ -174,9 +225,17 @@ export class StoreDisk {
     return unreferenced.length;
   }
 
-  /** The paths of the layers of the index, and of their links. */
+  /** The paths that containers and running builds use. */
+  #inUse(): ReadonlySet<string> {
+    return this.leases.values().reduce((all, lease) => all.union(lease), layersInUse(this.paths.links));
+  }
+
+  /** The paths of the listed and the held layers, and of their links. */
   #listedLayers(): string[] {
-    return Object.entries(this.#index.layers).flatMap(([key, { link }]) => [this.layerPath(key), this.linkPath(link)]);
+    return [...Object.entries(this.#index.layers), ...this.held].flatMap(([key, { link }]) => [
+      this.layerPath(key),
+      this.linkPath(link),
+    ]);
   }
 
   /**

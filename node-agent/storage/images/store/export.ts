@@ -17,7 +17,7 @@ import type { StoreDisk } from "./disk.ts";
 import { namesMeant, requireImage } from "./find.ts";
 
 /** Like `requireImage`, but also throws when blobs of the image are missing. */
-const requireComplete = (disk: StoreDisk, ref: string): IndexedImage => {
+export const requireComplete = (disk: StoreDisk, ref: string): IndexedImage => {
   const image = requireImage(disk.index, ref);
   if (disk.isComplete(image)) return image;
   const reason = "this node does not have all of its data";

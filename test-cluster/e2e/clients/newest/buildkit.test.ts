@@ -36,6 +36,7 @@ RUN <<EOF
 exit 4
 EOF
 `,
+  "other/Named": "FROM base\nCOPY --from=more . /more\nRUN echo $(ls /more)\n",
   "mounts/same": "",
   "mounts/Dockerfile": `FROM ${BASE} AS stage
 COPY changes /
@@ -109,9 +110,18 @@ describe("clients of BuildKit", () => {
   it("a step runs again if the files that it mounts have changed", () => {
     const build = (text: string) =>
       run(`echo ${text} >mounts/changes; docker build mounts`).match(/(?<=\d )\w+ (has \w+|is read)$/gm);
-    expect(build("1")).to.deep.equal(["same is read", "file has 1", "stage has 1"]);
-    expect(build("2")).to.deep.equal(["file has 2", "stage has 2"]);
+    expect(build("1")).to.have.members(["same is read", "file has 1", "stage has 1"]);
+    expect(build("2")).to.have.members(["file has 2", "stage has 2"]);
     expect(build("2")).to.equal(null);
+  });
+
+  it("buildx sends named contexts, and only what has changed", () => {
+    const build = () =>
+      run(`docker build --build-context more=app --build-context base=docker-image://${BASE} -f other/Named other`);
+    expect(build())
+      .to.contain("Dockerfile kept link\n")
+      .and.to.match(/transferring context: \d+B/);
+    expect(build()).not.to.match(/transferring context: \d+B/);
   });
 
   it("buildx pulls base images with the client's password", async () => {
@@ -145,7 +155,7 @@ describe("clients of BuildKit", () => {
     const client = spawn("docker-buildx", args, { cwd, env, stdio: "ignore" });
     try {
       await eventually("the step to begin", 60_000, () => run("pgrep -fx 'sleep 54322'"));
-      run(`grep -r -D skip '${SECRET}' ${dir}/data/build/storage/overlay-containers ${dir}/agent.log`, 1);
+      run(`grep -r -D skip '${SECRET}' ${dir}/data/build ${dir}/agent.log`, 1);
     } finally {
       client.kill("SIGKILL");
     }

@@ -92,7 +92,7 @@ const CONTROL_PLANE = [
     `control-plane/api/access/** control-plane/manager/own-agent.ts
      control-plane/operations/services/user-warnings.ts control-plane/operations/cluster/users.ts specs/grants.ts
      tsctl/user/** tsctl/connection/{token-tls,with-token}.ts
-     node-agent/build/{builders,base-images,build-network,sandbox}.ts`,
+     node-agent/build/{cache,base-images,build-network}.ts node-agent/build/steps/{download,run-step}.ts`,
     "e2e/security/users.long e2e/observing/dashboard.long",
   ),
   area(
@@ -359,6 +359,11 @@ const AGENT = [
      node-agent/api/streams/{commit,read-files}.ts node-agent/storage/volumes/**
      node-agent/containers/runtime/places.ts base/node/tar/**`,
     "e2e/data/{files-and-images,image-versions,other-builders}.long clients interruptions",
+  ),
+  area(
+    `node-agent/build/** specs/dockerfile/* specs/dockerignore.ts node-agent/storage/images/image-settings.ts
+     client/build-folders.ts tsctl/build/context-files.ts test-cluster/simulators/builds/**`,
+    "builds build-cache",
   ),
   area("tsctl/{build,image,volume}/**", "e2e/data/{files-and-images,image-versions}.long upgrade:latest"),
   area(

@@ -29,6 +29,7 @@ const EARLIER_COMMITS = { lock: "earlier commits" };
 const RUNNER = "node test-cluster/harness/runner/main.ts";
 const MACHINE = "node test-cluster/harness/machines/main.ts test";
 const SIMULATORS = "node test-cluster/simulators";
+const BUILDS = `bin/tswarm-private-mounts ${SIMULATORS}/builds`;
 const INTERRUPTIONS = "node test-cluster/faults/interruptions/main.ts";
 const NEMESIS = "node test-cluster/faults/nemesis/main.ts --minutes 8";
 const UPGRADE = "node test-cluster/release/upgrade/main.ts";
@@ -56,6 +57,8 @@ const COMMANDS: readonly LongTest[] = [
   always("control", 2, `${SIMULATORS}/control-plane/main.ts --first 11 --seeds 30`, COMPUTES),
   always("operators", 2, `${SIMULATORS}/operators/main.ts --first 21 --seeds 40`, COMPUTES),
   always("careless", 2, `${SIMULATORS}/operators/main.ts --careless --first 11 --seeds 40`, COMPUTES),
+  always("builds", 4, `${BUILDS}/main.ts --seeds 1-200`, COMPUTES),
+  always("build-cache", 3, `${BUILDS}/changes.ts --seeds 1-100`, COMPUTES),
   always("interruptions", 8, `${INTERRUPTIONS} --steps 10 --kills 1 --containers 30`, { lock: "interruptions" }),
   always("upgrade:latest", 12, `${UPGRADE} --from c957b8e4`, { ...EARLIER_COMMITS, ...CALM, ...COMPUTES }),
 
@@ -67,6 +70,8 @@ const COMMANDS: readonly LongTest[] = [
   beforeRelease("control:more", 50, `${SIMULATORS}/control-plane/main.ts --first 41 --seeds 960`, COMPUTES),
   beforeRelease("operators:more", 60, `${SIMULATORS}/operators/main.ts --first 61 --seeds 1940`, COMPUTES),
   beforeRelease("careless:more", 20, `${SIMULATORS}/operators/main.ts --careless --first 51 --seeds 450`, COMPUTES),
+  beforeRelease("builds:more", 35, `${BUILDS}/main.ts --seeds 201-2000`, COMPUTES),
+  beforeRelease("build-cache:more", 25, `${BUILDS}/changes.ts --seeds 101-1000`, COMPUTES),
   beforeRelease("interruptions:more", 35, INTERRUPTIONS, { lock: "interruptions" }),
   beforeRelease(
     "fuzz:more",
