@@ -171,7 +171,7 @@ CMD ["cat", "/x", "/files/one"]
     const args = ["--build-arg", "V=1", "--build-arg", "X=7", "-t", "built", context];
     const output = docker("build", ...args);
     expect(output)
-      .to.contain("Step 2/10 : FROM localhost/busybox:1 AS first")
+      .to.contain("Step 2/10 : FROM localhost/busybox:$V AS first")
       .and.contain("Successfully tagged built:latest");
     expect(output).to.contain("kept\n").and.not.contain("ignored\n");
     expect(at("run", "--rm", "built")).to.equal("x=7\nof the first stage\n");

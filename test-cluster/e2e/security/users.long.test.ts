@@ -250,10 +250,15 @@ networks: { ${SHARED} }`;
   });
 
   it("build neither on the node's network, nor with the cache of others", async () => {
-    hostOf(cluster, "node2").start(
-      ["socat", "TCP-LISTEN:7001,bind=127.0.0.1,fork", "SYSTEM:echo HTTP/1.0 200; echo; echo local"],
-      "socat.log",
-    );
+    const answer = file("answer", "HTTP/1.0 200 OK\r\n\r\nlocal");
+    const serve = (node, address) =>
+      hostOf(cluster, node).start(
+        ["socat", `TCP-LISTEN:7001,bind=${address},fork`, `SYSTEM:sed /^.$/q >&2; cat ${answer}`],
+        "socat.log",
+      );
+    const outside = cluster.node("node1").ipv4;
+    serve("node2", "127.0.0.1");
+    serve("node1", outside);
     const build = (user, steps) => {
       file("Other", `FROM localhost/busybox:1\n${steps}\n`);
       return [user, "tsctl build -f Other -t shop-other ."];
@@ -267,6 +272,7 @@ networks: { ${SHARED} }`;
       `${cache} cat /cache/a`,
     ])
       await refusedTo(...build("ci", step));
+    await as(...build("ci", `ADD http://${outside}:7001/a /a\nRUN grep local /a`));
     await as(...build("ci", `${cache} nslookup localhost. || test -s /etc/resolv.conf`));
   });
 
