@@ -15,7 +15,7 @@ import { remoteFiles } from "#engine-api/build-input.ts";
 import { timestampOf } from "#engine-api/buildkit/progress.ts";
 import { type Build, createStatusQueue, runBuild } from "#engine-api/buildkit/run-build.ts";
 import type { Session } from "#engine-api/buildkit/session.ts";
-import { findSession, KEY_HEADER, SESSION_HEADER, serveSession } from "#engine-api/buildkit/sessions.ts";
+import { findSession, SESSION_HEADER, serveSession } from "#engine-api/buildkit/sessions.ts";
 import { transportOver } from "#engine-api/buildkit/transport.ts";
 import type { Api } from "#engine-api/http/route.ts";
 import { needsBuildKit, OTHER_BUILDER, solveStart } from "#engine-api/translate/image/buildkit.ts";
@@ -118,11 +118,7 @@ async function* tunnelSession(requests: AsyncIterable<Bytes>, { metadata, signal
     connection.destroy();
   };
   pipeline(bytesOf(requests), tunnel, { signal }).catch(close);
-  const served = serveSession(
-    String(metadata?.get(SESSION_HEADER)[0]),
-    connection,
-    metadata?.get(KEY_HEADER)[0]?.toString(),
-  );
+  const served = serveSession(String(metadata?.get(SESSION_HEADER)[0]), connection);
   served.then(() => connection.end(), close);
   signal.addEventListener("abort", close, { once: true });
   for await (const data of tunnel) yield { data };

@@ -42,10 +42,9 @@ describe("receiveFolder", () => {
     expect(await received(folder)).to.equal("[directory d 1755][file d/su 4755]text[link hard 644][symlink soft 777]");
   });
 
-  it("takes no time in whole seconds for a sign that a file is unchanged", async () => {
-    const times = ["0", "499162500000000000", "1700000000004000001"];
-    const { entries } = await receiveFolder(fakeFolder(times.map((time) => ({ path: time, modifiedNs: time }))), 0);
-    expect(entries.map(({ stamp }) => stamp)).to.deep.equal(["", "", times[2]]);
+  it("takes no time for a sign that a file is unchanged", async () => {
+    const { entries } = await receiveFolder(fakeFolder([{ path: "a", modifiedNs: "1700000000004000001" }]), 0);
+    expect(entries[0]).to.include({ modifiedMs: 1_700_000_000_004, stamp: "" });
   });
 
   it("sorts the parts of files that arrive at the same time", async () => {

@@ -70,10 +70,9 @@ const entryOf = (stat: FileStat, id: number): Entry | undefined => {
   if (type === undefined) return undefined;
   const special = (mode & MODE.setuid && 0o4000) | (mode & MODE.setgid && 0o2000) | (mode & MODE.sticky && 0o1000);
   const modifiedMs = Math.max(0, Number(stat.modifiedNs.slice(0, -6)) || 0);
-  // Archives and package managers set times in whole seconds, which stay the same when the content changes.
-  const stamp = /(?:^|0{8})0$/.test(stat.modifiedNs) ? "" : stat.modifiedNs;
   const size = type === "file" ? stat.size : 0;
-  return { id, path, type, link, mode: (mode & 0o777) | special, size, modifiedMs, stamp };
+  // No stamp: `touch -r`, archives and package managers give other contents the same size and time.
+  return { id, path, type, link, mode: (mode & 0o777) | special, size, modifiedMs, stamp: "" };
 };
 
 const receiveList = async (next: () => Promise<Packet>, maxBytes: number): Promise<Entry[]> => {

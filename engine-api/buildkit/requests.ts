@@ -5,7 +5,7 @@ import { remoteFiles } from "#engine-api/build-input.ts";
 import { serveControl } from "#engine-api/buildkit/control.ts";
 import { createRendezvous } from "#engine-api/buildkit/rendezvous.ts";
 import { type Build, createStatusQueue, runBuild } from "#engine-api/buildkit/run-build.ts";
-import { findSession, KEY_HEADER, SESSION_HEADER, serveSession } from "#engine-api/buildkit/sessions.ts";
+import { findSession, SESSION_HEADER, serveSession } from "#engine-api/buildkit/sessions.ts";
 import { flagOf } from "#engine-api/http/query.ts";
 import type { Api, Call, HijackAnswer } from "#engine-api/http/route.ts";
 import { buildStart, outputTypes } from "#engine-api/translate/image/build.ts";
@@ -24,8 +24,7 @@ const running = new Map<string, AbortController>();
 /** Accepts `POST /session`. */
 export const acceptSession = ({ request }: Call): HijackAnswer["serve"] => {
   const id = request.headers[SESSION_HEADER];
-  if (typeof id === "string")
-    return (connection) => serveSession(id, connection, request.headers[KEY_HEADER]?.toString());
+  if (typeof id === "string") return (connection) => serveSession(id, connection);
   throw fieldError("invalid", SESSION_HEADER, "it is missing", "Send the id of the session");
 };
 

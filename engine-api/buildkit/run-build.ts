@@ -42,7 +42,7 @@ async function* requestsOf(
   if (Symbol.asyncIterator in context) {
     yield* upload(first, progress.transfer(context));
     yield { input: { $case: "dataEnd", value: true } };
-  } else yield { input: { $case: "start", value: { ...first, contextKey: context.key } } };
+  } else yield { input: { $case: "start", value: { ...first, contextKey: "" } } };
   // The builder reports nothing until it has them.
   progress.begin("[internal] load base images");
   yield* replies;

@@ -24,8 +24,6 @@ export type Selection = {
 
 /** The calls to a client, for one build. */
 export type Session = {
-  /** The same for the sessions of one machine whose contexts have the same name. */
-  readonly key: string;
   /** See file-sync.ts. */
   syncFiles(selection: Selection, packets: AsyncIterable<Packet>): AsyncIterable<Packet>;
   /** The archive that the client reads from its standard input. */
@@ -57,7 +55,7 @@ async function* each<T>(...messages: T[]): AsyncGenerator<T> {
   yield* messages;
 }
 
-const sessionOf = (http2: ClientHttp2Session, key: string, signal: AbortSignal): Session => {
+const sessionOf = (http2: ClientHttp2Session, signal: AbortSignal): Session => {
   const stream = <M extends MethodDefinition>(
     service: RpcDefinition,
     method: M,
@@ -93,7 +91,6 @@ const sessionOf = (http2: ClientHttp2Session, key: string, signal: AbortSignal):
     );
 
   return {
-    key,
     syncFiles: ({ folder, only = [], without = [] }, packets) =>
       stream(FileSyncDefinition, FileSyncDefinition.methods.diffCopy, packets, {
         "dir-name": folder,
@@ -118,7 +115,7 @@ const sessionOf = (http2: ClientHttp2Session, key: string, signal: AbortSignal):
  * Begins HTTP/2 on a connection that the client has opened. It ends when `transport` is destroyed. Resolves when the client has
  * sent its settings, which may never happen.
  */
-export const connectSession = (transport: Duplex, key: string): Promise<SessionConnection> => {
+export const connectSession = (transport: Duplex): Promise<SessionConnection> => {
   const http2 = connect("http://localhost", {
     createConnection: () => transport,
     maxSendHeaderBlockLength: MAX_HEADER_BYTES,
@@ -126,6 +123,6 @@ export const connectSession = (transport: Duplex, key: string): Promise<SessionC
   });
   // The calls in progress report the error.
   http2.on("error", () => {});
-  const connection: SessionConnection = (signal) => sessionOf(http2, key, signal);
+  const connection: SessionConnection = (signal) => sessionOf(http2, signal);
   return new Promise((resolve) => http2.once("remoteSettings", () => resolve(connection)));
 };

@@ -6,15 +6,13 @@ import { transportOver } from "#engine-api/buildkit/transport.ts";
 
 /** The header with the id of a new session. */
 export const SESSION_HEADER = "x-docker-expose-session-uuid";
-/** The header with its `key`. */
-export const KEY_HEADER = "x-docker-expose-session-sharedkey";
 
 const sessions = createRendezvous<SessionConnection>("session");
 
 /** Makes a session available to builds as soon as the client serves it. Resolves when its connection has closed. */
-export const serveSession = async (id: string, connection: Duplex, key = ""): Promise<void> => {
+export const serveSession = async (id: string, connection: Duplex): Promise<void> => {
   const { stream, closed } = transportOver(connection);
-  const session = await Promise.race([connectSession(stream, key), closed]);
+  const session = await Promise.race([connectSession(stream), closed]);
   if (session === undefined) return;
   const withdraw = sessions.offer(id, session);
   await closed.finally(withdraw);

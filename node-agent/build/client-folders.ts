@@ -39,7 +39,7 @@ type FolderRequest = {
   /** What steps name of it. */
   readonly paths: readonly string[];
   /** Tells it from other folders of this user. */
-  readonly identity: unknown;
+  readonly identity: string | undefined;
   /** Fetch all needed files again. */
   readonly isFresh: boolean;
   /** Returns what steps read of it. */

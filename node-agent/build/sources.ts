@@ -1,6 +1,5 @@
 // Gives steps the files that they select from contexts and from other stages.
 import { Mutex } from "#base/flow-control/mutex.ts";
-import { repositoryOf } from "#node-agent/storage/images/reference.ts";
 import { fetchFolder } from "./client-folders.ts";
 import { layerTree } from "./files/layer-tree.ts";
 import { digestOfMatches, type Match, select } from "./files/select.ts";
@@ -41,10 +40,9 @@ export const openSources = (
     // A step reports its own missing file.
     const neededOf = async (tree: Tree): Promise<Match[]> =>
       (await Promise.all(selections.map((selection) => selectIn(name, tree, selection).catch(() => [])))).flat();
-    // Clients of BuildKit give all folders with the same name the same key.
-    const identity = [start.contextKey, start.names.map(repositoryOf)];
     const paths = [...new Set(selections.map(listedPath))];
-    const request = { name, paths: paths.includes("") ? [] : paths, identity, neededOf, isFresh: start.noCache };
+    const { contextKey: identity, noCache: isFresh } = start;
+    const request = { name, paths: paths.includes("") ? [] : paths, identity, neededOf, isFresh };
     const tree = fetching.run(() => fetchFolder(client, cache, request, signal));
     tree.catch(() => {});
     return tree;

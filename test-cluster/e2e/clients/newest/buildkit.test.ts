@@ -107,21 +107,21 @@ describe("clients of BuildKit", () => {
     }
   });
 
-  it("a step runs again if the files that it mounts have changed", () => {
+  it("a step runs again if the files that it mounts have changed, also with the same size and time", () => {
     const build = (text: string) =>
-      run(`echo ${text} >mounts/changes; docker build mounts`).match(/(?<=\d )\w+ (has \w+|is read)$/gm);
+      run(`echo ${text} >mounts/changes; touch -r mounts/same mounts/changes; docker build mounts`).match(
+        /(?<=\d )\w+ (has \w+|is read)$/gm,
+      );
     expect(build("1")).to.have.members(["same is read", "file has 1", "stage has 1"]);
     expect(build("2")).to.have.members(["file has 2", "stage has 2"]);
     expect(build("2")).to.equal(null);
   });
 
-  it("buildx sends named contexts, and only what has changed", () => {
-    const build = () =>
-      run(`docker build --build-context more=app --build-context base=docker-image://${BASE} -f other/Named other`);
-    expect(build())
+  it("buildx sends named contexts", () => {
+    const contexts = `--build-context more=app --build-context base=docker-image://${BASE}`;
+    expect(run(`docker build ${contexts} -f other/Named other`))
       .to.contain("Dockerfile kept link\n")
       .and.to.match(/transferring context: \d+B/);
-    expect(build()).not.to.match(/transferring context: \d+B/);
   });
 
   it("buildx pulls base images with the client's password", async () => {
