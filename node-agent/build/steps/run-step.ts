@@ -46,7 +46,7 @@ const etcMounts = (
 /** What the runtime must create to mount something at these targets, the deepest paths first. */
 const mountPointsOf = (tree: Tree, targets: readonly string[]): string[] => {
   const points = new Set<string>();
-  for (const target of targets.filter((path) => !path.startsWith("/dev/")))
+  for (const target of targets.filter((path) => path !== SHARED_MEMORY))
     for (let path = resolvePath(tree, target); tree.get(path) === undefined; path = parentOf(path)) points.add(path);
   return [...points].sort().reverse();
 };

@@ -8,6 +8,7 @@ import { unpackPackage } from "#base/testing/debian-package.ts";
 import { installDockerClients } from "#base/testing/docker-clients.ts";
 import { BASE, describeLayers, type LocalBuilder } from "#node-agent/build/testing/local-builder.ts";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
+import { removeCgroup } from "#test-cluster/harness/namespaces/system.ts";
 
 /** What two builders must agree on. */
 export type Image = { readonly files: Record<string, string>; readonly settings: Record<string, unknown> };
@@ -86,6 +87,7 @@ export const startOracle = async (programs: string, ours: LocalBuilder) => {
     async stop(): Promise<void> {
       daemon.kill();
       await ended;
+      await removeCgroup(basename(ours.dir));
     },
   };
 };

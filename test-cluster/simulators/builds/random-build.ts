@@ -136,7 +136,7 @@ const copyOf = (dice: Dice, stages: readonly string[], hasPatterns: boolean): st
       "empty",
       ".",
       "none*",
-      "s?c/li*",
+      dice.of("s?c/l?b*", "src/li*"),
       "../a.txt",
       "[ab].txt",
     );
