@@ -46,7 +46,7 @@ export const writeContext = (dice: Dice, dir: string): void => {
   for (const name of ["src", "src/lib", "web", "empty"])
     chmodSync(join(dir, name), dice.of(0o755, 0o775, 0o1777, 0o705));
   symlinkSync(dice.of("a.txt", "src/main.c", "/b.txt"), join(dir, "link"));
-  symlinkSync(dice.of("src", "/src/lib", "../src"), join(dir, "folder-link"));
+  symlinkSync(dice.of("src", "/web", "../src"), join(dir, "folder-link"));
   symlinkSync(dice.of("main.c", "../a.txt", "/etc/passwd", "nowhere"), join(dir, "src/link"));
   linkSync(join(dir, "src/main.c"), join(dir, "src/same.c"));
   const flags = ["--sort=name", "--mtime=@0", "--owner=7", "--group=8", "--numeric-owner"];
@@ -190,10 +190,12 @@ export const randomDockerfile = (dice: Dice, hasPatterns: boolean): string[] => 
   const lines = listOf(dice, 3, () => `ARG ${dice.of(...NAMES)}${dice.of("", `=${textOf(dice)}`, "=v1.2.3")}`);
   const stages: string[] = [];
   for (let left = 1 + dice.below(3); left > 0; left--) {
-    lines.push(
-      `FROM ${dice.of(BASE, `\${UNSET:-${BASE}}`, ...stages, ...stages)} ${dice.of("AS", "as")} s${stages.length}`,
-    );
-    lines.push(...listOf(dice, 8, () => randomInstruction(dice, stages, hasPatterns)));
+    const base = dice.of(BASE, `\${UNSET:-${BASE}}`, ...stages, ...stages);
+    lines.push(`FROM ${base} ${dice.of("AS", "as")} s${stages.length}`);
+    const steps = listOf(dice, 8, () => randomInstruction(dice, stages, hasPatterns));
+    // BuildKit of Docker 28 also gives these to the other stages with the same parent.
+    const hasSibling = left > 1 && stages.includes(base);
+    lines.push(...steps.filter((step) => !(hasSibling && /^(?:LABEL|EXPOSE|VOLUME)/.test(step))));
     stages.push(`s${stages.length}`);
   }
   return lines;
