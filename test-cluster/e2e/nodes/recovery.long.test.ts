@@ -188,6 +188,11 @@ describe("recovery", function () {
   });
 
   it("a manager that is restarted with another address is reachable there", async () => {
+    await eventually(
+      "a replica of each service has moved back to node1",
+      90_000,
+      () => containersOn("node1").length === 2 && containersOn(...NODES).length === 8,
+    );
     const before = containersOn(...NODES);
     const address = "192.168.72.101";
     cluster.onHost("node1", "ip", "addr", "add", `${address}/24`, "dev", "eth0");
