@@ -72,7 +72,7 @@ const textOf = (dice: Dice): string => {
 const listOf = (dice: Dice, most: number, item: () => string): string[] =>
   Array.from({ length: 1 + dice.below(most) }, item);
 
-const targetOf = (dice: Dice): string =>
+const targetOf = (dice: Dice, isRecent: boolean): string =>
   dice.of(
     "/out/",
     "/out/",
@@ -84,13 +84,13 @@ const targetOf = (dice: Dice): string =>
     "/bin/",
     "/home/web",
     "/out/v${V:-0}/",
-    "../up/.",
+    isRecent ? "../up/." : "../up/",
   );
 
-const settingOf = (dice: Dice): string => {
+const settingOf = (dice: Dice, _stages: readonly string[], isRecent: boolean): string => {
   const pairs = (): string =>
     listOf(dice, 3, () => `${dice.of(...NAMES)}=${textOf(dice)}`).join(dice.of(" ", " \\\n  ", " \\\n# c\n\n "));
-  const command = dice.of("echo $A  b", '["a", "b c"]', "[a]", '["x"] y', "[]");
+  const command = dice.of("echo $A  b", '["a", "b c"]', "[a]", isRecent ? '["x"] y' : "x y", "[]");
   return dice.of(
     ...[`ENV ${pairs()}`, `env ${pairs()}`, `ENV ${dice.of(...NAMES)} ${textOf(dice)}  more`, `LABEL ${pairs()}`],
     ...[
@@ -113,14 +113,14 @@ const settingOf = (dice: Dice): string => {
   );
 };
 
-const copyOf = (dice: Dice, stages: readonly string[], hasPatterns: boolean): string => {
+const copyOf = (dice: Dice, stages: readonly string[], isRecent: boolean): string => {
   const chown = dice.maybe(4, ` --chown=${dice.of("web", "5", "5:6", "web:logs", "root:9", "${UNSET:-3}")}`);
   const chmod = dice.maybe(
     5,
-    ` --chmod=${dice.of("755", "0775", "2755", ...(hasPatterns ? ["u+x,go=rX", "a+rx", "g=u,+rx"] : []))}`,
+    ` --chmod=${dice.of("755", "0775", "2755", ...(isRecent ? ["u+x,go=rX", "a+rx", "g=u,+rx"] : []))}`,
   );
   const flags = chown + chmod + (chown === "" ? dice.maybe(9, " --link") : "");
-  const exclude = hasPatterns
+  const exclude = isRecent
     ? dice.maybe(3, ` --exclude=${dice.of(".env", "*.c", "**/*.c", "lib", "src/lib", "*/a.*")}`)
     : "";
   const source = (): string =>
@@ -142,13 +142,13 @@ const copyOf = (dice: Dice, stages: readonly string[], hasPatterns: boolean): st
     );
   const ofStage = `--from=${dice.of(BASE, ...stages, ...stages)}${flags}`;
   return dice.of(
-    `COPY${flags} ${listOf(dice, 3, source).join(" ")} ${targetOf(dice)}`,
-    `COPY${flags} ${source()} ${targetOf(dice)}`,
-    `COPY${flags}${exclude} ${dice.of("src", ".", "src/", "folder-link")} ${targetOf(dice)}`,
+    `COPY${flags} ${listOf(dice, 3, source).join(" ")} ${targetOf(dice, isRecent)}`,
+    `COPY${flags} ${source()} ${targetOf(dice, isRecent)}`,
+    `COPY${flags}${exclude} ${dice.of("src", ".", "src/", "folder-link")} ${targetOf(dice, isRecent)}`,
     `COPY${flags} ${dice.of("a.txt", "link", "src")} ${dice.of("/tmp/named", "named", "/new/named")}${dice.below(99)}`,
-    `COPY${flags} ["with space", "${targetOf(dice)}"]`,
-    `ADD${chown} ${dice.of("files.tar", "files.tar a.txt", "*.tar", "src")} ${dice.of("/unpacked/", "/unpacked/x/", "/home/web/")}`,
-    `COPY ${ofStage} ${dice.of("/tmp", "/home", "/tmp/*", "/etc/passwd", "/ou?", "/bin/bu*")} ${dice.of("/from/", "/tmp/from/")}`,
+    `COPY${flags} ["with space", "${targetOf(dice, isRecent)}"]`,
+    `ADD${isRecent ? chown : ""} ${dice.of("files.tar", "files.tar a.txt", "*.tar", "src")} ${dice.of("/unpacked/", "/unpacked/x/", "/home/web/")}`,
+    `COPY ${ofStage} ${dice.of("/tmp", "/home", "/tmp/*", "/etc/passwd", isRecent ? "/ou?" : "/hom?", "/bin/bu*")} ${dice.of("/from/", "/tmp/from/")}`,
     `COPY${flags} <<${dice.of("E", '"E"', "-E")} ${dice.of("/tmp/doc", "/out/")}\n\t${textOf(dice)} 'q' ${textOf(dice)}\n# no comment\n\nE`,
   );
 };
@@ -184,15 +184,16 @@ const runOf = (dice: Dice, stages: readonly string[]): string => {
 
 /**
  * Returns the instructions.
- * @param hasPatterns with `--exclude` and modes with letters, which BuildKit of Docker 26 lacks
+ * @param isRecent with what BuildKit of Docker 26 lacks or gets wrong: `--exclude`, modes with letters, `--chown` of archives, a target
+ * that ends with a dot, text after JSON, and a wildcard for a folder with a broken link
  */
-export const randomDockerfile = (dice: Dice, hasPatterns: boolean): string[] => {
+export const randomDockerfile = (dice: Dice, isRecent: boolean): string[] => {
   const lines = listOf(dice, 3, () => `ARG ${dice.of(...NAMES)}${dice.of("", `=${textOf(dice)}`, "=v1.2.3")}`);
   const stages: string[] = [];
   for (let left = 1 + dice.below(3); left > 0; left--) {
     const base = dice.of(BASE, `\${UNSET:-${BASE}}`, ...stages, ...stages);
     lines.push(`FROM ${base} ${dice.of("AS", "as")} s${stages.length}`);
-    const steps = listOf(dice, 8, () => randomInstruction(dice, stages, hasPatterns));
+    const steps = listOf(dice, 8, () => randomInstruction(dice, stages, isRecent));
     // BuildKit of Docker 28 also gives these to the other stages with the same parent.
     const hasSibling = left > 1 && stages.includes(base);
     lines.push(...steps.filter((step) => !(hasSibling && /^(?:LABEL|EXPOSE|VOLUME)/.test(step))));
@@ -201,15 +202,15 @@ export const randomDockerfile = (dice: Dice, hasPatterns: boolean): string[] => 
   return lines;
 };
 
-const randomInstruction = (dice: Dice, stages: readonly string[], hasPatterns: boolean): string => {
+const randomInstruction = (dice: Dice, stages: readonly string[], isRecent: boolean): string => {
   // A trigger can't name a stage of the Dockerfile in which it runs.
   const trigger = (): string => {
     const text = dice.of<typeof copyOf>(settingOf, copyOf, runOf)(dice, [], false);
     return /^MAINTAINER|from=/.test(text) ? text : `ONBUILD ${text}`;
   };
   const kind = dice.below(20);
-  if (kind < 9) return settingOf(dice);
-  if (kind < 16) return copyOf(dice, stages, hasPatterns);
+  if (kind < 9) return settingOf(dice, stages, isRecent);
+  if (kind < 16) return copyOf(dice, stages, isRecent);
   return kind < 19 ? runOf(dice, stages) : trigger();
 };
 
