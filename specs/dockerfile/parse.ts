@@ -123,7 +123,7 @@ const readHeredocs = (rest: string, line: number, next: () => string | undefined
       written += `${text}\n`;
       content += `${stripped}\n`;
     }
-    throw wrongLine(line, "unterminated heredoc", `End it with a line that has only ${name}`);
+    throw wrongLine(line, "unterminated heredoc", `End it with a line that has only ${name}, without spaces`);
   });
 
 const readInstruction = (

@@ -20,7 +20,7 @@ COPY --from=build /app /app
 CMD ["cat", "/app/bundle"]
 `;
 
-const writeContext = (folder: string, files: number): void => {
+export const writeContext = (folder: string, files: number): void => {
   for (let i = 0; i < files; i++) {
     const parent = join(folder, "src", String(Math.floor(i / 100)));
     mkdirSync(parent, { recursive: true });
