@@ -88,7 +88,19 @@ describeWithCrun("builds", import.meta.filename, function () {
     };
     expect((await build(text, options)).output).to.equal("same\n");
     expect([`${onDisk.stdout}`, `${search().stdout}`]).to.deep.equal(["", ""]);
-    expect(await refusal("RUN --mount=type=secret,id=s,required true")).to.contain("secret s: not found");
+  });
+
+  it("refuse a required secret that is missing or empty", async () => {
+    const text = "RUN --mount=type=secret,id=s,required true";
+    expect(await refusal(text)).to.contain("secret s: not found, or empty. Add --secret id=s");
+    expect(await refusal(text, { secrets: { s: Buffer.alloc(0) }, service: "web" })).to.contain("`build.secrets`");
+  });
+
+  it("name the line that has failed, except for the classic builder", async () => {
+    expect(await refusal("\nRUN <<E\nexit 3\nE")).to.match(/code: 3\nDockerfile, line 3: RUN <<E$/);
+    expect(await refusal("COPY none /")).to.match(/\nDockerfile, line 2: COPY none \/$/);
+    expect(await refusal("COPY --from=biuld / /")).to.match(/\nDockerfile, line 2: COPY --from=biuld/);
+    expect(await refusal("RUN exit 3", { isClassic: true })).to.match(/code: 3$/);
   });
 
   it("follow links only inside the context and the image", async () => {

@@ -16,8 +16,8 @@ import { type BuildClient, followClient } from "./build-client.ts";
 import { type BuildNetworks, checkHosts, type StepNetwork } from "./build-network.ts";
 import { type BuildCache, type Cache, openCache } from "./cache.ts";
 import { createLocks } from "./locks.ts";
-import { type Plan, planBuild } from "./plan/plan-build.ts";
-import type { BaseImage } from "./plan/steps.ts";
+import { type FindBase, type Plan, planBuild } from "./plan/plan-build.ts";
+import { type BaseImage, blame } from "./plan/steps.ts";
 import { runStages, type StageOptions } from "./run-stages.ts";
 import { readSentArchive } from "./sent-archive.ts";
 import { openStepRuntime, type StepRuntimeOptions } from "./steps/step-runtime.ts";
@@ -65,11 +65,11 @@ const planWithBases = async (
 ): Promise<Plan> => {
   const bases = new Map<string, BaseImage>();
   for (;;) {
-    let missing: { readonly image: string; readonly platform: string } | undefined;
-    const known = (image: string, platform: string): BaseImage => {
+    let missing: Parameters<FindBase> | undefined;
+    const known: FindBase = (image, platform, user) => {
       const base = bases.get(`${platform} ${image}`);
       if (base !== undefined) return base;
-      missing = { image, platform };
+      missing = [image, platform, user];
       throw new TswarmError("not_found", image);
     };
     try {
@@ -77,8 +77,10 @@ const planWithBases = async (
     } catch (error) {
       if (missing === undefined) throw error;
     }
-    const { image, platform } = missing;
-    const digest = await findBase(sources, image, { ...start, platform }, client, signal);
+    const [image, platform, user] = missing;
+    const digest = await findBase(sources, image, { ...start, platform }, client, signal).catch((error) =>
+      Promise.reject(start.isClassic ? error : blame(error, user)),
+    );
     bases.set(`${platform} ${image}`, { digest, configuration: JSON.parse(sources.images.inspect(digest).config) });
   }
 };

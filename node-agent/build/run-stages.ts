@@ -5,7 +5,7 @@ import type { CacheRecord, Inputs } from "./cache.ts";
 import type { Tree } from "./files/tree.ts";
 import { createLocks } from "./locks.ts";
 import type { Plan } from "./plan/plan-build.ts";
-import { type Action, type BaseImage, type History, type Stage, type Step, selectedBy } from "./plan/steps.ts";
+import { type Action, type BaseImage, blame, type History, type Stage, type Step, selectedBy } from "./plan/steps.ts";
 import { openSources } from "./sources.ts";
 import { prepareCopy, prepareWorkdir } from "./steps/copy-step.ts";
 import { prepareRun } from "./steps/run-step.ts";
@@ -111,7 +111,9 @@ export const runStages = async (plan: Plan, options: StageOptions): Promise<Buil
         layers: [...parent.layers, ...layers],
         history: [...parent.history, { created, created_by: text, ...(layers.length === 0 && { empty_layer: true }) }],
       };
-    } catch (error) {
+    } catch (thrown) {
+      // Programs compare the messages of the classic builder.
+      const error = start.isClassic ? thrown : blame(thrown, step);
       if (!signal.aborted) void report({ $case: "failed", value: true }, stepId);
       options.fail(error);
       throw error;

@@ -87,6 +87,7 @@ export const build: Verb = (program, cli) =>
     .option("--squash", "make one layer of all steps, without using the cache")
     .option("--pull", "ask the registries for newer versions of the base images")
     .option("--push", "push the image to the registries in its names")
+    .option("--load", "has no effect: the node always keeps the image")
     .option("--no-cache", "run all steps again")
     .option("--iidfile <file>", "write the digest of the image to a file")
     .option("-q, --quiet", "only print the digest of the image")

@@ -21,6 +21,7 @@ describe("the plan of a build", () => {
     expect(plan(STAGES).asked).to.have.members(["a", "b", "c"]);
     expect(plan(STAGES, { target: "TWO" }).asked).to.have.members(["a", "b"]);
     expect(plan(STAGES, { isClassic: true }).asked).to.include("unused");
+    expect(() => plan(STAGES, { target: "tow" })).to.throw("Use one of one, two.");
   });
 
   it("replaces stages and images by named contexts", () => {

@@ -29,7 +29,7 @@ export type Plan = {
 };
 
 /** @param platform empty if the user has named none */
-export type FindBase = (image: string, platform: string) => BaseImage;
+export type FindBase = (image: string, platform: string, user: Instruction) => BaseImage;
 
 /** The name of the main context among the folders of a client. */
 export const CONTEXT = "context";
@@ -128,25 +128,25 @@ class Planner {
       const expand = (word: string): string =>
         expandWord(word, (other) => this.#globals.get(other), from.escapeCharacter);
       const platform = expand(flagOf(from, "platform") ?? "") || this.#options.platform;
-      const replacement = this.#context(name, platform);
+      const replacement = this.#context(name, platform, from);
       if (replacement !== undefined) return this.#plan(from.text, replacement, [], index, platform);
       const image = expand(this.#written[index]!.image);
       if (image === "")
         throw wrongLine(from.line, `base name (${from.rest}) should not be blank`, "Give its ARG a value");
       const earlier = /^\d+$/.test(image) ? -1 : this.indexOf(image, index);
-      const base = earlier < 0 ? this.#outside(image, platform) : { stage: this.stage(earlier) };
+      const base = earlier < 0 ? this.#outside(image, platform, from) : { stage: this.stage(earlier) };
       return this.#plan(from.text, base, body, index, platform);
     });
   }
 
   /** The named context that takes the place of a stage or an image. */
-  #context(name: string, platform: string): Base {
+  #context(name: string, platform: string, user: Instruction): Base {
     const isMeant = (other: string): boolean => (storedName(other) ?? other) === (storedName(name) ?? name);
     const [, value] = Object.entries(this.#options.contexts).find(([other]) => isMeant(other)) ?? [];
     if (value === undefined) return undefined;
     const [, folder, image] = /^local:(.+)|^docker-image:\/\/(.+)/s.exec(value) ?? [];
     if (folder !== undefined) return { folder };
-    if (image !== undefined) return { image: this.#findBase(image, platform) };
+    if (image !== undefined) return { image: this.#findBase(image, platform, user) };
     throw fieldError(
       "unsupported",
       "--build-context",
@@ -155,18 +155,19 @@ class Planner {
     );
   }
 
-  #outside(name: string, platform: string): Base {
+  #outside(name: string, platform: string, user: Instruction): Base {
     return (
-      this.#context(name, platform) ?? (name === "scratch" ? undefined : { image: this.#findBase(name, platform) })
+      this.#context(name, platform, user) ??
+      (name === "scratch" ? undefined : { image: this.#findBase(name, platform, user) })
     );
   }
 
-  #originOf(from: string | undefined, index: number, line: number): Origin {
+  #originOf(from: string | undefined, index: number, user: Instruction): Origin {
     if (from === undefined) return { folder: CONTEXT };
     const earlier = this.indexOf(from, index);
     if (earlier >= 0 && earlier < index) return { stage: this.stage(earlier) };
-    if (this.indexOf(from) >= 0) throw wrongLine(line, `invalid from flag value ${from}`, "Name an earlier stage");
-    const base = this.#outside(from, this.#options.platform);
+    if (this.indexOf(from) >= 0) throw wrongLine(user.line, `invalid from flag value ${from}`, "Name an earlier stage");
+    const base = this.#outside(from, this.#options.platform, user);
     if (base !== undefined && "folder" in base) return base;
     return { stage: { text: "", base, steps: [], configuration: {}, variables: new Map() } };
   }
@@ -201,7 +202,7 @@ class Planner {
         variables,
         expand: (word) => expandWord(word, lookUp, escapeCharacter),
         expandDocument: (content) => expandDocument(content, lookUp),
-        originOf: (from) => this.#originOf(from, index, line),
+        originOf: (from) => this.#originOf(from, index, instruction),
       };
       const change = settingsChange(settings, instruction, lookUp, hasOwnCommand);
       const action = this.#actionOf(instruction, scope, change);
@@ -210,11 +211,13 @@ class Planner {
       if (keyword === "MAINTAINER") author = instruction.rest;
       hasOwnCommand ||= keyword === "CMD";
       settings = { ...settings, ...change };
-      return { text: instruction.text, isTrigger, change, action };
+      return { text: instruction.text, line, isTrigger, change, action };
     };
     const steps = [
       ...first,
-      ...(triggers ?? []).flatMap(parseDockerfile).map((trigger) => stepOf(trigger, true)),
+      ...(triggers ?? [])
+        .flatMap(parseDockerfile)
+        .map((trigger) => stepOf({ ...trigger, line: this.#written[index]!.from.line }, true)),
       ...body.map((instruction) => stepOf(instruction, false)),
     ];
     const { architecture, variant } = before;
@@ -246,7 +249,13 @@ export const planBuild = (text: string, options: PlanOptions, findBase: FindBase
   const target = options.target === "" ? written.length - 1 : planner.indexOf(options.target);
   if (written[target] === undefined) {
     const reason = `target stage "${options.target}" could not be found`;
-    throw fieldError("invalid", "target", reason, "Name a stage with `FROM image AS name`");
+    const names = written.flatMap(({ name }) => name || []).join(", ");
+    throw fieldError(
+      "invalid",
+      "target",
+      reason,
+      names ? `Use one of ${names}` : "Name a stage with `FROM image AS name`",
+    );
   }
   for (let index = options.isClassic ? 0 : target; index <= target; index++) planner.stage(index);
   const stages = planner.stages.with(-1, withLabels(planner.stages.at(-1)!, options.labels));

@@ -1,4 +1,5 @@
 // The plan of a build: stages with steps, in which no variable is left.
+import { TswarmError } from "#base/errors.ts";
 import type { ImageSettings } from "#node-agent/storage/images/image-settings.ts";
 
 /** The configuration of an image (config.md of the image-spec). */
@@ -87,6 +88,8 @@ export type Action = Copy | Run | Workdir;
 export type Step = {
   /** As the user wrote it. So the history of the image has no values of build arguments. */
   readonly text: string;
+  /** A trigger has that of its FROM. Undefined if the builder has added it. */
+  readonly line?: number | undefined;
   /** It comes from an ONBUILD instruction of the base. */
   readonly isTrigger: boolean;
   /** The settings that it changes. */
@@ -111,6 +114,13 @@ export type Stage = {
 export const selectedBy = (action: Action | undefined): SelectedFiles[] => {
   if (action?.kind === "copy") return action.sources.filter((source) => source.kind === "files");
   return action?.kind === "run" ? action.mounts.flatMap((mount) => ("files" in mount && mount.files) || []) : [];
+};
+
+/** Adds the instruction that has caused an error to its message. */
+export const blame = (error: unknown, { line, text }: Pick<Step, "line" | "text">): unknown => {
+  if (!(error instanceof TswarmError) || error.code === "cancelled" || line === undefined) return error;
+  const { code, message, issues } = error;
+  return new TswarmError(code, `${message}\nDockerfile, line ${line}: ${text.slice(0, 200)}`, { issues, cause: error });
 };
 
 /** What an instruction can refer to. */

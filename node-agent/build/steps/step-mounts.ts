@@ -114,10 +114,15 @@ const takeCaches = async (
   return keys;
 };
 
-const missing = ({ type, id }: MountOf<"secret" | "ssh">): Error =>
-  type === "ssh"
-    ? fieldError("invalid", "--ssh", `the build needs the SSH agent ${id}`, `Add --ssh ${id}`)
-    : fieldError("invalid", "--secret", `secret ${id}: not found`, `Add --secret id=${id},src=FILE`);
+const missing = ({ type, id }: MountOf<"secret" | "ssh">, { start }: StepContext): Error => {
+  const [flag, key, reason, value] =
+    type === "ssh"
+      ? ["--ssh", "ssh", `the build needs the SSH agent ${id}`, id]
+      : ["--secret", "secrets", `secret ${id}: not found, or empty`, `id=${id},src=FILE`];
+  return start.service === undefined
+    ? fieldError("invalid", flag, reason, `Add ${flag} ${value}`)
+    : fieldError("invalid", key, reason, `List ${id} in \`build.${key}\` of the service`);
+};
 
 /**
  * @param sources those of the mounts that have one
@@ -148,7 +153,8 @@ export const provideMounts = async (
     } else {
       const secret = mount.type === "secret" ? await context.client.secret(mount.id) : undefined;
       const socket = mount.type === "ssh" ? undo.use(await context.client.sshSocket(mount.id, inMemory)) : undefined;
-      if (!secret && !socket && mount.isRequired) throw missing(mount);
+      // Clients send an empty secret for a variable that is not set.
+      if (!secret?.length && !socket && mount.isRequired) throw missing(mount, context);
       if (mount.env !== "") env.push(`${mount.env}=${secret ?? ""}`);
       if ((!secret && !socket) || target === "") continue;
       if (secret) writeFileSync(inMemory, secret, { mode: 0o400 });

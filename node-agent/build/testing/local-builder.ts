@@ -14,6 +14,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { basename, join } from "node:path";
+import { TswarmError } from "#base/errors.ts";
 import { removeFolders } from "#base/linux/remove-folders.ts";
 import { getXattr } from "#base/linux/special-files.ts";
 import { type Logger, silentLogger } from "#base/log.ts";
@@ -114,7 +115,7 @@ export const openLocalBuilder = async (
   if (images.resolve(BASE) === undefined) await addBase(images, join(dir, "base"));
   const [cgroupParent, exitDir, empty] = [basename(dir), join(dir, "exits"), join(dir, "empty")];
   mkdirSync(empty, { recursive: true });
-  const noRegistry = (image: unknown) => Promise.reject(new Error(`there is no image ${image}`));
+  const noRegistry = (image: unknown) => Promise.reject(new TswarmError("not_found", `there is no image ${image}`));
   const options = {
     ...{ dir: join(dir, "build"), runDir: join(dir, "run"), exitDir, cgroupParent, logger, images },
     registry: { pull: noRegistry, resolve: noRegistry },
