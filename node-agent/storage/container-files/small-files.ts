@@ -2,9 +2,9 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 
 export const SMALL_FILE_BYTES = 64 << 10;
-const TURN_MS = 5;
+const TURN_MS = 1;
 
-/** Returns a function to await between files. It lets the other work of the agent run every few milliseconds. */
+/** Returns a function to await between files. It lets the other work of the agent run every millisecond. */
 export const createTimeSharing = (): (() => Promise<void>) => {
   let began = performance.now();
   return async () => {
