@@ -6,6 +6,7 @@ import { rootCommand } from "#tsctl/root-command.ts";
 import { findCommand } from "#tsctl/start/command-words.ts";
 
 const LOADERS: Readonly<Record<string, () => Promise<Verb>>> = {
+  build: async () => (await import("#tsctl/build/build.ts")).build,
   "cluster init": async () => (await import("#tsctl/cluster/init.ts")).clusterInit,
   "cluster join": async () => (await import("#tsctl/cluster/join.ts")).clusterJoin,
   "cluster status": async () => (await import("#tsctl/cluster/status.ts")).clusterStatus,
